@@ -154,7 +154,12 @@ impl HeldCopies {
     /// Its storage cannot be used now. That is no reason to take the older disks of a copy.
     pub fn last_disks(&self, shared: &SharedFiles) -> Result<Option<PathBuf>, FileError> {
         self.files.is_within_reach(shared.storage)?;
-        Ok(self.folder_shared(shared).filter(|last| last.exists()))
+        let Some(last) = self.folder_shared(shared) else {
+            // It may have gone out of reach just now.
+            return self.files.is_within_reach(shared.storage).map(|()| None);
+        };
+        let is_there = last.try_exists().map_err(failed("look for", &last))?;
+        Ok(is_there.then_some(last))
     }
 
     fn turn_of(&self, id: Uuid) -> Arc<Turn> {

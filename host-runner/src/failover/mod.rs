@@ -203,6 +203,7 @@ impl Failover {
         members: &BTreeSet<Uuid>,
         pool: &PoolIdentity,
     ) -> Result<(), StoreError> {
+        let members = &(members - &heard.seen.clients);
         let is_heard = |machine: &&Uuid| members.contains(machine) && !judgement.silent.contains(machine);
         let answering: Vec<Uuid> = heard.seen.beats.keys().filter(is_heard).copied().collect();
         let silence = |machine| heard.sight.silence(machine, heard.read_at);

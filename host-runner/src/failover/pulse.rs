@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::Failover;
 use super::rules::{BEAT, LEASE, Sight};
-use super::seen::{Guarded, Owner, Seen, beat_key, epoch_key, instance_key};
+use super::seen::{CLIENT, Guarded, Owner, Seen, beat_key, epoch_key, instance_key};
 use crate::leases::clock;
 use crate::store::{Condition, Gateway, Standings, StoreError, Write};
 
@@ -129,11 +129,9 @@ impl Failover {
         };
         match self.be_heard(&gateway, memory).await {
             Ok(Some(heard)) => {
-                let pause = if memory.sight.is_calm(heard.read_at) {
-                    BEAT
-                } else {
-                    BEAT / 2
-                };
+                // From when it was sent, as the lease is: a slow store has taken its part of the pause.
+                let took = (heard.read_at + LEASE).saturating_sub(heard.until);
+                let pause = memory.sight.pause(heard.read_at).saturating_sub(took);
                 self.permits.renew(heard.until, |id| heard.allows(id));
                 (memory.has_been_there, memory.is_cut_off) = (true, false);
                 self.pulse.send_replace(Pulse::Heard(heard));
@@ -162,7 +160,8 @@ impl Failover {
     ) -> Result<Option<Heard>, StoreError> {
         let machine = self.copies.machine();
         let (epoch_key, beat_key) = (epoch_key(machine), beat_key(machine));
-        let beat = Write::Put(&beat_key, String::new());
+        let says = if self.store.is_client_only() { CLIENT } else { "" };
+        let beat = Write::Put(&beat_key, says.to_owned());
         let sent = clock::now().ok_or(StoreError::NoClock)?;
         let (is_heard, contents) = if let Some(epoch) = memory.epoch.map(|epoch| epoch.to_string()) {
             gateway

@@ -47,15 +47,20 @@ struct Beat {
 pub struct Sight {
     beats: BTreeMap<Uuid, Beat>,
     read_at: Option<Duration>,
+    /// Since when the store has been read without a gap.
+    since: Duration,
 }
 
 impl Sight {
     /// Takes note of what the store holds now.
     pub fn take(&mut self, seen: &Seen, now: Duration) {
-        let was_away = self
+        let away = self
             .read_at
             .replace(now)
-            .is_none_or(|last| now.saturating_sub(last) > GAP);
+            .map_or(Duration::MAX, |last| now.saturating_sub(last));
+        if away > GAP {
+            self.since = now;
+        }
         self.beats.retain(|machine, _| seen.beats.contains_key(machine));
         for (machine, revision) in &seen.beats {
             let first = Beat {
@@ -65,7 +70,8 @@ impl Sight {
             };
             let last = self.beats.entry(*machine).or_insert(first);
             let has_followed = last.has_followed || last.revision != *revision;
-            if last.revision != *revision || was_away {
+            // A shorter absence is an election in the store, most often since the lost machine was its leader: the wait does not begin anew for that.
+            if last.revision != *revision || away > LEASE {
                 *last = Beat {
                     has_followed,
                     ..first
@@ -74,16 +80,25 @@ impl Sight {
         }
     }
 
-    /// For how long a machine has not been heard.
-    pub fn silence(&self, machine: Uuid, now: Duration) -> Duration {
+    /// How long ago a machine's last beat was seen.
+    fn age(&self, machine: Uuid, now: Duration) -> Duration {
         let last = self.beats.get(&machine);
         last.map_or(Duration::ZERO, |beat| now.saturating_sub(beat.at))
     }
 
-    /// Whether nothing is to be decided soon: all machines are heard, or were given up long ago.
-    pub fn is_calm(&self, now: Duration) -> bool {
-        let is_due = |machine| (SILENT..3 * PATIENCE).contains(&self.silence(machine, now));
-        !self.beats.keys().copied().any(is_due)
+    /// For how long a machine has not been heard, while it could have been.
+    pub fn silence(&self, machine: Uuid, now: Duration) -> Duration {
+        self.age(machine, now).min(now.saturating_sub(self.since))
+    }
+
+    /// How soon the store is to be read again: soon around the moment at which a machine's instances are given away.
+    pub fn pause(&self, now: Duration) -> Duration {
+        let is_due = |machine| self.age(machine, now).abs_diff(PATIENCE) <= 2 * BEAT;
+        if self.beats.keys().copied().any(is_due) {
+            BEAT / 8
+        } else {
+            BEAT
+        }
     }
 
     /// How long its instances wait.
@@ -159,7 +174,8 @@ pub fn judge(seen: &Seen, sight: &Sight, members: &BTreeSet<Uuid>, here: Uuid, n
     for (instance, known) in &seen.instances {
         let owner = known.value.owner;
         let is_raised = (seen.epochs.get(&owner.machine)).is_some_and(|epoch| *epoch > owner.epoch);
-        let is_over = sight.silence(owner.machine, now) >= sight.patience(owner.machine) + waits;
+        let is_over = sight.silence(owner.machine, now) >= SILENT
+            && sight.age(owner.machine, now) >= sight.patience(owner.machine) + waits;
         if is_raised
             && is_over
             && let Some(next) = heir(&known.value, seen, &heard)

@@ -460,3 +460,33 @@ fn the_end_of_an_outage_of_the_store_is_nobodys_silence() {
     let judged = judge(&last, &sight, &members, Uuid::from_u128(1), second(60));
     assert!(judged.silent.is_empty(), "{judged:?}");
 }
+
+#[test]
+fn an_election_in_the_store_delays_no_failover_and_an_outage_has_the_wait_begin_anew() {
+    let members: BTreeSet<Uuid> = (0..MACHINES).map(id).collect();
+    // The first machine is heard last at second 2; the store is back at another.
+    let given_at = |back: u64| {
+        let mut sight = Sight::default();
+        [0, 2].into_iter().chain(back..100).find(|now| {
+            let beat = i64::try_from(*now).unwrap();
+            let mut store = seen(
+                &[(1, beat.min(2)), (2, beat), (3, beat)],
+                &[(1, 2), (2, 1), (3, 1)],
+            );
+            let value = guarded(
+                Owner {
+                    machine: id(0),
+                    epoch: 1,
+                },
+                id(1),
+                0,
+            );
+            store.instances.insert(INSTANCE, Noted { value, revision: 1 });
+            sight.take(&store, second(*now));
+            !judge(&store, &sight, &members, id(1), second(*now))
+                .decisions
+                .is_empty()
+        })
+    };
+    assert_eq!([4, 10, 30].map(given_at), [Some(24), Some(24), Some(52)]);
+}

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! epoch/MACHINE        a number that others raise when the machine is silent: what it had under the last one is not its own any more
-//! beat/MACHINE         changes as long as the machine is there, and under no other epoch than its own
+//! beat/MACHINE         changes as long as the machine is there, and under no other epoch than its own; says `client` where it cannot keep the store
 //! instance/INSTANCE    an instance that may start elsewhere by itself, and who may run it
 //! ```
 
@@ -13,6 +13,9 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::store::Contents;
+
+/// What the beat of a machine says that cannot keep the store.
+pub const CLIENT: &str = "client";
 
 /// Who may run an instance: a machine under one of its epochs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,6 +63,8 @@ pub struct Seen {
     pub epochs: BTreeMap<Uuid, u64>,
     /// The revisions of their last beats.
     pub beats: BTreeMap<Uuid, i64>,
+    /// The machines that cannot keep the store.
+    pub clients: BTreeSet<Uuid>,
     /// The instances.
     pub instances: BTreeMap<Uuid, Noted<Guarded>>,
     /// Instances of which a later version says something: they are not this one's to run.
@@ -83,6 +88,9 @@ impl Seen {
                 }
                 "beat" => {
                     seen.beats.insert(id, entry.revision);
+                    if entry.value == CLIENT {
+                        seen.clients.insert(id);
+                    }
                 }
                 "instance" => {
                     let revision = entry.revision;

@@ -7,12 +7,17 @@ use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fd::OwnedFd;
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal, setpriority_process};
+use rustix::time::{
+    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, timerfd_create, timerfd_settime,
+};
 
 use super::clock;
 
-/// How often it looks at the clock. A machine that sleeps wakes its guest and its guard together.
+/// How often it looks at the clock where the kernel gives it no timer.
 const LOOK: Duration = Duration::from_secs(1);
+/// The nice value that is given a processor first.
+const FIRST: i32 = -20;
 
 /// What a guard is told.
 #[derive(Debug, Clone, clap::Args)]
@@ -35,6 +40,8 @@ pub struct Guard {
 pub fn run(guard: &Guard) -> ExitCode {
     // Nothing that ends the agent or its terminal is to reach it. Where it leads a session already, that is so.
     let _own_session = rustix::process::setsid();
+    // It has to act before its guest does, on a busy machine, too. Where it may not ask for that, it does without.
+    let _first = setpriority_process(None, FIRST);
     let Some(guest) = hold(guard) else {
         return ExitCode::SUCCESS;
     };
@@ -56,7 +63,7 @@ pub fn run(guard: &Guard) -> ExitCode {
                 ExitCode::FAILURE
             };
         }
-        if has_ended(&guest, left.min(LOOK)) {
+        if has_ended(&guest, left) {
             return ExitCode::SUCCESS;
         }
     }
@@ -75,8 +82,25 @@ pub fn read_until(path: &Path) -> Option<Duration> {
     Some(Duration::from_millis(text.trim().parse().ok()?))
 }
 
+/// Waits for the guest's end, no longer than `within`.
 fn has_ended(guest: &OwnedFd, within: Duration) -> bool {
-    let mut fds = [PollFd::new(guest, PollFlags::IN)];
-    let within = Timespec::try_from(within).ok();
-    poll(&mut fds, within.as_ref()).is_ok_and(|ready| ready > 0)
+    let timer = timer(within);
+    let watched = std::iter::once(guest).chain(&timer);
+    let mut fds: Vec<_> = watched.map(|fd| PollFd::new(fd, PollFlags::IN)).collect();
+    let look = Timespec::try_from(within.min(LOOK))
+        .ok()
+        .filter(|_| timer.is_none());
+    poll(&mut fds, look.as_ref()).is_ok() && fds.first().is_some_and(|guest| !guest.revents().is_empty())
+}
+
+/// Is ready `after` some time. Unlike a poll's own time-out it counts while the machine sleeps and while this process stands still, so a guest whose time
+/// has ended meanwhile is ended as the two wake up.
+fn timer(after: Duration) -> Option<OwnedFd> {
+    let timer = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::CLOEXEC).ok()?;
+    let once = Itimerspec {
+        it_interval: Timespec::default(),
+        it_value: Timespec::try_from(after).ok()?,
+    };
+    timerfd_settime(&timer, TimerfdTimerFlags::empty(), &once).ok()?;
+    Some(timer)
 }

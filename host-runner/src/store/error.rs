@@ -2,6 +2,7 @@ use std::io;
 
 use api::{ApiError, ErrorCode, STORE_MACHINES_MAX, STORE_MACHINES_MIN};
 
+use super::members::Version;
 use crate::files::FileError;
 use crate::host::HostError;
 use crate::links::LinkError;
@@ -29,6 +30,16 @@ pub enum StoreError {
     /// It is to keep it in the place of another machine, and the others do not know that yet.
     #[error("the machines that keep the pool's store have not taken this one in yet")]
     NotTakenIn,
+    /// The others speak a version that this machine's etcd does not.
+    #[error(
+        "this machine has etcd {own}, and the others speak {spoken}: it cannot help them decide before its system is upgraded"
+    )]
+    TooOld {
+        /// This machine's.
+        own: Version,
+        /// The store's.
+        spoken: Version,
+    },
     /// The kernel does not say for how long it has been running.
     #[error("this machine has no clock that goes on while it sleeps")]
     NoClock,

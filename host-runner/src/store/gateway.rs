@@ -9,16 +9,20 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::StoreError;
-use super::members::{Member, MemberChange};
+use super::members::{Member, MemberChange, Version};
 use crate::links::{Known, StoreKeys, client_of, fingerprint};
 use crate::network::STORE_CLIENTS;
 
-/// How long one machine may take. A leader's death takes the store away for some seconds, and the next try finds it again.
-const DEADLINE: Duration = Duration::from_secs(2);
+/// How long an answer may take. A leader whose disk needs two seconds for each write gives one within that.
+const DEADLINE: Duration = Duration::from_secs(6);
+/// How long a machine is waited for alone. What was asked while etcd had no leader is never answered.
+const ALONE: Duration = Duration::from_secs(1);
 /// The most that is read of an answer, in bytes: a thousand instances take a third of a megabyte.
 const ANSWER_BYTES_MAX: usize = 8 << 20;
 
@@ -89,13 +93,14 @@ impl Gateway {
             .http1_only()
             .tls_backend_preconfigured(tls)
             .redirect(reqwest::redirect::Policy::none())
-            .timeout(DEADLINE)
             .build();
+        // This machine's own is the one that is there for as long as anybody asks.
+        let own = keepers.iter().position(|keeper| keeper.address == keys.address);
         Ok(Self {
             client: client.map_err(|error| StoreError::Silent { said: cause(&error) })?,
             certificate: keys.certificate(),
             keepers,
-            next: AtomicUsize::new(0),
+            next: AtomicUsize::new(own.unwrap_or_default()),
         })
     }
 
@@ -121,7 +126,7 @@ impl Gateway {
             "success": success,
             "failure": [read],
         });
-        let answer = self.call("/v3/kv/txn", &asked.to_string()).await?;
+        let answer = self.call("/v3/kv/txn", Some(&asked.to_string())).await?;
         let answer: Answer = serde_json::from_slice(&answer)?;
         let pairs = answer
             .responses
@@ -141,7 +146,7 @@ impl Gateway {
             #[serde(default)]
             members: Vec<Member>,
         }
-        let answer = self.call("/v3/cluster/member/list", "{}").await?;
+        let answer = self.call("/v3/cluster/member/list", Some("{}")).await?;
         let answer: Members = serde_json::from_slice(&answer)?;
         Ok(answer.members)
     }
@@ -158,32 +163,43 @@ impl Gateway {
             MemberChange::Promote(id) => ("promote", json!({"ID": id})),
         };
         let path = format!("/v3/cluster/member/{path}");
-        self.call(&path, &asked.to_string()).await.map(drop)
+        self.call(&path, Some(&asked.to_string())).await.map(drop)
+    }
+
+    /// The version that the store speaks: that of its oldest machine, and never an older one again.
+    ///
+    /// # Errors
+    /// Nobody answers in time.
+    pub async fn version(&self) -> Result<Option<Version>, StoreError> {
+        #[derive(Deserialize)]
+        struct Versions {
+            etcdcluster: String,
+        }
+        let answer: Versions = serde_json::from_slice(&self.call("/version", None).await?)?;
+        Ok(Version::in_text(&answer.etcdcluster))
     }
 
     /// One answer, from whichever machine gives one in time.
-    async fn call(&self, path: &str, body: &str) -> Result<Vec<u8>, StoreError> {
-        let first = self.next.load(Ordering::Relaxed);
-        let mut said = "nobody keeps it".to_owned();
-        for turn in 0..self.keepers.len() {
-            let index = (first + turn) % self.keepers.len();
-            let Some(keeper) = self.keepers.get(index) else {
-                continue;
-            };
-            match self.ask(keeper, path, body).await {
-                Ok(answer) => {
-                    self.next.store(index, Ordering::Relaxed);
-                    return Ok(answer);
-                }
-                Err(error) => said = error,
-            }
-        }
-        Err(StoreError::Silent { said })
+    async fn call(&self, path: &str, body: Option<&str>) -> Result<Vec<u8>, StoreError> {
+        let (first, count) = (self.next.load(Ordering::Relaxed), self.keepers.len());
+        let attempt = |turn: usize| async move {
+            let index = (first + turn) % count.max(1);
+            let keeper = self.keepers.get(index).ok_or("nobody keeps it")?;
+            let answer = self.ask(keeper, path, body).await?;
+            self.next.store(index, Ordering::Relaxed);
+            Ok(answer)
+        };
+        let answer = hedged(attempt, count).await;
+        answer.map_err(|said| StoreError::Silent { said })
     }
 
-    async fn ask(&self, keeper: &Keeper, path: &str, body: &str) -> Result<Vec<u8>, String> {
+    async fn ask(&self, keeper: &Keeper, path: &str, body: Option<&str>) -> Result<Vec<u8>, String> {
         let url = format!("https://{}:{STORE_CLIENTS}{path}", keeper.address);
-        let sent = self.client.post(url).body(body.to_owned()).send().await;
+        let request = match body {
+            Some(body) => self.client.post(url).body(body.to_owned()),
+            None => self.client.get(url),
+        };
+        let sent = request.send().await;
         let mut response = sent.map_err(|error| cause(&error))?;
         let mut answer = Vec::new();
         while let Some(piece) = response.chunk().await.map_err(|error| cause(&error))? {
@@ -199,6 +215,29 @@ impl Gateway {
             Err(format!("{}: {said}", response.status()))
         }
     }
+}
+
+/// The first answer to numbered attempts. One that is slow goes on beside the next: giving it up would never hear a store that is only slow, and waiting for it
+/// would lose seconds to a machine that is gone. It is over once `machines` attempts are refused and none is left.
+async fn hedged<T, Attempt>(attempt: impl Fn(usize) -> Attempt, machines: usize) -> Result<T, String>
+where
+    Attempt: Future<Output = Result<T, String>>,
+{
+    let asking = async {
+        let (mut open, mut turn) = (FuturesUnordered::new(), 0);
+        loop {
+            open.push(attempt(turn));
+            turn += 1;
+            let next = tokio::time::Instant::now() + ALONE;
+            while let Ok(Some(answer)) = tokio::time::timeout_at(next, open.next()).await {
+                if answer.is_ok() || (open.is_empty() && turn >= machines) {
+                    return answer;
+                }
+            }
+        }
+    };
+    let answer = tokio::time::timeout(DEADLINE, asking).await;
+    answer.unwrap_or_else(|_| Err(format!("no word within {} s", DEADLINE.as_secs())))
 }
 
 /// The first of all keys; as the end of a range it stands for all from its beginning on. Source: etcd.io, "etcd API", key ranges.
@@ -304,5 +343,27 @@ mod tests {
         assert_eq!(entries["empty"].value, "");
         let refused: Answer = serde_json::from_str(r#"{"responses":[{"response_range":{}}]}"#).unwrap();
         assert!(!refused.succeeded);
+    }
+
+    /// Who answers, and after how many milliseconds, of machines that each take some and then answer or refuse.
+    async fn heard(machines: [(u64, bool); 3]) -> (Option<usize>, u128) {
+        let attempt = |turn: usize| async move {
+            let (takes_ms, answers) = machines[turn % 3];
+            tokio::time::sleep(Duration::from_millis(takes_ms)).await;
+            answers.then_some(turn).ok_or_else(String::new)
+        };
+        let began = tokio::time::Instant::now();
+        (hedged(attempt, 3).await.ok(), began.elapsed().as_millis())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_store_is_heard_and_a_machine_that_is_gone_costs_a_second() {
+        let (quick, slow, gone, refuses) = ((10, true), (4_500, true), (60_000, false), (10, false));
+        assert_eq!(heard([slow; 3]).await, (Some(0), 4_500));
+        assert_eq!(heard([slow, refuses, refuses]).await, (Some(0), 4_500));
+        assert_eq!(heard([gone, quick, quick]).await, (Some(1), 1_010));
+        assert_eq!(heard([refuses, refuses, quick]).await, (Some(2), 30));
+        assert_eq!(heard([refuses; 3]).await, (None, 30));
+        assert_eq!(heard([gone; 3]).await, (None, DEADLINE.as_millis()));
     }
 }

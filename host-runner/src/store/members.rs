@@ -4,6 +4,7 @@
 //! reconfiguration".
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::time::Duration;
 
 use api::PoolStore;
@@ -33,6 +34,26 @@ pub struct Member {
 impl Member {
     fn is(&self, keeper: &Keeper) -> bool {
         self.peer_urls.contains(&peer_url(keeper))
+    }
+}
+
+/// A version of etcd, as far as it decides who may join whom.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Version(u32, u32);
+
+impl Version {
+    /// The first that a text names.
+    pub fn in_text(text: &str) -> Option<Self> {
+        text.split_whitespace().find_map(|word| {
+            let mut numbers = word.split('.').map(|number| number.parse().ok());
+            Some(Self(numbers.next()??, numbers.next()??))
+        })
+    }
+}
+
+impl fmt::Display for Version {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.0, self.1)
     }
 }
 
@@ -76,6 +97,26 @@ pub fn to_join(own: &Keeper, there: &[Member]) -> Option<Vec<String>> {
     Some(named.collect())
 }
 
+/// What has etcd forget a machine; `None` where it does not know it.
+pub fn removal(own: &Keeper, there: &[Member]) -> Option<MemberChange> {
+    let known = there.iter().find(|member| member.is(own))?;
+    Some(MemberChange::Remove(known.id.clone()))
+}
+
+/// The store with one of its machines as one that joins, and gets everything from the others.
+pub fn rejoined(store: &PoolStore, machine: Uuid) -> PoolStore {
+    if !store.machines.contains(&machine) {
+        return store.clone();
+    }
+    let others = store.joined.iter().copied().filter(|other| *other != machine);
+    PoolStore {
+        generation: store.generation.saturating_add(1),
+        machines: store.machines.clone(),
+        since: Some(store.began()),
+        joined: others.chain([machine]).collect(),
+    }
+}
+
 /// The store with another machine in the place of one that is gone.
 pub fn replaced(store: &PoolStore, lost: Uuid, by: Uuid) -> PoolStore {
     if !store.machines.contains(&lost) || store.machines.contains(&by) {
@@ -93,7 +134,7 @@ pub fn replaced(store: &PoolStore, lost: Uuid, by: Uuid) -> PoolStore {
     }
 }
 
-/// Which machine is to keep the store in the place of which; `None` where all are there, or nobody is left. `members` are those of the pool, `heard` those that answer now.
+/// Which machine is to keep the store in the place of which; `None` where all are there, or nobody is left. `members` are those of the pool that can keep it, `heard` those that answer now.
 pub fn successor(
     store: &PoolStore,
     members: &BTreeSet<Uuid>,
@@ -215,5 +256,14 @@ mod tests {
         );
         assert_eq!(replaced(&after, lost, by), after, "once");
         assert_eq!(replaced(&after, by, lost).began(), 3);
+    }
+
+    #[test]
+    fn versions_are_read_as_etcd_tells_them_and_compared_without_their_patches() {
+        let own = Version::in_text("etcd Version: 3.4.23\nGit SHA: Not provided\nGo Version: go1.19.8\n");
+        assert_eq!(own, Some(Version(3, 4)));
+        assert_eq!(own, Version::in_text("3.4.0"));
+        assert!(own < Version::in_text("3.10.0"));
+        assert_eq!(Version::in_text("not_decided"), None);
     }
 }

@@ -8,7 +8,8 @@
 //!
 //! The machines know each other there by certificates that each has made itself, as agents do on their links: etcd trusts them one by one.
 //!
-//! A machine that is gone for good is [replaced](members) by another one, while the rest goes on.
+//! A machine that is gone for good is [replaced](members) by another one, while the rest goes on. One whose data is lost or damaged gets it from the
+//! others again.
 
 mod error;
 mod gateway;
@@ -17,7 +18,7 @@ mod server;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -34,7 +35,7 @@ pub use self::gateway::{Condition, Contents, Gateway, Write};
 pub use self::members::successor;
 
 use self::gateway::Keeper;
-use self::members::{next_change, replaced};
+use self::members::{next_change, rejoined, removal, replaced};
 use self::server::{Order, Standing};
 use crate::host::PresentFacts;
 use crate::links::{Links, StoreKeys};
@@ -46,6 +47,10 @@ const FOLDER: &str = "store";
 const LOOK: Duration = Duration::from_secs(2);
 /// How far apart two machines have their etcd start anew, where another machine is to use it: all at once would take the store away.
 const APART: Duration = Duration::from_secs(15);
+/// How often in a row etcd ends by itself here, while the others work, before its data is taken for damaged.
+const FAILURES: u32 = 3;
+/// After how many more that is tried again, some ten minutes: it was something else then.
+const FAILURES_AGAIN: u32 = 300;
 
 /// How long etcd runs on once the pool is to have no store: by then all have heard of that.
 const OTHERS_HEAR: Duration = Duration::from_secs(10);
@@ -75,6 +80,10 @@ pub struct Store {
     ended: Mutex<Option<Instant>>,
     /// The generation whose machines etcd itself knows.
     settled: AtomicU32,
+    /// How often in a row etcd has ended by itself here while the others worked.
+    failures: AtomicU32,
+    /// Whether this machine's etcd has turned out to be older than the others allow.
+    is_too_old: AtomicBool,
     wake: Notify,
 }
 
@@ -90,6 +99,8 @@ impl Store {
             trouble: Mutex::default(),
             ended: Mutex::default(),
             settled: AtomicU32::new(0),
+            failures: AtomicU32::new(0),
+            is_too_old: AtomicBool::new(false),
             wake: Notify::new(),
         }
     }
@@ -212,6 +223,7 @@ impl Store {
         let (here, pool) = (self.facts.now().id, self.facts.pool()?);
         let wanted = pool.store.as_ref().filter(|store| !store.machines.is_empty());
         let Some(wanted) = wanted else {
+            self.is_too_old.store(false, Ordering::Relaxed);
             let since = *self.ended().get_or_insert_with(Instant::now);
             // Whoever has not heard yet that it ends would take itself for cut off, and end its instances.
             let is_missed = pool.present().count() > 1 && since.elapsed() < OTHERS_HEAR;
@@ -236,6 +248,7 @@ impl Store {
         let keepers: Vec<Keeper> = known.collect();
         let is_whole = keepers.len() == wanted.machines.len();
         if !wanted.machines.contains(&here) {
+            *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = None;
             server::remove(&self.folder).await?;
         } else if is_whole {
             // Whatever is wrong with it here, the others may answer.
@@ -267,10 +280,50 @@ impl Store {
 
     /// Those with whom this machine is to keep it, once they know of it.
     async fn members_to_join(&self, keys: &StoreKeys, keepers: &[Keeper]) -> Result<Vec<String>, StoreError> {
-        let members = Gateway::new(keys, keepers.to_vec())?.members().await?;
+        let gateway = Gateway::new(keys, keepers.to_vec())?;
+        let versions = server::version().await?.zip(gateway.version().await?);
+        let behind = versions.filter(|(own, spoken)| own < spoken);
+        self.is_too_old.store(behind.is_some(), Ordering::Relaxed);
+        if let Some((own, spoken)) = behind {
+            return Err(StoreError::TooOld { own, spoken });
+        }
+        let members = gateway.members().await?;
         let own = keepers.iter().find(|keeper| keeper.address == keys.address);
         own.and_then(|own| members::to_join(own, &members))
             .ok_or(StoreError::NotTakenIn)
+    }
+
+    /// Whether this machine can only use it, and not keep it.
+    pub fn is_client_only(&self) -> bool {
+        self.is_too_old.load(Ordering::Relaxed)
+    }
+
+    /// Has this machine leave the store and join it anew, where its etcd ends again and again. Returns whether it has left.
+    ///
+    /// Its data goes only once most of the others have agreed, and these have all that it had.
+    async fn rejoin(&self, order: &Order<'_>) -> Result<bool, StoreError> {
+        let own = (order.keepers.iter()).find(|keeper| keeper.address == order.keys.address);
+        let (Some(own), Standings::There(gateway)) = (own, self.now()) else {
+            return Ok(false);
+        };
+        if gateway.exchange(&[], &[]).await.is_err() {
+            return Ok(false);
+        }
+        let failures = self.failures.load(Ordering::Relaxed).wrapping_add(1);
+        let is_due = failures % FAILURES_AGAIN == FAILURES;
+        if is_due {
+            tracing::warn!(
+                said = server::last_words(&self.folder),
+                "etcd does not start; this machine gets the pool's store from the others again"
+            );
+            if let Some(change) = removal(own, &gateway.members().await?) {
+                gateway.change_members(&change).await?;
+            }
+            self.change_store(|before| rejoined(before, self.facts.now().id))?;
+            server::remove(&self.folder).await?;
+        }
+        self.failures.store(failures, Ordering::Relaxed);
+        Ok(is_due)
     }
 
     /// What is wrong with this machine's part of it.
@@ -286,6 +339,7 @@ impl Store {
         match server::standing(&self.folder, order) {
             Standing::Right => {
                 *self.since() = None;
+                self.failures.store(0, Ordering::Relaxed);
                 return Ok(None);
             }
             Standing::Outdated => {
@@ -302,6 +356,9 @@ impl Store {
         let before = self.since().replace(Instant::now());
         let has_ended = before.is_some_and(|at| at.elapsed() < LOOK * 3);
         let said = has_ended.then(|| format!("etcd ends by itself: {}", server::last_words(&self.folder)));
+        if has_ended && self.rejoin(order).await? {
+            return Ok(said);
+        }
         tracing::info!(folder = %self.folder.display(), "etcd starts");
         server::start(&self.folder, order).await?;
         Ok(said)
