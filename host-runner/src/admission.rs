@@ -390,6 +390,7 @@ pub(crate) mod tests {
             links: None,
             failover: None,
             door: None,
+            pool_address: None,
             services: Vec::new(),
             addresses: Vec::new(),
             health: None,

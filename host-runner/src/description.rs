@@ -100,9 +100,13 @@ impl Description {
         Some(CopyOrder::new(kept.keep))
     }
 
-    /// Its last power-on, as one that is over: its next one gets the same ports where they are free. Somebody else may have its address by now.
+    /// Its last power-on, as one that is over: its next one gets the same ports where they are free. Somebody else may have its address by now,
+    /// and its ports at the pool's.
     pub fn last_launch(&self) -> Option<Launch> {
         self.launch.clone().map(|launch| Launch {
+            ports: (launch.ports.iter())
+                .map(|port| api::PublishedPort { pool: None, ..*port })
+                .collect(),
             address: None,
             ipv6: None,
             ended: true,

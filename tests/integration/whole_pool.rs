@@ -1,13 +1,13 @@
 //! The pool's own interface: all machines through any one of them, for who has a token.
 
-use std::io::{Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixStream;
 use std::process::Command;
 
 use api::{
-    CONSOLE_PROTOCOL, CreateInstance, CreateToken, CreatedToken, InstanceSpec, Mib, PooledInstance, RunState,
-    TokenRight,
+    CONSOLE_PROTOCOL, CreateInstance, CreateToken, CreatedToken, InstanceSpec, Mib, PoolEvent, PoolEventBody,
+    PooledInstance, RunState, TokenRight,
 };
 use serde_json::Value;
 use support::{run, wait_until_async};
@@ -95,6 +95,47 @@ async fn reaches_its_console(atlas: &Scene, borea: &Scene, pupil: Uuid, looks_on
     assert_eq!(status, 403, "who may look may not type: {body}");
 }
 
+/// The events for a token of the group `class`, once both machines have told which instances it has.
+fn events(scene: &Scene, token: &str) -> impl Iterator<Item = PoolEvent> + use<> {
+    let mut way = UnixStream::connect(scene.machine.run_path("host-runner/pool.sock")).expect("a way");
+    write!(
+        way,
+        "GET /v1/events HTTP/1.0\r\nAuthorization: Bearer {token}\r\n\r\n"
+    )
+    .expect("asked");
+    let began = std::time::Instant::now();
+    let mut events = BufReader::new(way).lines().filter_map(move |line| {
+        assert!(began.elapsed() < BOOT_DEADLINE, "the stream goes on and on");
+        let line = line.expect("a line");
+        Some(serde_json::from_str::<PoolEvent>(line.strip_prefix("data: ")?).expect("an event"))
+    });
+    let heard = events.by_ref().filter_map(|event| match event.body {
+        PoolEventBody::MachineHeard { instances } => Some(instances),
+        _ => None,
+    });
+    let names: Vec<String> = heard.take(2).flatten().map(|one| one.spec.name).collect();
+    assert_eq!(names, ["pupil-1"]);
+    events
+}
+
+/// However a request is written that a machine would take.
+async fn makes_nothing_outside_its_group(scene: &Scene) {
+    let token = token(scene, &[TokenRight::Change], &["class"]).await;
+    let for_service = format!(r#","placement":{{"group":"class","service":"{}"}}"#, Uuid::nil());
+    for (end, more) in [
+        ("", ""),
+        ("/", ""),
+        ("", r#","vcpus":"1""#),
+        ("", r#","ports":null"#),
+        ("", &for_service),
+    ] {
+        let path = format!("/v1/instances/{}{end}", Uuid::now_v7());
+        let body = format!(r#"{{"spec":{{"name":"stray","image":"tiny-linux"{more}}}}}"#);
+        let (status, said) = ask(scene, Some(&token.secret), "PUT", &path, &body);
+        assert_eq!(status, 403, "{path} {body}: {said}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn who_has_a_token_reaches_all_machines_through_one_and_does_what_it_allows() {
     let (atlas, borea) = (Scene::new(), Scene::new());
@@ -134,15 +175,14 @@ async fn who_has_a_token_reaches_all_machines_through_one_and_does_what_it_allow
     assert_eq!(status, 400, "a slip is no wish for all: {body}");
 
     reaches_its_console(&atlas, &borea, pupil, &limited.secret).await;
+    makes_nothing_outside_its_group(&borea).await;
 
+    let mut events = events(&borea, &limited.secret);
     let stop = format!("/v1/instances/{pupil}/stop");
     let (status, body) = ask(&borea, shown, "POST", &stop, r#"{"mode":"force"}"#);
     assert_eq!(status, 202, "{body}");
-    let stopped = wait_until_async("it stops on the other machine", BOOT_DEADLINE, async || {
-        let seen = atlas.client.instance(&atlas.context, pupil).await.ok()?;
-        (seen.state == RunState::Stopped).then_some(())
-    });
-    stopped.await.expect("it stops");
+    let stopped = events.find(|event| matches!(&event.body, PoolEventBody::InstanceChanged { instance } if instance.state == RunState::Stopped));
+    assert_eq!(stopped.expect("it stops").machine, atlas.facts().await.id);
     let (status, body) = ask(&borea, shown, "DELETE", &format!("/v1/instances/{pupil}"), "");
     let refused: Value = serde_json::from_str(&body).expect("an error");
     assert_eq!(
@@ -199,4 +239,8 @@ async fn who_has_a_token_reaches_all_machines_through_one_and_does_what_it_allow
         (ask(&borea, shown, "GET", "/v1/machines", "").0 == 401).then_some(())
     });
     gone.await.expect("it does");
+    assert!(
+        events.all(|event| !format!("{event:?}").contains("built")),
+        "its stream ends with it"
+    );
 }

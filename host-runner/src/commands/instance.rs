@@ -133,7 +133,11 @@ fn reached_at(instance: &Instance) -> String {
     let own = instance.address.map(|address| address.to_string());
     let ports = instance.ports.iter().map(|port| {
         let place = if port.open { "*" } else { "127.0.0.1" };
-        format!("{place}:{} → {}", port.host, port.guest)
+        let pool = port
+            .pool
+            .map(|port| format!(" and pool:{port}"))
+            .unwrap_or_default();
+        format!("{place}:{}{pool} → {}", port.host, port.guest)
     });
     own.into_iter().chain(ports).collect::<Vec<_>>().join(", ")
 }

@@ -65,6 +65,7 @@ pub fn choose_ports(
             guest,
             host: address.port(),
             open,
+            pool: None,
         });
         held.push(listener);
     }

@@ -96,6 +96,7 @@ impl HostProbe {
             links: None,
             failover: None,
             door: None,
+            pool_address: None,
             services: Vec::new(),
             health: None,
             addresses: own_addresses().into_iter().map(|own| own.address).collect(),

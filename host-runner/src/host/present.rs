@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use api::{
-    ApiError, ErrorCode, EventBody, Health, HostDoor, HostFacts, HostFailover, HostLinks, Notifications,
-    PoolIdentity, PoolMember, ServiceState,
+    ApiError, ErrorCode, EventBody, Health, HostDoor, HostFacts, HostFailover, HostLinks, HostPoolAddress,
+    Notifications, PoolIdentity, PoolMember, ServiceState,
 };
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
@@ -184,6 +184,14 @@ impl PresentFacts {
         });
     }
 
+    /// Shows the machine's part in keeping the pool's address, and tells everybody where that has changed.
+    pub fn show_pool_address(&self, pool_address: Option<HostPoolAddress>) {
+        self.show(|latest| HostFacts {
+            pool_address,
+            ..latest.clone()
+        });
+    }
+
     /// Shows how the machine is a door, and tells everybody where that has changed.
     pub fn show_door(&self, door: Option<HostDoor>) {
         self.show(|latest| HostFacts {
@@ -233,6 +241,7 @@ impl PresentFacts {
             failover: latest.failover.clone(),
             services: latest.services.clone(),
             door: latest.door.clone(),
+            pool_address: latest.pool_address.clone(),
             ..seen
         });
     }

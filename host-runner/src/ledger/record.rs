@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use api::{
     ApiError, DiskSnapshot, DiskSpec, EngineChoice, Failure, FirstBootProgress, Instance, InstanceCopy,
-    InstanceMove, InstanceSpec, InstanceUsage, KeepCopy, Mib, MoveStep, Progress, PublishedPort, Recovered,
-    RunState, StopInstance, Timestamp,
+    InstanceMove, InstanceSpec, InstanceUsage, KeepCopy, Mib, MoveStep, PoolPort, Progress, PublishedPort,
+    Recovered, RunState, StopInstance, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -211,6 +211,19 @@ pub struct Launch {
     pub power_cut_after_ms: Option<u32>,
     /// Whether the guest is known to be gone. Until then its memory counts as promised.
     pub ended: bool,
+}
+
+impl Launch {
+    /// The ports of the pool's address that are the instance's, also while it is stopped.
+    pub fn pool_ports(&self) -> Vec<PoolPort> {
+        let of = |port: &PublishedPort| {
+            Some(PoolPort {
+                pool: port.pool?,
+                guest: port.guest,
+            })
+        };
+        self.ports.iter().filter_map(of).collect()
+    }
 }
 
 /// A moment that an instance's disks can go back to, or will be able to.

@@ -28,7 +28,7 @@ const ROUTES: &str = "/proc/net/route";
 pub struct Other {
     /// Its key.
     pub key: Key,
-    /// Where it is looked for; `None` where that is not known, and it has to find this one.
+    /// Where it is looked for; with `None` that stays as it is, and a new one has to find this machine.
     pub place: Option<SocketAddr>,
     /// The networks whose packets come from it and go there, each with its bits.
     pub networks: Vec<(IpAddr, u8)>,

@@ -14,6 +14,7 @@ mod device;
 mod door;
 mod error;
 mod keys;
+mod pool_ports;
 mod search;
 mod talk;
 mod tls;
@@ -27,7 +28,7 @@ use std::time::{Duration, Instant};
 use api::client::Client;
 use api::{
     DoorPort, DoorPortState, HostLinks, LinkedMachine, MEMBER_ADDRESSES_MAX, MemberLink, Neighbour,
-    Neighbours, NetworkMode, POOL_TEXT_CHARS_MAX, PoolIdentity, PoolMember,
+    Neighbours, NetworkMode, POOL_TEXT_CHARS_MAX, PoolIdentity, PoolMember, SPEC_BOUNDS,
 };
 use axum::Router;
 use tokio::net::TcpListener;
@@ -374,6 +375,7 @@ impl Links {
                     && (instance.ipv6.is_none() || instance.ipv6 == range.ipv6(instance.address))
             };
             is_name(&instance.name)
+                && instance.ports.len() <= SPEC_BOUNDS.ports.max as usize
                 && range.is_some_and(has_right_address)
                 && addresses.insert(instance.address)
         });
@@ -452,6 +454,7 @@ fn neighbour(record: &Record) -> Option<Neighbour> {
         moves: record.intent.moves,
         service: record.spec.placement.service.filter(|_| record.serves()),
         revision: record.spec.placement.revision,
+        ports: record.launch.as_ref()?.pool_ports(),
     })
 }
 
@@ -552,8 +555,12 @@ impl Upkeep {
             end: Some(end),
             neighbours: neighbours.values().flatten().cloned().collect(),
             doors: self.links.ways_through_doors(&pool),
+            address: pool.upkeep.and_then(|upkeep| upkeep.address),
             ..beyond
         };
+        (self.links)
+            .number_pool_ports(beyond.address.is_some(), &beyond.neighbours)
+            .await;
         self.links.network.set_beyond(beyond).await?;
         device::make().await?;
         device::place(end).await?;
@@ -571,6 +578,7 @@ impl Upkeep {
         self.doors.clear();
         self.links.ways().clear();
         self.links.heard().clear();
+        self.links.number_pool_ports(false, &[]).await;
         device::remove().await?;
         self.links.network.set_beyond(beyond).await?;
         self.links.facts.show_links(None);
@@ -658,11 +666,20 @@ impl Upkeep {
             let networks = networks_of(range, there);
             let attempt = match seen.get(&key) {
                 // An agent that has just begun finds links as the one before has left them.
-                Some(seen) if leads_to(seen, &networks) => {
+                Some(seen) => {
+                    if !leads_to(seen, &networks) {
+                        // An instance has come or gone there. The link stays as it is: after a failover the pool's store has no other.
+                        let networks = networks.clone();
+                        changes.push(Change::Set(Other {
+                            key,
+                            place: None,
+                            networks,
+                        }));
+                    }
                     peer.search.note(seen.rx_bytes, now);
                     peer.search.next(now)
                 }
-                _ => Some(0),
+                None => Some(0),
             };
             if let Some(attempt) = attempt {
                 attempts.push(Attempt {

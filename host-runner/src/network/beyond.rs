@@ -15,6 +15,8 @@ pub struct Beyond {
     pub neighbours: Vec<Neighbour>,
     /// Addresses of the pool's other machines, which no instance reaches.
     pub machines: BTreeSet<Ipv4Addr>,
+    /// The pool's address, which any of its machines may have.
+    pub address: Option<Ipv4Addr>,
     /// What the pool's doors to the Internet lead to, as far as it may be here.
     pub doors: Vec<DoorWay>,
     /// The first addresses of the IPv6 networks that those are in. No instance reaches anything there: machines change their addresses by the day.

@@ -34,7 +34,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use api::{EngineKind, PoolIdentity, PublishedPort, Timestamp};
+use api::{EngineKind, PoolIdentity, PoolPort, PublishedPort, Timestamp};
 use tokio::sync::Notify;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
@@ -91,6 +91,8 @@ struct Card {
     is_expected: bool,
     /// The ports that the machine publishes for it.
     ports: Vec<PublishedPort>,
+    /// The ports of the pool's address that are its instance's.
+    pool_ports: Vec<PoolPort>,
     /// Its instance's card on the machine's own network.
     lan: Option<LanCard>,
     /// Whether it works for a service: then the pool's other machines reach its published ports.
@@ -115,6 +117,7 @@ impl Card {
             is_cut: is_cut && launch.has_port && !launch.ended,
             is_expected: record.is_expected(),
             ports: if is_up { launch.ports.clone() } else { Vec::new() },
+            pool_ports: if is_cut { Vec::new() } else { launch.pool_ports() },
             lan: lan_card(record),
             is_member: record.spec.placement.service.is_some(),
         })
@@ -195,6 +198,11 @@ impl Plan {
 
     fn has_guests(&self) -> bool {
         self.up().next().is_some()
+    }
+
+    /// Whether packets pass through the machine.
+    fn forwards(&self) -> bool {
+        self.has_guests() || self.beyond.address.is_some()
     }
 
     fn has_ipv6(&self) -> bool {
@@ -434,8 +442,8 @@ impl PoolNetwork {
             !is_closed
                 && (plan.lan_cards().is_empty()
                     || (plan.lan_cards().into_iter().all(lan::is_connected) && lan::is_joined().await))
-                && (!plan.has_guests()
-                    || (names::serves(&self.folder, &plan.cards) && port::forwards(plan.has_ipv6())))
+                && (!plan.has_guests() || names::serves(&self.folder, &plan.cards))
+                && (!plan.forwards() || port::forwards(plan.has_ipv6()))
         };
         walls::are_up().await && (!closer || all.await)
     }
@@ -457,8 +465,10 @@ impl PoolNetwork {
             walls::remove().await?;
         }
         lan::settle(&plan.lan_cards()).await?;
-        if plan.has_guests() {
+        if plan.forwards() {
             port::forward(plan.has_ipv6())?;
+        }
+        if plan.has_guests() {
             names::serve(&self.folder, &plan.cards, &plan.beyond.neighbours).await?;
         } else {
             names::stop(&self.folder).await;

@@ -291,6 +291,7 @@ mod tests {
             moves: 0,
             service: None,
             revision: 0,
+            ports: Vec::new(),
         };
         let own = Card {
             instance: Uuid::nil(),
@@ -304,6 +305,7 @@ mod tests {
             is_cut: false,
             is_expected: false,
             ports: Vec::new(),
+            pool_ports: Vec::new(),
             lan: None,
             is_member: false,
         };

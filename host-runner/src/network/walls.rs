@@ -8,7 +8,7 @@ use std::fmt::{Display, Write as _};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::{Mutex, PoisonError};
 
-use api::{Neighbour, PublishedPort, Timestamp};
+use api::{Neighbour, PoolPort, PublishedPort, Timestamp};
 use uuid::Uuid;
 
 use super::address::{LINK, MACHINE6, NETWORK6, PORTS, doors, first6, links, network};
@@ -44,7 +44,9 @@ pub async fn try_out() -> Result<(), NetworkError> {
             guest: 1,
             host: 1,
             open: false,
+            pool: None,
         }],
+        pool_ports: Vec::new(),
         lan: None,
         is_member: false,
     };
@@ -58,6 +60,7 @@ pub async fn try_out() -> Result<(), NetworkError> {
         moves: 0,
         service: None,
         revision: 0,
+        ports: Vec::new(),
     };
     let plan = Plan {
         cards: vec![sample.clone()],
@@ -69,6 +72,7 @@ pub async fn try_out() -> Result<(), NetworkError> {
                 port: 1,
             }),
             neighbours: vec![neighbour],
+            address: Some(Ipv4Addr::new(192, 0, 2, 2)),
             machines: BTreeSet::from([Ipv4Addr::new(192, 0, 2, 1)]),
             doors: vec![DoorWay {
                 door: Ipv4Addr::new(10, 0, 0, 2),
@@ -126,7 +130,8 @@ fn rules(plan: &Plan) -> String {
     };
     let neighbours = neighbours("ip", plan, |card| Some(card.address), |other| Some(other.address))
         + &neighbours("ip6", plan, |card| card.ipv6, |other| other.ipv6);
-    let members = members(plan);
+    let members = from_machines(plan);
+    let [to_pool, from_pool] = at_pool_address(plan);
     let LinkRules {
         from_doors,
         machines,
@@ -172,14 +177,14 @@ table inet millpond {{
   }}
   chain open {{
     type nat hook prerouting priority dstnat; policy accept;
-{open}  }}
+{to_pool}{open}  }}
   chain published {{
     type nat hook output priority -100; policy accept;
-{published}  }}
+{to_pool}{published}  }}
   chain ways_out {{
     type nat hook postrouting priority srcnat; policy accept;
     ip saddr 127.0.0.0/8 oifname "{PORTS}*" masquerade
-{ways_out}  }}
+{from_pool}{ways_out}  }}
 }}
 "#
     )
@@ -208,6 +213,38 @@ fn published(plan: &Plan) -> [String; 2] {
         }
     }
     [published, open]
+}
+
+/// Where the ports of the pool's address lead, and under which address. Every machine is ready to have it.
+///
+/// Visitors go on under this machine's address on the links: so the answers come back here from wherever the instance runs, also after it has moved.
+fn at_pool_address(plan: &Plan) -> [String; 2] {
+    let (Some(address), Some(end)) = (plan.beyond.address, plan.beyond.end) else {
+        return Default::default();
+    };
+    let others = plan.beyond.neighbours.iter();
+    let others = others.map(|other| ((other.created_at, other.id), (other.address, &other.ports)));
+    let own = plan.cards.iter().filter(|card| !card.pool_ports.is_empty());
+    let own = own.map(|card| ((card.created_at, card.instance), (card.address, &card.pool_ports)));
+    // The oldest first, as that keeps a number which two have.
+    let all: BTreeMap<_, _> = others.chain(own).collect();
+    let mut leads = String::new();
+    for (instance, ports) in all.into_values() {
+        for PoolPort { pool, guest } in ports {
+            // Writing to a String cannot fail.
+            let _ = writeln!(
+                leads,
+                "    ip daddr {address} tcp dport {pool} dnat ip to {instance}:{guest}"
+            );
+        }
+    }
+    // Not on to what the machine that has it publishes under the same number: that would be somebody else tomorrow.
+    let _ = writeln!(leads, "    ip daddr {address} accept");
+    let under = format!(
+        "    ct status dnat ct original ip daddr {address} snat ip to {}\n",
+        end.address
+    );
+    [leads, under]
 }
 
 /// What is at doors' ports leads to those who are behind them, if they are here. Everything else that a door sends is dropped.
@@ -296,14 +333,18 @@ fn neighbours<A: Copy + Display + Ord>(
     rules
 }
 
-/// What works for a service is given its work by every machine.
-fn members(plan: &Plan) -> String {
+/// What works for a service is given its work by every machine, and so is what the pool's address leads to.
+fn from_machines(plan: &Plan) -> String {
     let Some(end) = plan.beyond.end else {
         return String::new();
     };
     let (machines, mut rules) = (format!("{}/24", links(end.address)), String::new());
-    for card in plan.up().filter(|card| card.is_member) {
-        for port in &card.ports {
+    for card in plan.up() {
+        for port in card
+            .ports
+            .iter()
+            .filter(|port| card.is_member || port.pool.is_some())
+        {
             // Writing to a String cannot fail.
             let _ = writeln!(
                 rules,
@@ -335,8 +376,11 @@ fn link_rules(beyond: &Beyond) -> LinkRules {
             "    # Beyond this machine they would come from its own address.\n    ip daddr {{ {machines} }} drop\n"
         );
     }
+    // Writing to a String cannot fail.
+    if let Some(address) = beyond.address {
+        let _ = writeln!(rules.machines, "    ip daddr {address} drop");
+    }
     for network in &beyond.networks {
-        // Writing to a String cannot fail.
         let _ = writeln!(rules.machines, "    ip6 daddr {network}/{NETWORK6} drop");
     }
     let Some(LinkEnd { address, ipv6, port }) = beyond.end else {
@@ -402,7 +446,9 @@ mod tests {
                 guest: 80,
                 host: 20_000 + u16::from(last),
                 open: false,
+                pool: None,
             }],
+            pool_ports: Vec::new(),
             lan: None,
             is_member: false,
         }
@@ -460,6 +506,7 @@ mod tests {
             moves: 0,
             service: None,
             revision: 0,
+            ports: Vec::new(),
         };
         let rules = rules(&Plan {
             cards: vec![card(1, Some("web")), card(2, Some("web")), card(3, None)],
@@ -471,6 +518,7 @@ mod tests {
                     port: 7766,
                 }),
                 neighbours: vec![neighbour(1, Some("web")), neighbour(2, Some("db"))],
+                address: None,
                 machines: BTreeSet::from([Ipv4Addr::new(192, 0, 2, 7)]),
                 doors: [(443, 1, 80), (444, 9, 80)]
                     .map(|(port, instance, guest)| DoorWay {

@@ -261,7 +261,7 @@ async fn write_down(
     let had = record.launch.as_ref().and_then(|launch| launch.address);
     // One that comes while it runs has started long ago, and one that remembers has come as far as it had.
     let goes_on = record.launch.as_ref().filter(|_| order.goes_on);
-    let launch = Launch {
+    let mut launch = Launch {
         run,
         boot_id: world.boot_id.clone(),
         engine: choice.clone(),
@@ -291,6 +291,12 @@ async fn write_down(
             is_asked_for = intent.wanted_running && intent.run == run && !intent.deleting;
             if !is_asked_for {
                 return;
+            }
+            for port in launch.ports.iter_mut().filter(|port| port.open) {
+                let before = ports_before(record)
+                    .iter()
+                    .find(|before| before.guest == port.guest);
+                port.pool = before.and_then(|before| before.pool);
             }
             record.launch = Some(launch);
             if !order.hardware.is_null() {

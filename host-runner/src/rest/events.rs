@@ -22,7 +22,7 @@ use super::{Api, STREAMS_MAX};
 use crate::events::{Entry, EventLog, EventsLost};
 
 /// Comments on a quiet stream, so that both ends notice a dead peer.
-const KEEP_ALIVE: Duration = Duration::from_secs(5);
+pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 /// Where to resume.
 #[derive(Debug, Deserialize)]
@@ -73,9 +73,7 @@ pub async fn stream(
             .parse::<EventCursor>()
             .map_err(|error| malformed(error.to_string()))?,
     };
-    let place = Arc::clone(&api.streams)
-        .try_acquire_owned()
-        .map_err(|_| too_many())?;
+    let place = take_place(&api)?;
     let wake_up = api.events.wake_up();
     // Refused here, where it can still be an answer.
     let pending = api.events.read(cursor)?.into();
@@ -104,6 +102,13 @@ fn malformed(message: String) -> Failure {
     ApiError::new(ErrorCode::MalformedRequest, message)
         .with("field", "after")
         .into()
+}
+
+/// One of the places for streams, until it is dropped.
+pub(super) fn take_place(api: &Api) -> Result<OwnedSemaphorePermit, Failure> {
+    Arc::clone(&api.streams)
+        .try_acquire_owned()
+        .map_err(|_| too_many())
 }
 
 fn too_many() -> Failure {

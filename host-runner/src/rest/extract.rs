@@ -85,16 +85,18 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
     type Rejection = Failure;
 
     async fn from_request(request: Request, _: &S) -> Result<Self, Failure> {
-        let bytes = read_body(request, BODY_BYTES_MAX).await?;
-        let text: &[u8] = if bytes.trim_ascii().is_empty() {
-            b"{}"
-        } else {
-            &bytes
-        };
-        strict::from_slice(text)
-            .map(Self)
-            .map_err(|error| malformed(error).into())
+        read_json(&read_body(request, BODY_BYTES_MAX).await?).map(Self)
     }
+}
+
+/// What a [`JsonBody`] of these bytes has.
+pub fn read_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Failure> {
+    let text = if bytes.trim_ascii().is_empty() {
+        b"{}"
+    } else {
+        bytes
+    };
+    strict::from_slice(text).map_err(|error| malformed(error).into())
 }
 
 /// A piece of a file, of at most [`PIECE_BYTES_MAX`].

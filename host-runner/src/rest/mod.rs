@@ -116,6 +116,16 @@ pub struct Api {
     pub cancel: CancellationToken,
 }
 
+impl Api {
+    /// The same with places for streams of its own: whoever has a token takes none from those who manage the machine.
+    fn with_own_streams(&self) -> Self {
+        Self {
+            streams: Arc::new(Semaphore::new(usize::from(STREAMS_MAX))),
+            ..self.clone()
+        }
+    }
+}
+
 /// Each endpoint, registered once: for the router and for the contract's document.
 fn endpoints() -> OpenApiRouter<Api> {
     openapi::begun()
@@ -184,8 +194,8 @@ pub fn router(api: Api) -> Router {
 }
 
 /// What linked machines may ask for.
-pub fn router_for_links(api: Api) -> Router {
-    let endpoints = OpenApiRouter::new()
+fn endpoints_for_links() -> OpenApiRouter<Api> {
+    OpenApiRouter::new()
         .routes(routes!(link::neighbours))
         .routes(routes!(copies::offer, copies::here, copies::remove))
         .routes(routes!(copies::take))
@@ -210,15 +220,22 @@ pub fn router_for_links(api: Api) -> Router {
         .routes(routes!(services::list))
         .routes(routes!(services::set, services::scale, services::end))
         .routes(routes!(services::add_member, services::remove_member))
-        .routes(routes!(power::sleep));
+        .routes(routes!(copies::keep, copies::end))
+        .routes(routes!(events::stream))
+        .routes(routes!(power::sleep))
+}
+
+/// Answers linked machines.
+pub fn router_for_links(api: Api) -> Router {
     // What restic sends and reads takes its time, and is no JSON.
-    let served = served(endpoints, api.clone()).layer(from_fn(whole_pool::name_caller));
+    let served =
+        served(endpoints_for_links(), api.with_own_streams()).layer(from_fn(whole_pool::name_caller));
     held_backups::repositories(api).fallback_service(served)
 }
 
 /// What who has a token may ask for, of all machines of the pool.
 pub fn router_for_tokens(api: Api) -> Router {
-    whole_pool::router(api.clone(), router_for_links(api))
+    whole_pool::router(api.with_own_streams(), router_for_links(api))
 }
 
 fn served(endpoints: OpenApiRouter<Api>, api: Api) -> Router {

@@ -56,7 +56,7 @@ pub(super) fn begun() -> OpenApiRouter<Api> {
     OpenApiRouter::with_openapi(Information::openapi())
 }
 
-static DOCUMENT: LazyLock<Document> = LazyLock::new(|| {
+pub(super) static DOCUMENT: LazyLock<Document> = LazyLock::new(|| {
     let mut document = super::endpoints().into_openapi();
     let schemas = document
         .components

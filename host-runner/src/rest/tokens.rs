@@ -103,7 +103,7 @@ pub async fn set_upkeep(
     State(api): State<Api>,
     JsonBody(asked): JsonBody<SetUpkeep>,
 ) -> Result<Answer<PoolIdentity>, Failure> {
-    Ok(Answer(api.upkeep.set(&asked)?))
+    Ok(Answer(api.upkeep.set(&asked).await?))
 }
 
 fn check(asked: &CreateToken) -> Result<(), Failure> {

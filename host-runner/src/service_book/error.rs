@@ -57,12 +57,12 @@ pub enum ServiceError {
     /// There is no such service.
     #[error("the pool has no such service")]
     NotFound,
-    /// Its port is another service's.
+    /// Its port is another service's, or an instance's.
     #[error("port {port} is that of {holder}")]
     PortOfOther {
         /// The port.
         port: u16,
-        /// The other service.
+        /// Whose it is.
         holder: String,
     },
     /// Another program has its port.

@@ -1,4 +1,4 @@
-//! One address at which the pool's services are found, on whichever machine is there: keepalived moves it.
+//! One address at which the pool's services and open ports are found, on whichever machine is there: keepalived moves it.
 //!
 //! The machines that have a card in its network agree on who has it by VRRP, each telling the others straight, so that no switch has to pass anything on to all. Source:
 //! keepalived.conf(5); RFC 5798.
@@ -66,8 +66,12 @@ pub fn cards() -> Vec<Card> {
     cards.collect()
 }
 
-/// This machine's seat; `None` where none of its cards is in the address's network.
+/// This machine's seat; `None` where none of its cards is in the address's network, or it is not linked with the others.
 pub fn seat(address: Ipv4Addr, cards: &[Card], pool: &PoolIdentity, here: Uuid) -> Option<Seat> {
+    // The linked ones would never hear of it, and have the address, too.
+    if pool.member(here)?.link.is_none() && pool.present().count() > 1 {
+        return None;
+    }
     let near = |card: &&Card| {
         let own = OwnAddress {
             address: card.address.into(),
@@ -101,6 +105,12 @@ pub fn seat(address: Ipv4Addr, cards: &[Card], pool: &PoolIdentity, here: Uuid) 
 }
 
 impl Seat {
+    /// Whether this machine has the address now.
+    pub fn is_held(&self) -> bool {
+        let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
+        interfaces.iter().any(|interface| interface.ip() == self.address)
+    }
+
     /// What keepalived is told. All of it are numbers, and a name that the kernel has given.
     fn told(&self) -> String {
         let Self {
@@ -155,7 +165,7 @@ impl PoolAddress {
     ///
     /// # Errors
     /// keepalived cannot be had, or does not start.
-    pub async fn keep(&self, seat: Option<Seat>) -> Result<(), ServiceError> {
+    pub async fn keep(&self, seat: Option<&Seat>) -> Result<(), ServiceError> {
         let Some(seat) = seat else {
             self.daemon().end().await;
             return Ok(());
@@ -279,5 +289,16 @@ mod tests {
         let cards = [card("eth0", [192, 168, 2, 2])];
         let address = Ipv4Addr::new(192, 168, 1, 200);
         assert_eq!(seat(address, &cards, &pool(), Uuid::from_u128(2)), None);
+    }
+
+    #[test]
+    fn nor_does_one_that_is_not_linked() {
+        let (pool, here) = (pool(), Uuid::from_u128(2));
+        let pool = pool.changed(PoolMember {
+            link: None,
+            ..pool.member(here).unwrap().clone()
+        });
+        let cards = [card("eth0", [192, 168, 1, 2])];
+        assert_eq!(seat(Ipv4Addr::new(192, 168, 1, 200), &cards, &pool, here), None);
     }
 }

@@ -18,8 +18,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use api::{
-    ApiError, DoorPortState, ErrorCode, InstanceSpec, Mib, SERVICES_MAX, Service, ServiceChange,
-    ServiceMember, ServiceRevision, ServiceScale, ServiceSpec, ServiceState, SetService,
+    ApiError, DoorPortState, ErrorCode, HostPoolAddress, InstanceSpec, Mib, SERVICES_MAX, Service,
+    ServiceChange, ServiceMember, ServiceRevision, ServiceScale, ServiceSpec, ServiceState, SetService,
 };
 use jiff::tz::TimeZone;
 use tokio_util::sync::CancellationToken;
@@ -164,6 +164,9 @@ impl Services {
             let holder = other.spec.name.clone();
             return Err(ServiceError::PortOfOther { port, holder });
         }
+        if let Some(holder) = self.links.behind_pool_port(port) {
+            return Err(ServiceError::PortOfOther { port, holder });
+        }
         let has_port = held.is_some_and(|held| held.spec.port == port);
         if !has_port && TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).is_err() {
             return Err(ServiceError::PortTaken { port });
@@ -238,7 +241,7 @@ impl Services {
         let (services, doors) = (self.list(), doors(self.links.ports_of_door()));
         if services.is_empty() && doors.is_empty() {
             self.balancer.end().await;
-            self.keep_address(false).await.unwrap_or_default();
+            self.keep_address(None).await;
             self.facts.show_services(Vec::new());
             return;
         }
@@ -249,14 +252,7 @@ impl Services {
             Ok(()) => self.balancer.serve(backends).await,
             Err(error) => Err(error.into()),
         };
-        let served = match served {
-            // Whoever has the address has the work: one that cannot serve is to have neither.
-            Ok(refused) => self.keep_address(true).await.map(|()| refused),
-            Err(error) => {
-                self.keep_address(false).await.unwrap_or_default();
-                Err(error)
-            }
-        };
+        self.keep_address(served.as_ref().err()).await;
         let answering = self.balancer.answering().await;
         let ports = doors.iter().map(|door| {
             let state = DoorPortState {
@@ -299,14 +295,20 @@ impl Services {
         self.facts.show_services(services.iter().map(state).collect());
     }
 
-    /// Has this machine take part in having the pool's address, where there is one, or not.
-    async fn keep_address(&self, serves: bool) -> Result<(), ServiceError> {
-        let pool = self.facts.pool().ok();
-        let seat = pool.filter(|_| serves).and_then(|pool| {
-            let address = pool.upkeep?.address?;
-            seat(address, &cards(), &pool, self.facts.now().id)
-        });
-        self.address.keep(seat).await
+    /// Has this machine take part in having the pool's address, where there is one. Whoever has the address has the work: a machine that is `unable` to serve
+    /// has neither.
+    async fn keep_address(&self, unable: Option<&ServiceError>) {
+        let facts = self.facts.now();
+        let address = facts.pool.as_ref().and_then(|pool| pool.upkeep?.address);
+        let seat = address.and_then(|address| seat(address, &cards(), &self.facts.pool().ok()?, facts.id));
+        let kept = self
+            .address
+            .keep(seat.as_ref().filter(|_| unable.is_none()))
+            .await;
+        self.facts.show_pool_address(seat.map(|seat| HostPoolAddress {
+            is_here: seat.is_held(),
+            trouble: unable.or(kept.as_ref().err()).map(ToString::to_string),
+        }));
     }
 
     /// Without those members that have never answered yet.

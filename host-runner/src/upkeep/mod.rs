@@ -3,11 +3,11 @@
 //! One machine looks after it: the first whose agent answers. It remembers how busy all of them [were](loads), has the planner say what would be better, and the
 //! [controller](crate::controller) carry it out, where people see each move with its reason, and can take it back.
 
+mod address;
 mod loads;
 mod power;
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use uuid::Uuid;
 use self::loads::Loads;
 use self::power::Power;
 use crate::controller::Controller;
-use crate::host::PresentFacts;
+use crate::host::{HostError, PresentFacts};
 use crate::ledger::now;
 use crate::pool_view::{PoolView, inventory};
 use crate::sleepers;
@@ -56,12 +56,15 @@ impl Upkeep {
     /// Says what the pool does by itself; what is not said stays. The other machines hear of it from this one.
     ///
     /// # Errors
-    /// An address is none, or it cannot be written down.
-    pub fn set(&self, asked: &SetUpkeep) -> Result<PoolIdentity, ApiError> {
+    /// An address is none or somebody's, or it cannot be written down.
+    pub async fn set(&self, asked: &SetUpkeep) -> Result<PoolIdentity, ApiError> {
+        let unsound = |error: HostError| ApiError::new(ErrorCode::Internal, error.to_string());
         let address = match asked.address.as_deref().map(str::trim) {
             None => None,
             Some("") => Some(None),
-            Some(text) => Some(Some(address(text)?)),
+            Some(text) => Some(Some(
+                address::free(text, &self.facts.pool().map_err(unsound)?).await?,
+            )),
         };
         let changed = self.facts.change_pool(|known| {
             let before = known.upkeep.unwrap_or_default();
@@ -82,7 +85,7 @@ impl Upkeep {
                 ..known.clone()
             }
         });
-        changed.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))
+        changed.map_err(unsound)
     }
 
     /// Looks after the pool, until `cancel`.
@@ -180,21 +183,6 @@ struct Known {
     loads: Loads,
     /// The machines as they were last heard, by their ids.
     heard: BTreeMap<Uuid, Snapshot>,
-}
-
-/// An address that a machine can have beside its own.
-fn address(text: &str) -> Result<Ipv4Addr, ApiError> {
-    let parsed = text.parse::<Ipv4Addr>().ok();
-    let usable = parsed.filter(|address| {
-        !address.is_loopback()
-            && !address.is_unspecified()
-            && !address.is_multicast()
-            && !address.is_broadcast()
-    });
-    usable.ok_or_else(|| {
-        let message = "a free address of your network, such as 192.168.1.200";
-        ApiError::new(ErrorCode::OutOfRange, message).with("field", "address")
-    })
 }
 
 /// Whether a plan is carried out somewhere, or was a moment ago, or something moves anyway.

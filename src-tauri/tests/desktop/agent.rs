@@ -97,6 +97,7 @@ pub fn facts(name: &str, number: u128) -> HostFacts {
         links: None,
         failover: None,
         door: None,
+        pool_address: None,
         services: Vec::new(),
         addresses: Vec::new(),
         health: None,

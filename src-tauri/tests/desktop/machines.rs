@@ -606,6 +606,7 @@ async fn a_published_port_of_another_machine_is_reached_from_this_computer() {
         guest: 80,
         host,
         open: false,
+        pool: None,
     }];
     boreas.emit(EventBody::InstanceChanged { instance: running });
     bench
@@ -650,6 +651,7 @@ async fn an_instance_that_goes_back_to_the_start_keeps_its_name_its_place_and_it
         guest: 80,
         host: 20_080,
         open: false,
+        pool: None,
     }];
     bench.agent.emit(EventBody::InstanceChanged { instance: running });
     bench

@@ -55,7 +55,8 @@ const OpenToInternet = lazy(async () => ({ default: (await import('../features/d
 const ScaleService = lazy(async () => ({ default: (await import('../features/services/ScaleService')).ScaleService }));
 const BusyHours = lazy(async () => ({ default: (await import('../features/services/BusyHours')).BusyHours }));
 const Certificate = lazy(async () => ({ default: (await import('../features/services/Certificate')).Certificate }));
-const PoolAddress = lazy(async () => ({ default: (await import('../features/services/PoolAddress')).PoolAddress }));
+const PoolAddress = lazy(async () => ({ default: (await import('../features/address/PoolAddress')).PoolAddress }));
+const SetAddress = lazy(async () => ({ default: (await import('../features/address/SetAddress')).SetAddress }));
 const EndService = lazy(async () => ({ default: (await import('../features/services/EndService')).EndService }));
 const RollOut = lazy(async () => ({ default: (await import('../features/services/RollOut')).RollOut }));
 const MakeService = lazy(async () => ({ default: (await import('../features/services/MakeService')).MakeService }));
@@ -162,6 +163,7 @@ function SidePanel() {
             />
           )}
           {selection.kind === 'pool' && <PoolLinks />}
+          {selection.kind === 'pool' && <PoolAddress />}
           {selection.kind === 'pool' && <PoolFailover />}
           {selection.kind === 'pool' && <PoolPlans />}
           {selection.kind === 'pool' && <Keys />}
@@ -248,7 +250,7 @@ function Dialogs() {
     case 'busy_hours':
       return <BusyHours key={dialog.id} id={dialog.id} />;
     case 'pool_address':
-      return <PoolAddress />;
+      return <SetAddress />;
     case 'end_service':
       return <EndService key={dialog.id} id={dialog.id} />;
     case 'roll_out':

@@ -135,8 +135,8 @@ it('ends after a question alone, and is not emptied by deleting its members', as
 
 it('has all services at one address, whichever machines are there', async () => {
   const { user, platform } = await serving();
-  await user.click(screen.getByRole('button', { name: 'One address…' }));
-  const dialog = await screen.findByRole('dialog', { name: 'One address for all services?' });
+  await user.click(await screen.findByRole('button', { name: 'One address…' }));
+  const dialog = await screen.findByRole('dialog', { name: 'One address for the whole pool?' });
   const address = within(dialog).getByLabelText('Address');
   await user.type(address, 'atlas');
   expect(address).toBeInvalid();

@@ -24,7 +24,7 @@ it('one that is off has the numbers that it asks for', () => {
 it('no number is promised that another server has there', () => {
   const ports = [{ guest: 80, host: 80, open: true }];
   const held = new Map([[there.id, [{ ...web, id: 'other', ports }]]]);
-  expect(reachedAt({ instances: held }, { ...web, ports }, there)).toEqual(['192.168.50.12']);
+  expect(reachedAt({ ...pool, instances: held }, { ...web, ports }, there)).toEqual(['192.168.50.12']);
 });
 
 const at = (open: readonly number[], more: object = {}, on = pool) => {
@@ -43,4 +43,17 @@ it('a member is found at its service’s address', () => {
   const service = [...serving.machines.values()].flatMap(({ host }) => host?.services ?? []).find(({ name }) => name === 'shop')?.id;
   const placement = { group: null, affinities: [], priority: 0, mobility: 'live', hint: null, pin: null, service };
   expect(at([], { placement }, serving)).toEqual(['https://192.168.50.12:8080']);
+});
+
+it('the pool’s address is named in the place of a machine’s, but only while a machine can have it', () => {
+  const upkeep = { generation: 1, balance: false, save_power: false, address: '192.168.50.250' };
+  const place = { id: 'pool', name: 'pond', revision: '', number: 2, upkeep };
+  const having = (more: object) => ({ ...pool, machines: new Map([[there.id, { ...there, host: { ...there.host, pool: place, ...more } }]]) });
+  const server = { ...web, ports: [{ guest: 80, host: 20_080, open: true, pool: 80 }] };
+  const kept = having({ pool_address: { is_here: true } });
+  expect(foundAt(kept, server, there)).toEqual(['http://192.168.50.250']);
+  expect(reachedAt(kept, server, there)).toEqual([]);
+  for (const unkept of [having({}), having({ pool_address: { is_here: false, trouble: 'no keepalived' } })]) {
+    expect(foundAt(unkept, server, there)).toEqual(['http://192.168.50.12:20080']);
+  }
 });

@@ -1,8 +1,9 @@
-import type { Instance, PoolMachine } from '../api/generated/contract';
+import type { Instance, PoolMachine, PublishedPort } from '../api/generated/contract';
+import { poolAddressOf } from './address';
 import { addressOf } from './naming';
 import { NO_INSTANCES, type Pool } from './pool';
 import { audienceOf, SSH_PORT } from './ports';
-import { poolAddressOf, servicesOf } from './services';
+import { servicesOf } from './services';
 
 type Served = Pick<Instance, 'id' | 'spec' | 'ports'>;
 
@@ -28,9 +29,17 @@ export function foundAt(pool: Pick<Pool, 'machines'>, instance: Instance, machin
   if (openPorts(instance).length === 0) return undefined;
   const user = spec.first_boot ? `${spec.first_boot.user}@` : '';
   const open = ports.filter((port) => port.open === true);
-  return open.map(({ guest, host }) =>
-    guest === SSH_PORT ? `ssh -p ${String(host)} ${user}${address}` : typed(address, host, PAGES[guest]),
-  );
+  return open.map((published) => {
+    const { host, port } = openAt(pool, published, machine);
+    return published.guest === SSH_PORT ? `ssh -p ${String(port)} ${user}${host}` : typed(host, port, PAGES[published.guest]);
+  });
+}
+
+/** Where others reach an open port: at the pool's address, which `stays` wherever its instance runs, or else at its machine's. */
+export function openAt(pool: Pick<Pool, 'machines'>, port: PublishedPort, machine: PoolMachine): { host: string; port: number; stays: boolean } {
+  const address = poolAddressOf(pool);
+  if (address !== undefined && port.pool !== undefined) return { host: address, port: port.pool, stays: true };
+  return { host: addressOf(machine) ?? machine.name, port: port.host, stays: false };
 }
 
 function typed(address: string, port: number, scheme: string | undefined): string {
@@ -40,9 +49,10 @@ function typed(address: string, port: number, scheme: string | undefined): strin
 
 /**
  * Where others of the office reach an instance once it is on a machine, such as `192.168.50.12:80`; none where nobody but its owner uses it, or where it has
- * an address of its own. A number that somebody else has there changes, so that the machine's address is all that is known.
+ * an address that stays, its own or the pool's. A number that somebody else has there changes, so that the machine's address is all that is known.
  */
-export function reachedAt(pool: Pick<Pool, 'instances'>, instance: Served, machine: PoolMachine): readonly string[] {
+export function reachedAt(pool: Pick<Pool, 'instances' | 'machines'>, instance: Served, machine: PoolMachine): readonly string[] {
+  if (poolAddressOf(pool) !== undefined) return [];
   const others = (pool.instances.get(machine.id) ?? NO_INSTANCES).filter(({ id }) => id !== instance.id);
   const taken = new Set(others.flatMap(({ ports }) => ports.map(({ host }) => host)));
   const address = addressOf(machine) ?? machine.name;

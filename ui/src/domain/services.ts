@@ -102,8 +102,3 @@ export function upkeepOf(pool: Pick<Pool, 'machines'>): PoolUpkeep | undefined {
   const told = [...pool.machines.values()].flatMap(({ host }) => host?.pool?.upkeep ?? []);
   return told.reduce<PoolUpkeep | undefined>((last, one) => (last && last.generation >= one.generation ? last : one), undefined);
 }
-
-/** The address at which all services are found, where there is one. */
-export function poolAddressOf(pool: Pick<Pool, 'machines'>): string | undefined {
-  return upkeepOf(pool)?.address;
-}

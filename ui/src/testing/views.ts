@@ -373,7 +373,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
     scene: 'serving',
     open: ({ session }) => dialog(session, { kind: 'scale_service', id: servicesOf(session.pool.getState().pool)[0]?.service.id ?? '' }),
   },
-  'one address for all services': { scene: 'serving', open: ({ session }) => dialog(session, { kind: 'pool_address' }) },
+  'one address for the pool': { scene: 'serving', open: ({ session }) => dialog(session, { kind: 'pool_address' }) },
   'end of a service': {
     scene: 'serving',
     open: ({ session }) => dialog(session, { kind: 'end_service', id: servicesOf(session.pool.getState().pool)[0]?.service.id ?? '' }),

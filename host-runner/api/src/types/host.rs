@@ -7,7 +7,8 @@ use uuid::Uuid;
 
 use super::later::each_known;
 use super::{
-    EngineKind, Health, HostDoor, HostFailover, HostLinks, Mib, PoolPlace, ServiceState, Storage, Timestamp,
+    EngineKind, Health, HostDoor, HostFailover, HostLinks, HostPoolAddress, Mib, PoolPlace, ServiceState,
+    Storage, Timestamp,
 };
 
 /// How instances on this machine reach the network.
@@ -161,6 +162,10 @@ pub struct HostFacts {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub door: Option<HostDoor>,
+    /// Its part in keeping the pool's address; absent where the pool has none, or the machine is in another network.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub pool_address: Option<HostPoolAddress>,
     /// How it is; absent from an older agent, and within its first moments.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]

@@ -530,6 +530,10 @@ pub struct PublishedPort {
     #[ts(as = "Option<bool>", optional)]
     #[schema(required = false)]
     pub open: bool,
+    /// The port of the pool's address that leads to it, on whichever machine the instance runs; absent where it is not open, or the pool has no address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub pool: Option<u16>,
 }
 
 /// What a running instance uses, sampled every two seconds.

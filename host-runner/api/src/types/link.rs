@@ -104,6 +104,19 @@ pub struct Neighbour {
     #[serde(default, skip_serializing_if = "is_zero")]
     #[schema(required = false)]
     pub revision: u32,
+    /// The ports of the pool's address that lead to it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub ports: Vec<PoolPort>,
+}
+
+/// A TCP port of the pool's address that leads to an instance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+pub struct PoolPort {
+    /// The port of the pool's address.
+    pub pool: u16,
+    /// The port in the guest.
+    pub guest: u16,
 }
 
 /// The parameters of `GET /v1/neighbours`.

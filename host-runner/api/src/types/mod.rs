@@ -61,7 +61,9 @@ pub use instance::{
     InstanceUsage, LanNetwork, NOTE_CHARS_MAX, NetworkLimit, NetworkSpec, PortRequest, Progress,
     PublishedPort, RestoreInstance, RunState, StopInstance, StopMode,
 };
-pub use link::{HostLinks, LinkHost, LinkedMachine, Neighbour, Neighbours, NeighboursQuery, PeerState};
+pub use link::{
+    HostLinks, LinkHost, LinkedMachine, Neighbour, Neighbours, NeighboursQuery, PeerState, PoolPort,
+};
 pub use log::{LogLevel, LogLine, LogQuery};
 pub use placement::Placement;
 pub use plan::{
@@ -70,9 +72,9 @@ pub use plan::{
 pub use planner::inventory::{Affinity, AffinityKind, AffinityTarget, Mobility};
 pub use planner::{EngineKind, ImageState, Mib};
 pub use pool::{
-    JoinPool, MEMBER_ADDRESSES_MAX, MemberAsleep, MemberLink, POOL_MEMBERS_MAX, POOL_NUMBER_MAX,
-    POOL_TEXT_CHARS_MAX, PoolIdentity, PoolMember, PoolPlace, PoolStore, PoolUpkeep, STORE_MACHINES_MAX,
-    STORE_MACHINES_MIN, SetUpkeep,
+    HostPoolAddress, JoinPool, MEMBER_ADDRESSES_MAX, MemberAsleep, MemberLink, POOL_MEMBERS_MAX,
+    POOL_NUMBER_MAX, POOL_TEXT_CHARS_MAX, PoolIdentity, PoolMember, PoolPlace, PoolStore, PoolUpkeep,
+    STORE_MACHINES_MAX, STORE_MACHINES_MIN, SetUpkeep,
 };
 pub use service::{
     BUSY_HOURS_MAX, BusyHours, SERVICE_CPU_PERCENT, SERVICE_MEMBERS, SERVICE_REQUESTS_PER_S,
@@ -82,8 +84,8 @@ pub use service::{
 pub use storage::{AddStorage, STORAGES_MAX, Storage, StorageState};
 pub use timestamp::Timestamp;
 pub use token::{
-    CreateToken, CreatedToken, ON_BEHALF_HEADER, PoolToken, PooledInstance, PooledMachine, TOKEN_GROUPS_MAX,
-    TOKENS_MAX, TokenRight,
+    CreateToken, CreatedToken, ON_BEHALF_HEADER, PoolEvent, PoolEventBody, PoolToken, PooledInstance,
+    PooledMachine, TOKEN_GROUPS_MAX, TOKENS_MAX, TokenRight,
 };
 
 /// The newest contract that this program knows. Each adds to the one before: see [`contract_1`](crate::contract_1).

@@ -69,11 +69,22 @@ pub struct PoolUpkeep {
     /// Whether machines sleep that are not needed, and are woken when they are.
     #[serde(default)]
     pub save_power: bool,
-    /// An address that one of the machines has at any time, whichever are there: services are found at it.
+    /// An address that one of the machines has at any time, whichever are there: services and the open ports of instances are found at it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(as = "Option<String>", optional)]
     #[schema(value_type = Option<String>, format = "ipv4")]
     pub address: Option<Ipv4Addr>,
+}
+
+/// A machine's part in keeping the pool's address.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+pub struct HostPoolAddress {
+    /// Whether the machine has the address now.
+    pub is_here: bool,
+    /// Why it cannot have it, in words; absent where it can.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub trouble: Option<String>,
 }
 
 /// Body of `PUT /v1/upkeep`; what is absent stays.

@@ -108,3 +108,41 @@ pub struct PooledInstance {
     #[serde(flatten)]
     pub instance: Instance,
 }
+
+/// Something that has happened on a machine, as the pool's own interface tells of it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct PoolEvent {
+    /// The machine.
+    pub machine: Uuid,
+    /// What people call that.
+    pub machine_name: String,
+    /// What has happened.
+    #[serde(flatten)]
+    pub body: PoolEventBody,
+}
+
+/// What has happened there.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum PoolEventBody {
+    /// The machine answers: at the beginning of a stream, and after each silence.
+    MachineHeard {
+        /// All its instances, in the place of those that were told of before.
+        instances: Vec<Instance>,
+    },
+    /// It does not answer, or has left the pool. Nothing is known of its instances.
+    MachineSilent,
+    /// An instance is new there, or anything but its usage has changed.
+    InstanceChanged {
+        /// The instance now.
+        instance: Box<Instance>,
+    },
+    /// An instance is not there any more: it was deleted, has moved, or is in a group that the token is not for.
+    InstanceGone {
+        /// Its id.
+        id: Uuid,
+    },
+    /// Something that this version does not know.
+    #[serde(other)]
+    Unknown,
+}

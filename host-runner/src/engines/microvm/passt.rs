@@ -51,7 +51,10 @@ pub fn arguments(connection: RawFd, ports: &[PublishedPort], online: bool) -> Ve
         // Without a default route passt finds no interface to take after, and ends. Guests are still reached from here.
         line.push("--interface=lo".to_owned());
     }
-    for PublishedPort { guest, host, open } in ports {
+    for PublishedPort {
+        guest, host, open, ..
+    } in ports
+    {
         let address = published_at(*open);
         line.push(format!("--tcp-ports={address}/{host}:{guest}"));
     }
@@ -118,11 +121,13 @@ mod tests {
             guest: 80,
             host: 8080,
             open: false,
+            pool: None,
         },
         PublishedPort {
             guest: 22,
             host: 2222,
             open: false,
+            pool: None,
         },
     ];
 
@@ -177,6 +182,7 @@ mod tests {
             guest: 80,
             host,
             open,
+            pool: None,
         };
         assert!(names_listener(table, at(8080, false)));
         assert!(!names_listener(table, at(8081, false)), "connected");

@@ -89,6 +89,7 @@ async fn each_release_serves_its_guest_and_else_says_why_not() {
             guest: 80,
             host,
             open: false,
+            pool: None,
         };
         let start = async |ports: &[PublishedPort]| {
             let (guest, connection) = UnixStream::pair().unwrap();

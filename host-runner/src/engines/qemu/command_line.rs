@@ -315,7 +315,10 @@ fn network(line: &mut Line, name: &str, model: &str, card: &NetworkCard, ports: 
         return;
     }
     let mut backend = format!("user,id={name}");
-    for PublishedPort { guest, host, open } in ports {
+    for PublishedPort {
+        guest, host, open, ..
+    } in ports
+    {
         let address = published_at(*open);
         // Writing to a String cannot fail.
         let _ = write!(backend, ",hostfwd=tcp:{address}:{host}-:{guest}");
@@ -578,11 +581,13 @@ mod tests {
                 guest: 80,
                 host: 8080,
                 open: false,
+                pool: None,
             },
             PublishedPort {
                 guest: 22,
                 host: 2222,
                 open: false,
+                pool: None,
             },
         ];
         assert_eq!(
@@ -598,6 +603,7 @@ mod tests {
             guest: 80,
             host: 8080,
             open: false,
+            pool: None,
         }];
         order.networks[0].port = Some(CardPort {
             name: "pond77-1-3".to_owned(),

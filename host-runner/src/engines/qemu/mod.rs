@@ -671,11 +671,13 @@ mod tests {
                 guest: 80,
                 host: 8080,
                 open: false,
+                pool: None,
             },
             PublishedPort {
                 guest: 22,
                 host: 2222,
                 open: false,
+                pool: None,
             },
         ];
         let log = "qemu-system-x86_64: -netdev user,id=net,hostfwd=…: Could not set up host forwarding rule 'tcp:127.0.0.1:2222-:22'";

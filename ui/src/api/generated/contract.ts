@@ -1890,6 +1890,10 @@ services?: Array<ServiceState>,
  */
 door?: HostDoor, 
 /**
+ * Its part in keeping the pool's address; absent where the pool has none, or the machine is in another network.
+ */
+pool_address?: HostPoolAddress, 
+/**
  * How it is; absent from an older agent, and within its first moments.
  */
 health?: Health, 
@@ -1974,6 +1978,19 @@ port: number,
 machines: Array<LinkedMachine>, 
 /**
  * Why the links are not there; absent where they are.
+ */
+trouble?: string, };
+
+/**
+ * A machine's part in keeping the pool's address.
+ */
+export type HostPoolAddress = { 
+/**
+ * Whether the machine has the address now.
+ */
+is_here: boolean, 
+/**
+ * Why it cannot have it, in words; absent where it can.
  */
 trouble?: string, };
 
@@ -3790,7 +3807,7 @@ balance: boolean,
  */
 save_power: boolean, 
 /**
- * An address that one of the machines has at any time, whichever are there: services are found at it.
+ * An address that one of the machines has at any time, whichever are there: services and the open ports of instances are found at it.
  */
 address?: string, };
 
@@ -3966,7 +3983,11 @@ host: number,
 /**
  * Whether it is reached at all of the machine's addresses; else on its 127.0.0.1 alone.
  */
-open?: boolean, };
+open?: boolean, 
+/**
+ * The port of the pool's address that leads to it, on whichever machine the instance runs; absent where it is not open, or the pool has no address.
+ */
+pool?: number, };
 
 /**
  * How an instance came to its machine when its own was lost.

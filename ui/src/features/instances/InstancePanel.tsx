@@ -1,6 +1,6 @@
 import type { ReactNode } from 'react';
 
-import type { Instance, PoolMachine, PublishedPort } from '../../api/generated/contract';
+import type { Instance, PoolMachine } from '../../api/generated/contract';
 import { ACTIONS, blocked, consoleBlocked } from '../../domain/actions';
 import { sentence } from '../../domain/errors';
 import { formatDuration, formatMib, formatMoment, formatShare } from '../../domain/format';
@@ -8,7 +8,7 @@ import { isAsleep } from '../../domain/health';
 import { phaseOf } from '../../domain/lifecycle';
 import { hasItsName } from '../../domain/login';
 import { diskLimitText, diskOf, networkLimitText } from '../../domain/limits';
-import { addressOf, machineNamer } from '../../domain/naming';
+import { machineNamer } from '../../domain/naming';
 import { findInstance } from '../../domain/pool';
 import { audienceOf } from '../../domain/ports';
 import { savingBlocked } from '../../domain/snapshots';
@@ -22,13 +22,13 @@ import { Actions, Disclosure, Fact, Facts, Log, Notice, Panel, Section, Stack } 
 import { Tabs } from '../../primitives/Tabs';
 import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
-import { tellRefusal } from '../../session/instances';
 import { Arrival } from './Arrival';
 import { Autostart } from './Autostart';
 import { Elsewhere } from './Elsewhere';
 import { FirstBoot } from './FirstBoot';
 import { Journey } from './Journey';
 import { Login } from './Login';
+import { Port } from './Port';
 import { Snapshots } from './Snapshots';
 import { Unreached } from './Unreached';
 
@@ -281,63 +281,6 @@ function EngineWords({ engine }: { engine: NonNullable<Instance['engine']> }) {
   );
 }
 
-const SSH_PORT = 22;
-
-/** A published port: where it is, and a way to see what it serves, from whichever machine. */
-/** How long an address stays in sight that others have to be told. */
-const TO_PASS_ON_MS = 30_000;
-
-function Port({ instance, port, machine, address }: { instance: Instance; port: PublishedPort; machine: string; address: string | undefined }) {
-  const session = useSession();
-  const words = useWords();
-  const open = async () => {
-    try {
-      const opened = await session.platform.call('port_open', { instance: instance.id, guest: port.guest });
-      await session.platform.openPage(opened.address);
-      // What the browser shows is this app's own way there, and of no use to others.
-      if (port.open === true && address !== undefined) {
-        const values = { address: `${address}:${String(port.host)}` };
-        session.toasts.getState().show({ kind: 'said', message: { key: 'instance.port.others', values } }, { ms: TO_PASS_ON_MS });
-      }
-    } catch (thrown) {
-      tellRefusal(session.toasts, thrown);
-    }
-  };
-  return (
-    <div>
-      {words.t('instance.port', { guest: port.guest })}
-      {' → '}
-      {port.open === true ? (
-        <>
-          <Commands
-            inline
-            label={words.t('instance.port', { guest: port.guest })}
-            text={`${address ?? machine}:${String(port.host)}`}
-            copy={[words.t('login.copy'), words.t('login.copied')]}
-          />
-          <small>{words.t('instance.port.network', { machine })}</small>
-        </>
-      ) : (
-        <>
-          <code>{`127.0.0.1:${String(port.host)}`}</code>
-          <small>{words.t('instance.port.closed', { machine })}</small>
-          {port.guest !== SSH_PORT && (
-            <Button kind="quiet" onClick={() => session.view.getState().openDialog({ kind: 'change_instance', id: instance.id, share: true })}>
-              {words.t('instance.port.share')}
-            </Button>
-          )}
-        </>
-      )}
-      {/* No browser speaks SSH. */}
-      {port.guest !== SSH_PORT && (
-        <Button icon="arrow" aria-label={words.t('instance.port.open.label', { guest: port.guest })} onClick={() => void open()}>
-          {words.t('instance.port.open')}
-        </Button>
-      )}
-    </div>
-  );
-}
-
 function InstanceFacts({ machine, machineName, instance }: OverviewProps) {
   const words = useWords();
   const now = useNow(60_000);
@@ -363,7 +306,7 @@ function InstanceFacts({ machine, machineName, instance }: OverviewProps) {
       <Fact name={words.t('instance.ports')} note={spec.ports.length > 0 && ports.length === 0 ? words.t('instance.ports.off') : undefined}>
         {ports.length === 0 && spec.ports.length === 0 && '–'}
         {[...ports].sort((one, other) => Number(other.open === true) - Number(one.open === true)).map((port) => (
-          <Port key={port.guest} instance={instance} port={port} machine={machineName} address={addressOf(machine)} />
+          <Port key={port.guest} instance={instance} port={port} on={machine} />
         ))}
       </Fact>
     </>

@@ -89,7 +89,7 @@ export function KeepCopy({ id }: { id: string }) {
           </Button>
         </Actions>
       )}
-      {reached.length > 0 && <p>{words.t('moves.copy.reached', { addresses: formatList(reached, words.locale) })}</p>}
+      {reached.length > 0 && <p>{words.row(words.t('moves.copy.reached', { addresses: formatList(reached, words.locale) }), words.t('address.tip'))}</p>}
       {why !== undefined && <Notice tone="warn">{why}</Notice>}
     </FormDialog>
   );

@@ -83,7 +83,7 @@ export function MoveInstance({ id, to }: { id: string; to: string | undefined })
       {chosen && storages.length > 0 && sharedBetween(instance, machine, chosen) === undefined && (
         <p>{words.t('moves.storage', { storage: formatList(storages, words.locale), machine: namer.within(chosen) })}</p>
       )}
-      {reached !== '' && <p>{words.t('moves.reached', { addresses: reached })}</p>}
+      {reached !== '' && <p>{words.row(words.t('moves.reached', { addresses: reached }), words.t('address.tip'))}</p>}
       {chosen && <BackupsThere key={chosen.id} instance={id} from={machine.id} to={chosen} />}
       {restart && <Notice tone="warn">{words.say(restart)}</Notice>}
       {why !== undefined && <Notice tone="warn">{why}</Notice>}

@@ -1,6 +1,7 @@
 import type { ReactNode } from 'react';
 
 import type { ApiError, ServiceChange, ServiceScale } from '../../api/generated/contract';
+import { poolAddressOf } from '../../domain/address';
 import { errorWords } from '../../domain/errors';
 import { formatClock, formatDuration, formatList, formatRate } from '../../domain/format';
 import { machineOfHost } from '../../domain/moves';
@@ -11,7 +12,6 @@ import {
   loadOfService,
   machinesOf,
   membersSet,
-  poolAddressOf,
   SERVICE_MEMBERS,
   type Served,
   servicesOf,
@@ -30,7 +30,6 @@ export function PoolServices({ internet }: { internet: (service: string) => Reac
   const words = useWords();
   const pool = session.pool((state) => state.pool);
   const services = servicesOf(pool);
-  const address = poolAddressOf(pool);
   if (services.length === 0) return null;
   return (
     <div className={styles.services}>
@@ -42,12 +41,6 @@ export function PoolServices({ internet }: { internet: (service: string) => Reac
             </li>
           ))}
         </ul>
-        {address !== undefined && <p>{words.t('services.address.now', { address })}</p>}
-        <Actions>
-          <Button kind="quiet" onClick={() => session.view.getState().openDialog({ kind: 'pool_address' })}>
-            {words.t('services.address.open')}
-          </Button>
-        </Actions>
       </Section>
     </div>
   );

@@ -122,7 +122,7 @@ export function KeepCopies({ ids }: { ids: readonly string[] }) {
                 </Button>
               </Actions>
             )}
-            {isReached && <p>{words.t('moves.copies.reached')}</p>}
+            {isReached && <p>{words.row(words.t('moves.copies.reached'), words.t('address.tip'))}</p>}
             <LeftOutLines leftOut={gatherLeftOut(others)} />
           </>
         )}

@@ -8,6 +8,8 @@ export const errors = {
   'error.body_too_large': 'The request is too large.',
   'error.invalid_name': 'This name cannot be used.',
   'error.invalid_name.remedy': 'Use 1 to 63 of a–z, 0–9 and -, with a letter or digit at both ends.',
+  'error.out_of_range.address_taken': 'A device in your network has this address.',
+  'error.out_of_range.address_taken.remedy': 'Choose another one.',
   'error.out_of_range': '{{field}} is {{value}}; it must be from {{min}} to {{max}}.',
   'error.no_such_endpoint': 'host-runner on that machine is too old for this.',
   'error.no_such_endpoint.remedy': 'Update host-runner on that machine.',

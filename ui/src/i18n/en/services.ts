@@ -1,17 +1,6 @@
 /** Words of services: several servers that share their work. */
 export const services = {
   'services.title': 'Services',
-  'services.address.open': 'One address…',
-  'services.address.ask': 'One address for all services?',
-  'services.address.line': 'One of the machines has it at any time. If that fails, another one has it within a second.',
-  'services.address': 'Address',
-  'services.address.hint': 'A free one of your network, outside of what your router gives out, such as 192.168.1.200. Empty for none.',
-  'services.address.more': 'The machines get keepalived from their distribution for this. A firewall between them has to let the protocol VRRP pass (number 112).',
-  'services.address.bad': 'An address such as 192.168.1.200',
-  'services.address.same': 'It is that already.',
-  'services.address.yes': 'Use it',
-  'services.address.end': 'Have none',
-  'services.address.now': 'All services are at {{address}}, whichever machines are there.',
   'services.answers': '{{answering}} of {{count}} members answer',
   'services.load': '{{rate}} connections a second',
   'services.load.timed': '{{rate}} requests a second, answered in {{ms}} ms',

@@ -70,7 +70,7 @@ export const backups: InWords<typeof english> = {
   'backups.restore.held': '保存在这台机器上的其他机器的备份',
   'backups.restore.machine': '{{machine}} 上任意机器的备份',
   'backups.restore.all': '全部，连同它们的资源池',
-  'backups.restore.all.hint': '用于机器已丢失的情况。每台服务器都以原来的身份恢复到最近的状态，资源池的地址和您的模板也会恢复。仍在别处运行的服务器会重复出现。',
+  'backups.restore.all.hint': '用于机器已丢失的情况。每台服务器都以原来的身份恢复到最近的状态，资源池的地址和你的模板也会恢复。仍在别处运行的服务器会重复出现。',
   'backups.restored_one': '正在恢复 1 台服务器。',
   'backups.restored_other': '正在恢复 {{count}} 台服务器。',
   'backups.restore.find': '查找',

@@ -4,8 +4,8 @@ import type { failover as english } from '../en/failover';
 /** Words of a pool that starts servers elsewhere by itself. */
 export const failover: InWords<typeof english> = {
   'failover.title': '机器失联时',
-  'failover.off': '需要您自己用第二份副本重新启动它的服务器。资源池也可以自动完成，即使这个窗口已关闭。',
-  'failover.few': '需要您自己用第二份副本重新启动它的服务器。有三台互联的机器时，资源池可以自动完成：这样还剩两台可以达成一致。',
+  'failover.off': '需要你自己用第二份副本重新启动它的服务器。资源池也可以自动完成，即使这个窗口已关闭。',
+  'failover.few': '需要你自己用第二份副本重新启动它的服务器。有三台互联的机器时，资源池可以自动完成：这样还剩两台可以达成一致。',
   'failover.open': '让服务器持续运行…',
   'failover.ready': '资源池会在半分钟内用第二份副本在别处启动它的服务器，仅限已设置的服务器。',
   'failover.preparing': '资源池正在准备自动在别处启动服务器。如果机器上没有 etcd，需要几分钟。',
@@ -30,7 +30,7 @@ export const failover: InWords<typeof english> = {
   'failover.ask.line': '当一台机器没有应答时，它的服务器会用第二份副本在另一台机器上启动。最后一次复制之后写入的内容会缺失。',
   'failover.ask.never_twice': '服务器绝不会同时运行两份：与其他机器断开的机器会在 12 秒后结束那些可能在别处启动的服务器。',
   'failover.ask.etcd': '其中三台互联的机器通过 etcd 程序共同判断哪台机器失联。缺少该程序时，会从系统自己的软件包安装。',
-  'failover.ask.shut_down': '由您关机或重新启动的机器会保留它的服务器。',
+  'failover.ask.shut_down': '由你关机或重新启动的机器会保留它的服务器。',
   'failover.yes': '保持运行',
   'failover.busy': '正在通知各台机器。',
   'failover.begun': '机器正在自行准备。现在请选择由它照看的服务器。',

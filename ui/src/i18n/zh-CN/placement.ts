@@ -79,7 +79,7 @@ export const placement: InWords<typeof english> = {
   'why.term.awake.detail': '睡眠的机器需要先唤醒',
   'why.term.empties': '空闲的机器保持空闲',
   'why.term.empties.detail': '这样它们可以睡眠',
-  'why.term.hint': '您指定的机器',
+  'why.term.hint': '你指定的机器',
   'why.term.hint.detail': '创建时指定了它',
   'why.term.affinity': '符合同机与分开的要求',
   'why.term.affinity.detail': '满足了 {{share}} 的要求',

@@ -4,17 +4,6 @@ import type { services as english } from '../en/services';
 /** Words of services: several servers that share their work. */
 export const services: InWords<typeof english> = {
   'services.title': '服务',
-  'services.address.open': '统一地址…',
-  'services.address.ask': '所有服务使用一个地址？',
-  'services.address.line': '任何时候都由其中一台机器持有它。如果那台机器失联，另一台会在一秒内接管。',
-  'services.address': '地址',
-  'services.address.hint': '您网络中的一个空闲地址，不在路由器自动分配的范围内，例如 192.168.1.200。留空表示不使用。',
-  'services.address.more': '为此各台机器会从发行版安装 keepalived。机器之间的防火墙需要放行 VRRP 协议（编号 112）。',
-  'services.address.bad': '例如 192.168.1.200 的地址',
-  'services.address.same': '已经是这个地址。',
-  'services.address.yes': '使用',
-  'services.address.end': '不再使用',
-  'services.address.now': '无论哪些机器在线，所有服务都在 {{address}}。',
   'services.answers': '{{count}} 个成员中有 {{answering}} 个应答',
   'services.load': '每秒 {{rate}} 个连接',
   'services.load.timed': '每秒 {{rate}} 个请求，平均 {{ms}} 毫秒应答',

@@ -2,6 +2,9 @@
 //!
 //! What is about one instance is passed on to its machine; the answer is that machine's.
 
+mod events;
+mod openapi;
+
 use api::client::{Client, PassedOn, RequestContext};
 use api::{
     ApiError, CONSOLE_PROTOCOL, CONTRACT, CONTRACT_HEADER, CreateInstance, ErrorCode, Instance,
@@ -22,7 +25,7 @@ use uuid::Uuid;
 use super::Api;
 use super::answer::Failure;
 use super::caller::Caller;
-use super::extract::Filter;
+use super::extract::{Filter, read_json};
 use super::query::check_parameters;
 use super::tokens::digest;
 use super::upgrade;
@@ -117,15 +120,28 @@ impl Whole {
                 let filter = Filter::from_request_parts(&mut parts, &()).await?;
                 Ok(Json(self.instances(&token, &filter).await).into_response())
             }
-            (_, ["v1", "instances", id, ..]) => self.instance(&token, id, parts, body).await,
-            (_, ["v1", "services", ..]) if token.groups.is_empty() => self.here(&token, parts, body).await,
+            (&Method::GET, ["v1", "events"]) => {
+                check_parameters(&parts.uri, &[])?;
+                self.events(token, parts.headers)
+            }
+            (&Method::GET, ["v1", "openapi.json"]) => Ok(Json(openapi::document()).into_response()),
+            (&Method::PUT, ["v1", "instances", id]) => {
+                // Read as its machine reads it: else that would take what nobody has checked here.
+                let asked: CreateInstance = read_json(&body)?;
+                check_group(&token, asked.spec.placement.group.as_deref())?;
+                if asked.spec.placement.service.is_some() {
+                    check_services(&token)?;
+                }
+                self.instance(&token, id, Some(&asked), parts, body).await
+            }
+            (_, ["v1", "instances", id, ..]) => self.instance(&token, id, None, parts, body).await,
             (_, ["v1", "services", ..]) => {
-                let message = "this token is for some groups' instances, and for no services";
-                Err(ApiError::new(ErrorCode::NotAllowed, message).into())
+                check_services(&token)?;
+                self.here(&token, parts, body).await
             }
             _ => {
                 let message = format!(
-                    "the pool's interface has nothing at {}; it has /v1/machines, /v1/instances and /v1/services",
+                    "the pool's interface has nothing at {}; it has /v1/machines, /v1/instances, /v1/services, /v1/events and /v1/openapi.json",
                     parts.uri.path()
                 );
                 Err(ApiError::new(ErrorCode::NoSuchEndpoint, message).into())
@@ -263,28 +279,20 @@ impl Whole {
         &self,
         token: &PoolToken,
         id: &str,
+        asked: Option<&CreateInstance>,
         parts: Parts,
         body: Bytes,
     ) -> Result<Response, Failure> {
         let id = id_of(id)?;
         let told = self.api.view.snapshots().await;
         let found = find(&told, id);
-        let asked: Option<CreateInstance> = (parts.method == Method::PUT
-            && parts.uri.path().matches('/').count() == 3)
-            .then(|| serde_json::from_slice(&body).ok())
-            .flatten();
-        let groups = found
-            .map(|(_, one)| group_of(one))
-            .into_iter()
-            .chain(asked.as_ref().map(|asked| asked.spec.placement.group.as_deref()));
-        for group in groups {
-            check_group(token, group)?;
+        if let Some((_, instance)) = found {
+            check_group(token, group_of(instance))?;
         }
-        let machine = match (found, &asked) {
+        let machine = match (found, asked) {
             (Some((machine, _)), _) => machine,
             (None, Some(asked)) => place(&asked.spec, &told, |_| true, &asked.spec.name)?,
-            // This machine says what is wrong with the request.
-            (None, None) => self.api.instances.starts.facts.now().id,
+            (None, None) => return Err(InstanceError::NotFound { id }.into()),
         };
         let answered = if machine == self.api.instances.starts.facts.now().id {
             self.here(token, parts, body).await?
@@ -408,6 +416,14 @@ fn check_group(token: &PoolToken, group: Option<&str>) -> Result<(), Failure> {
         return Ok(());
     }
     let message = format!("this token is for instances of {} alone", token.groups.join(", "));
+    Err(ApiError::new(ErrorCode::NotAllowed, message).into())
+}
+
+fn check_services(token: &PoolToken) -> Result<(), Failure> {
+    if token.groups.is_empty() {
+        return Ok(());
+    }
+    let message = "this token is for some groups' instances, and for no services";
     Err(ApiError::new(ErrorCode::NotAllowed, message).into())
 }
 

@@ -1,0 +1,170 @@
+//! What happens to the instances of all machines, as one stream of server-sent events.
+//!
+//! A stream begins with how everything is, so there is nothing to resume: who has lost theirs opens another.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::client::{BoxedStream, Client, ClientError, Connector, RequestContext};
+use api::{EventBody, PoolEvent, PoolEventBody, PoolMember, PoolToken};
+use async_trait::async_trait;
+use axum::Router;
+use axum::http::HeaderMap;
+use axum::response::sse::{Event, KeepAlive, Sse};
+use axum::response::{IntoResponse as _, Response};
+use futures::StreamExt as _;
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+use uuid::Uuid;
+
+use super::{Whole, group_of, is_for};
+use crate::http1;
+use crate::rest::answer::Failure;
+use crate::rest::events::{KEEP_ALIVE, take_place};
+
+/// How often it is looked whether the token still holds, who is in the pool, and whether a silent machine answers again.
+const LOOK: Duration = Duration::from_secs(2);
+/// How many events wait for a reader. A machine that has more to say cuts its own stream off, and is then heard anew.
+const WAITING_MAX: usize = 16;
+/// How much is on its way between this agent and itself, in bytes.
+const IN_FLIGHT_BYTES: usize = 64 * 1024;
+
+impl Whole {
+    /// The stream for a token, which ends with it. `shown` are the headers in which it came.
+    pub(super) fn events(&self, token: PoolToken, shown: HeaderMap) -> Result<Response, Failure> {
+        let place = take_place(&self.api)?;
+        let (reader, mut waiting) = mpsc::channel(WAITING_MAX);
+        let whole = self.clone();
+        self.api.tasks.spawn(async move {
+            tokio::select! {
+                () = whole.api.cancel.cancelled() => {}
+                () = reader.closed() => {}
+                () = whole.follow_all(&token, &shown, &reader) => {}
+            }
+            drop(place);
+        });
+        let events = futures::stream::poll_fn(move |context| waiting.poll_recv(context));
+        let events = events.map(|event| Event::default().json_data(event));
+        Ok(Sse::new(events)
+            .keep_alive(KeepAlive::new().interval(KEEP_ALIVE))
+            .into_response())
+    }
+
+    /// Follows each machine of the pool, and those that join it, as long as the token holds.
+    async fn follow_all(&self, token: &PoolToken, shown: &HeaderMap, reader: &mpsc::Sender<PoolEvent>) {
+        let mut followed = BTreeMap::new();
+        while self.token(shown).is_ok()
+            && let Ok(pool) = self.api.instances.starts.facts.pool()
+        {
+            for member in pool.present() {
+                followed.entry(member.machine).or_insert_with(|| {
+                    let follower = Follower {
+                        member: member.clone(),
+                        token: token.clone(),
+                        reader: reader.clone(),
+                        is_silent: false,
+                    };
+                    AbortOnDropHandle::new(tokio::spawn(follower.follow(self.clone())))
+                });
+            }
+            tokio::time::sleep(LOOK).await;
+        }
+    }
+
+    fn way_to(&self, machine: Uuid) -> Option<Client> {
+        if machine == self.api.instances.starts.facts.now().id {
+            return Some(Client::new(Arc::new(Itself(self.here.clone()))));
+        }
+        self.api.links.client(machine)
+    }
+}
+
+/// Tells a reader of one machine.
+struct Follower {
+    member: PoolMember,
+    token: PoolToken,
+    reader: mpsc::Sender<PoolEvent>,
+    /// Whether the last that the reader has heard is that it is silent.
+    is_silent: bool,
+}
+
+impl Follower {
+    async fn follow(mut self, whole: Whole) {
+        loop {
+            if let Some(client) = whole.way_to(self.member.machine)
+                && let Err(error) = self.pass_on(&client).await
+            {
+                tracing::debug!(machine = self.member.name, %error, "its events have ended");
+            }
+            if !self.is_silent {
+                self.tell(PoolEventBody::MachineSilent).await;
+            }
+            tokio::time::sleep(LOOK).await;
+        }
+    }
+
+    /// Passes on what the machine says of the token's instances, until it is silent.
+    async fn pass_on(&mut self, client: &Client) -> Result<(), ClientError> {
+        let context = RequestContext::generate();
+        let snapshot = client.snapshot(&context).await?;
+        let mut events = client.events(&context, snapshot.cursor).await?;
+        let mut instances = snapshot.instances;
+        instances.retain(|instance| is_for(&self.token, group_of(instance)));
+        let mut told: BTreeSet<Uuid> = instances.iter().map(|instance| instance.id).collect();
+        self.tell(PoolEventBody::MachineHeard { instances }).await;
+        while let Some(event) = events.next().await {
+            let id = match event?.body {
+                EventBody::InstanceChanged { instance } if is_for(&self.token, group_of(&instance)) => {
+                    told.insert(instance.id);
+                    let instance = Box::new(instance);
+                    self.tell(PoolEventBody::InstanceChanged { instance }).await;
+                    continue;
+                }
+                EventBody::InstanceChanged { instance } => instance.id,
+                EventBody::InstanceDeleted { id } => id,
+                _ => continue,
+            };
+            if told.remove(&id) {
+                self.tell(PoolEventBody::InstanceGone { id }).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn tell(&mut self, body: PoolEventBody) {
+        self.is_silent = body == PoolEventBody::MachineSilent;
+        let event = PoolEvent {
+            machine: self.member.machine,
+            machine_name: self.member.name.clone(),
+            body,
+        };
+        // A reader that has gone ends all of this.
+        let _gone = self.reader.send(event).await;
+    }
+}
+
+/// The way to this agent, which is followed as the others are.
+#[derive(Debug)]
+struct Itself(Router);
+
+#[async_trait]
+impl Connector for Itself {
+    async fn open(&self) -> Result<BoxedStream, ClientError> {
+        let (near, far) = tokio::io::duplex(IN_FLIGHT_BYTES);
+        // It ends when the near end is dropped.
+        tokio::spawn(http1::serve(
+            far,
+            self.0.clone(),
+            |_| {},
+            CancellationToken::new(),
+        ));
+        Ok(Box::new(near))
+    }
+
+    async fn open_port(&self, port: u16) -> Result<BoxedStream, ClientError> {
+        let reason = "this leads to the agent alone".to_owned();
+        Err(ClientError::OpenPort { port, reason })
+    }
+}

@@ -1,0 +1,79 @@
+//! The pool's interface as an `OpenAPI` document: the routes that it passes on to a machine, and its own.
+
+use api::{ApiError, PoolEvent, PooledInstance, PooledMachine};
+use utoipa::OpenApi;
+use utoipa::openapi::OpenApi as Document;
+use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityScheme};
+
+use crate::rest::endpoints_for_links;
+use crate::rest::extract::Filter;
+use crate::rest::openapi::DOCUMENT;
+
+#[derive(OpenApi)]
+#[openapi(
+    info(
+        title = "Millpond's pool",
+        description = "All machines of a pool through any one of them: HTTP/1.1 and JSON on the Unix socket `pool.sock`. Without a token that holds, \
+            the answer is 401; with one that does not allow the request, 403. Each instance in an answer has `machine` and `machine_name`.",
+        version = "2",
+        license(name = "Apache-2.0", identifier = "Apache-2.0")
+    ),
+    paths(machines, instances, events),
+    security(("token" = []))
+)]
+struct Own;
+
+/// All machines; one that does not answer by its name alone.
+#[utoipa::path(get, path = "/v1/machines", responses((status = 200, body = [PooledMachine])))]
+#[expect(dead_code, reason = "it only describes a route")]
+fn machines() {}
+
+/// The instances of all machines that answer, oldest first.
+#[utoipa::path(get, path = "/v1/instances", params(Filter), responses((status = 200, body = [PooledInstance])))]
+#[expect(dead_code, reason = "it only describes a route")]
+fn instances() {}
+
+/// How the instances of all machines are, and then what happens to them.
+#[utoipa::path(
+    get, path = "/v1/events",
+    responses(
+        (status = 200, body = PoolEvent, content_type = "text/event-stream", description = "Each event's data is a PoolEvent"),
+        (status = 429, body = ApiError, description = "As many streams as there may be are open"),
+    )
+)]
+#[expect(dead_code, reason = "it only describes a route")]
+fn events() {}
+
+/// The document.
+pub fn document() -> Document {
+    let mut passed_on = endpoints_for_links().into_openapi();
+    let is_passed_on = |path: &str| path.starts_with("/v1/instances/") || path.starts_with("/v1/services");
+    passed_on.paths.paths.retain(|path, _| is_passed_on(path));
+    passed_on.components.clone_from(&DOCUMENT.components);
+    let mut document = Own::openapi().merge_from(passed_on);
+    let token = SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer));
+    document
+        .components
+        .get_or_insert_default()
+        .add_security_scheme("token", token);
+    document
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_has_what_tokens_reach_and_every_type_that_it_names() {
+        let document = document();
+        let has = |path| document.paths.paths.contains_key(path);
+        assert!(has("/v1/machines") && has("/v1/instances/{id}/stop") && has("/v1/services/{id}"));
+        assert!(!has("/v1/neighbours") && !has("/v1/tokens"));
+        let text = document.to_json().unwrap();
+        let schemas = document.components.unwrap().schemas;
+        for named in text.split("#/components/schemas/").skip(1) {
+            let (name, _) = named.split_once('"').unwrap();
+            assert!(schemas.contains_key(name), "{name}");
+        }
+    }
+}

@@ -1,0 +1,43 @@
+import { useState } from 'react';
+
+import { exampleAddress } from '../../domain/address';
+import { upkeepOf } from '../../domain/services';
+import { useWords } from '../../i18n/useWords';
+import { Field } from '../../primitives/Field';
+import { FormDialog } from '../../primitives/FormDialog';
+import { useSession } from '../../session';
+import { useOrder } from '../../session/useOrder';
+
+const IPV4 = /^(\d{1,3})(\.\d{1,3}){3}$/;
+
+/** The one address at which services and open ports are found, whichever machines are there. */
+export function SetAddress() {
+  const session = useSession();
+  const words = useWords();
+  const now = session.pool((state) => upkeepOf(state.pool)?.address) ?? '';
+  const example = session.pool((state) => exampleAddress(state.pool));
+  const [typed, setTyped] = useState(now);
+  const { isBusy, close, order } = useOrder();
+  const address = typed.normalize('NFKC').replaceAll('。', '.').trim();
+  const problem = address === '' || IPV4.test(address) ? undefined : words.t('address.bad', { example });
+  const why = problem ?? (address === now ? words.t('address.same') : undefined);
+  const submit = async () => {
+    await order(session.platform.call('upkeep_set', { change: { address } }));
+  };
+  return (
+    <FormDialog
+      title={words.t('address.ask')}
+      line={words.t('address.line')}
+      closeLabel={words.t('dialog.close')}
+      cancel={words.t('dialog.cancel')}
+      submit={{ label: words.t(address === '' && now !== '' ? 'address.end' : 'address.yes'), why }}
+      onClose={close}
+      onSubmit={() => {
+        if (!isBusy && why === undefined) void submit();
+      }}
+    >
+      <Field label={words.t('address.label')} value={typed} onValue={setTyped} problem={problem} hint={words.t('address.hint', { example })} />
+      <p>{words.t('address.more')}</p>
+    </FormDialog>
+  );
+}
