@@ -91,6 +91,9 @@ missing_packages() {
   has restic || echo restic
   # What a pool agrees through.
   has etcd || echo etcd-server
+  # A slow disk under it, and clocks that jump.
+  has strace || echo strace
+  compgen -G '/usr/lib*/*/faketime/libfaketimeMT.so.1' >/dev/null || echo libfaketime
   # What spreads the work of services.
   has haproxy || echo haproxy
   has keepalived || echo keepalived

@@ -2,25 +2,31 @@
 
 use std::time::{Duration, Instant};
 
-use api::{DiskSpec, FailoverState, Instance, InstanceSpec, KeepCopy, Mib, Problem, RunState};
-use support::wait_until_async;
+use api::{DiskSpec, FailoverState, Instance, InstanceSpec, KeepCopy, Mib, Problem, RunState, SetUpkeep};
+use rustix::process::Signal;
+use support::{Machine, run, wait_until_async};
 use uuid::Uuid;
 
 use crate::linked::{FOUND, link, until_it_hears};
 use crate::pool_scene::{BOOT_DEADLINE, Scene, read, share, write};
 
+/// The pool's, in the switch's network.
+const ADDRESS: &str = "198.19.7.200";
 /// Sooner than a machine looks at its health by itself.
 const TOLD: Duration = Duration::from_secs(45);
 
-/// Linked machines that look after each other's instances; the first three keep the pool's store.
-pub async fn pool<const MACHINES: usize>() -> [Scene; MACHINES] {
-    let pool = std::array::from_fn(|_| Scene::new());
+/// Linked machines that look after each other's instances, and the switch that they are plugged into. The first three keep the pool's store.
+pub async fn pool<const MACHINES: usize>() -> ([Scene; MACHINES], Machine) {
+    pool_of(std::array::from_fn(|_| Scene::new())).await
+}
+
+/// The same of machines that are there.
+pub async fn pool_of<const MACHINES: usize>(pool: [Scene; MACHINES]) -> ([Scene; MACHINES], Machine) {
     let all: Vec<&Scene> = pool.iter().collect();
-    for (at, one) in all.iter().enumerate() {
-        for other in all.iter().skip(at + 1) {
-            one.machine.connect(&other.machine).expect("a cable");
-        }
-    }
+    let office = Machine::new().expect("a switch");
+    office
+        .switch(pool.iter().map(|scene| &scene.machine))
+        .expect("cables");
     link(&all).await;
     let mut machines = Vec::new();
     for scene in &pool {
@@ -38,7 +44,7 @@ pub async fn pool<const MACHINES: usize>() -> [Scene; MACHINES] {
         let ready = ready.await;
         ready.unwrap_or_else(|err| panic!("{err}; last seen: {last:?}\n{}", scene.agent.log()));
     }
-    pool
+    (pool, office)
 }
 
 pub async fn until(scene: &Scene, server: Uuid, what: &str, holds: impl Fn(&Instance) -> bool) -> Instance {
@@ -62,10 +68,16 @@ async fn guarded_server_on(storage: Option<String>, atlas: &Scene, borea: &Scene
         storage,
         ..DiskSpec::new(Mib(64))
     };
-    let with_disk = |spec: &mut InstanceSpec| spec.disks = vec![disk];
+    let with_disk = |spec: &mut InstanceSpec| (spec.disks, spec.ports[0].open) = (vec![disk], true);
     let server = atlas.create_as(name, with_disk).await;
     atlas.until_ready(server).await;
     write(atlas, server, "kept").await;
+    guard(atlas, borea, server).await;
+    server
+}
+
+/// Has the pool start a server of the first machine on the second one if that is lost.
+pub async fn guard(atlas: &Scene, borea: &Scene, server: Uuid) {
     let keep = KeepCopy {
         machine: borea.facts().await.id,
         every_minutes: 60,
@@ -75,7 +87,6 @@ async fn guarded_server_on(storage: Option<String>, atlas: &Scene, borea: &Scene
     kept.expect("a copy is kept");
     let is_guarded = |seen: &Instance| seen.copy.as_ref().is_some_and(|copy| copy.is_guarded);
     until(atlas, server, "the pool guards it", is_guarded).await;
-    server
 }
 
 pub fn cables(scene: &Scene, state: &str) {
@@ -94,9 +105,25 @@ async fn started_there(scene: &Scene, server: Uuid, since: Instant) -> Instance 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_whose_machine_is_cut_off_ends_there_and_starts_elsewhere() {
-    let [atlas, borea, cygnus] = pool().await;
+async fn a_server_whose_machine_is_cut_off_ends_there_and_is_found_elsewhere_at_the_same_address() {
+    let ([atlas, borea, cygnus], office) = pool().await;
     let server = guarded_server(&atlas, &borea, "web-1").await;
+    keep_address(&atlas).await;
+    until_opened(&office, &[("web-1", 80)]).await;
+    // It has port 80 of the machine where the first one is going to start.
+    let wiki = borea.create_for("wiki", None, true).await;
+    let has_other = |seen: &Instance| {
+        seen.ports
+            .first()
+            .and_then(|port| port.pool)
+            .is_some_and(|port| port != 80)
+    };
+    let wiki = until(&borea, wiki, "the younger one has another port", has_other)
+        .await
+        .ports[0]
+        .pool;
+    let bookmarks = [("web-1", 80), ("wiki", wiki.expect("a port"))];
+    until_opened(&office, &bookmarks).await;
     let address = atlas.until_ready(server).await.address;
     write(&atlas, server, "lost").await;
 
@@ -113,6 +140,7 @@ async fn a_server_whose_machine_is_cut_off_ends_there_and_starts_elsewhere() {
     );
     assert_eq!(borea.until_ready(server).await.address, address);
     assert!(read(&borea, server).await.contains("kept"));
+    until_opened(&office, &bookmarks).await;
     let other = cygnus.facts().await.id;
     let is_copied = |seen: &Instance| {
         seen.copy
@@ -146,6 +174,32 @@ async fn a_server_whose_machine_is_cut_off_ends_there_and_starts_elsewhere() {
     .await;
 }
 
+/// Has the pool keep an address, after two that are somebody's.
+async fn keep_address(scene: &Scene) {
+    for (address, is_free) in [("198.19.7.254", false), ("198.19.7.1", false), (ADDRESS, true)] {
+        let asked = SetUpkeep {
+            address: Some(address.to_owned()),
+            ..SetUpkeep::default()
+        };
+        let set = scene.client.set_upkeep(&scene.context, &asked).await;
+        assert_eq!(set.is_ok(), is_free, "{address}: {set:?}");
+    }
+}
+
+/// Waits until somebody in the office gets each server's page at its port of the pool's address.
+async fn until_opened(office: &Machine, bookmarks: &[(&str, u16)]) {
+    for (name, port) in bookmarks {
+        let opened = wait_until_async("its page opens", BOOT_DEADLINE, async || {
+            run(office
+                .command("curl")
+                .args(["-s", "-m", "3", &format!("http://{ADDRESS}:{port}/")]))
+            .ok()
+        });
+        let page = opened.await.unwrap_or_else(|err| panic!("{name}: {err}"));
+        assert!(page.contains(&format!("<h1>{name}<")), "{page}");
+    }
+}
+
 /// Waits until one of the machines tells people of another that does not answer, or none does.
 async fn until_told(scenes: &[&Scene], what: &str, wanted: bool) {
     let told = wait_until_async(what, TOLD, async || {
@@ -166,7 +220,7 @@ mod long {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_server_on_a_storage_of_both_machines_starts_elsewhere_with_all_that_it_has_written() {
-        let [atlas, borea, cygnus] = pool().await;
+        let ([atlas, borea, cygnus], _office) = pool().await;
         let (_nas, storage) = share(&[&atlas, &borea]).await;
         let server = guarded_server_on(Some(storage.clone()), &atlas, &borea, "files").await;
         write(&atlas, server, "last").await;
@@ -195,22 +249,13 @@ mod long {
         .await;
     }
 
-    /// Kills a program of this machine, and of no other that is on the same computer.
-    fn kill(scene: &Scene, program: &str) {
-        let own = "for pid in $(pgrep $1); do [ /proc/$pid/ns/net -ef /proc/self/ns/net ] && kill -KILL $pid; done; true";
-        scene.there("sh", &["-c", own, "sh", program]);
-    }
-
     #[tokio::test(flavor = "multi_thread")]
     async fn a_server_starts_elsewhere_when_the_plug_is_pulled() {
-        let [mut atlas, borea, _cygnus] = pool().await;
+        let ([atlas, borea, _cygnus], _office) = pool().await;
         let server = guarded_server(&atlas, &borea, "web-1").await;
         let since = Instant::now();
-        atlas.agent.kill();
         cables(&atlas, "down");
-        for program in ["etcd", "qemu-system-x86", "host-runner"] {
-            kill(&atlas, program);
-        }
+        atlas.machine.lose_power().expect("it is off");
         started_there(&borea, server, since).await;
         borea.until_ready(server).await;
         assert!(read(&borea, server).await.contains("kept"));
@@ -218,7 +263,7 @@ mod long {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_machine_that_leaves_is_replaced_among_those_that_decide() {
-        let [atlas, borea, cygnus, draco] = pool().await;
+        let ([atlas, borea, cygnus, draco], _office) = pool().await;
         let [gone, next] = [cygnus.facts().await.id, draco.facts().await.id];
         let known = atlas.client.pool(&atlas.context).await.expect("a pool");
         let mut leaves = known.member(gone).expect("a member").clone();
@@ -274,11 +319,11 @@ mod long {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_server_outlives_its_agent_and_the_pools_store_losing_a_machine() {
-        let [mut atlas, borea, cygnus] = pool().await;
+        let ([mut atlas, borea, cygnus], _office) = pool().await;
         let server = guarded_server(&atlas, &borea, "web-1").await;
         let started_at = atlas.until_ready(server).await.started_at;
         atlas.agent.kill();
-        kill(&cygnus, "etcd");
+        assert_eq!(cygnus.machine.signal("etcd\0", Signal::KILL), 1);
         let again = atlas.agent.start_again(support::Place::Machine(&atlas.machine));
         again.expect("the agent starts again");
         // Longer than any lease.

@@ -33,11 +33,21 @@ impl Scene {
 
     /// The same on a machine that is there, where the agent's `program` is another file.
     pub fn on(machine: Machine, program: Option<PathBuf>) -> Self {
+        Self::with(
+            machine,
+            AgentOptions {
+                program,
+                ..AgentOptions::default()
+            },
+        )
+    }
+
+    /// The same with whatever else the agent is to have.
+    pub fn with(machine: Machine, options: AgentOptions) -> Self {
         let options = AgentOptions {
-            program,
             with_tiny_image: true,
             arguments: ["--network", "pool"].map(str::to_owned).to_vec(),
-            ..AgentOptions::default()
+            ..options
         };
         let agent = AgentProcess::start(Place::Machine(&machine), options).expect("an agent");
         let socket = machine.run_path("host-runner/api.sock");

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use rustix::fs::{FlockOperation, flock};
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::ssh_server::{PASSWORD, USER};
 use crate::{Trouble, run, wait_until};
@@ -159,6 +160,74 @@ impl Machine {
             run(machine.command("ip").args(["link", "set", &end, "up"]))?;
         }
         Ok(addresses)
+    }
+
+    /// Has this one be a switch, at 198.19.7.254, and plugs others into it: the first is 198.19.7.1, at its card `to-switch`.
+    ///
+    /// # Errors
+    /// Those of `ip`.
+    pub fn switch<'a>(&self, others: impl IntoIterator<Item = &'a Self>) -> Result<(), Trouble> {
+        let ip = |machine: &Self, line: &str| {
+            run(Command::new("ip")
+                .args(["-n", &namespace(machine.number)])
+                .args(line.split(' ')))
+        };
+        ip(self, "link add switch up type bridge")?;
+        ip(self, "addr add 198.19.7.254/24 dev switch")?;
+        for (other, port) in others.into_iter().zip(1..) {
+            let there = namespace(other.number);
+            ip(
+                self,
+                &format!("link add port{port} up master switch type veth peer name to-switch netns {there}"),
+            )?;
+            ip(other, &format!("addr add 198.19.7.{port}/24 dev to-switch"))?;
+            ip(other, "link set to-switch up")?;
+        }
+        Ok(())
+    }
+
+    /// Its processes that have a text in their command line, whose words are apart by NUL.
+    pub fn processes(&self, text: &str) -> Vec<u32> {
+        let ids =
+            run(Command::new("ip").args(["netns", "pids", &namespace(self.number)])).unwrap_or_default();
+        let ids = ids.split_whitespace().filter_map(|id| id.parse().ok());
+        let has_text = |id: &u32| {
+            let line = std::fs::read(format!("/proc/{id}/cmdline")).unwrap_or_default();
+            !line.is_empty() && String::from_utf8_lossy(&line).contains(text)
+        };
+        ids.filter(|id| *id != self.keeper.id())
+            .filter(has_text)
+            .collect()
+    }
+
+    /// Sends these a signal, and returns how many they were.
+    pub fn signal(&self, text: &str, signal: Signal) -> usize {
+        let ids = self.processes(text).into_iter();
+        let ids = ids.filter_map(|id| Pid::from_raw(i32::try_from(id).ok()?));
+        ids.filter(|id| kill_process(*id, signal).is_ok()).count()
+    }
+
+    /// Pulls its plug: all its processes are gone, and what starts there next finds another boot and an empty `/run`.
+    ///
+    /// # Errors
+    /// Those of `mount`.
+    pub fn lose_power(&self) -> Result<(), Trouble> {
+        const NEXT_BOOT: &str = r#"set -e
+rm -rf /run/host-runner /run/wireguard
+nft flush ruleset
+for port in $(ls /sys/class/net | grep ^pond); do ip link del "$port" || true; done
+cat /proc/sys/kernel/random/uuid > "$1/boot_id"
+mount --bind "$1/boot_id" /proc/sys/kernel/random/boot_id"#;
+        // None is to see another one go.
+        self.signal("", Signal::STOP);
+        wait_until("nothing runs there", std::time::Duration::from_secs(20), || {
+            (self.signal("", Signal::KILL) == 0).then_some(())
+        })?;
+        run(self
+            .command("sh")
+            .args(["-c", NEXT_BOOT, "sh"])
+            .arg(self.folder()))
+        .map(drop)
     }
 
     /// Pulls the cable: packets vanish, and nobody is told.
