@@ -1,5 +1,6 @@
 //! How many members a service has, and which. Pure: what was seen and the time are handed in.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::{SERVICE_SLEEPS_AFTER_S_DEFAULT, ServiceChangeReason, ServiceScale, Timestamp};
@@ -14,6 +15,8 @@ const IDLE: Duration = Duration::from_secs(300);
 const SETTLE: Duration = Duration::from_secs(60);
 /// How long the first member of a new revision may take to answer: a system that installs something at its first boot takes minutes.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(600);
+/// How long a member that has answered may fail its check before it is replaced: a restart of its program is over by then.
+const HANGS: Duration = Duration::from_secs(60);
 /// How long it waits after a member that did not start, at first and at most.
 const WAITS: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(600));
 
@@ -96,6 +99,8 @@ pub struct Memory {
     awaited: Option<(Uuid, Duration)>,
     /// Whether there is no room for one more member than there are to be while they are replaced.
     is_full: bool,
+    /// When each member has answered last, of those that ever have.
+    answered: BTreeMap<Uuid, Duration>,
 }
 
 /// What to do next for a service.
@@ -172,6 +177,22 @@ impl Memory {
             .copied()
             .collect();
         surplus(&silent).or_else(|| surplus(&outdated)).map(Act::Remove)
+    }
+
+    /// A member that has stopped answering. There is none while another has yet to answer: so they are replaced one at a time, and no more of them where that
+    /// does not help.
+    fn hanging(&mut self, members: &[Member], now: Duration) -> Option<Uuid> {
+        let last = |member: &Member| {
+            let at = if member.answers {
+                now
+            } else {
+                *self.answered.get(&member.id)?
+            };
+            Some((member.id, at))
+        };
+        self.answered = members.iter().filter_map(last).collect();
+        let (id, at) = self.answered.iter().min_by_key(|(_, at)| **at)?;
+        (self.answered.len() == members.len() && now.saturating_sub(*at) >= HANGS).then_some(*id)
     }
 
     fn is_paused(&self, now: Duration) -> bool {
@@ -314,6 +335,7 @@ pub fn next(demand: &Demand, members: &[Member], memory: &mut Memory, now: Durat
     if members.len() != wanted || members.iter().any(|member| member.down.is_some()) {
         memory.whole_since = None;
     }
+    let hanging = memory.hanging(members, now);
     let is_rolling = members.iter().any(|member| member.is_outdated);
     if let Some(down) = members.iter().find(|member| member.down.is_some()) {
         // The next one of its kind would come to the same.
@@ -333,6 +355,11 @@ pub fn next(demand: &Demand, members: &[Member], memory: &mut Memory, now: Durat
         return surplus(members).map(Act::Remove);
     }
     if members.len() == wanted {
+        if let Some(id) = hanging {
+            // The next one waits for no machine to come back.
+            (memory.was_whole, memory.whole_since) = (false, None);
+            return Some(Act::Remove(id));
+        }
         (memory.short_since, memory.was_whole) = (None, true);
         memory.whole_since.get_or_insert(now);
         if memory.is_sound(now) {
@@ -357,8 +384,6 @@ fn surplus(members: &[Member]) -> Option<Uuid> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
 
     /// The next act of a service for which nobody waits.
@@ -633,5 +658,21 @@ mod tests {
         );
         let asked = super::next(&demand(may_sleep, 1), &[], &mut later, second(12));
         assert_eq!(asked, Some(Act::Add));
+    }
+
+    #[test]
+    fn members_that_stop_answering_are_replaced_one_at_a_time() {
+        let (mut memory, mut all) = (Memory::default(), members(3, 0.0));
+        let mut at = |now, members: &[Member]| next(scale(2, 2, None), members, &mut memory, second(now));
+        assert_eq!(at(0, &all[..2]), None);
+        for member in &mut all {
+            member.answers = false;
+        }
+        assert_eq!(at(59, &all[..2]), None);
+        assert_eq!(at(60, &all[..2]), Some(Act::Remove(all[0].id)));
+        assert_eq!(at(63, &all[1..2]), Some(Act::Add));
+        assert_eq!(at(900, &all[1..]), None, "the new one has yet to answer");
+        all[2].answers = true;
+        assert_eq!(at(903, &all[1..]), Some(Act::Remove(all[1].id)));
     }
 }
