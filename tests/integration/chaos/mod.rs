@@ -63,6 +63,15 @@ fn schedule(seed: u64) -> [Blow; 2] {
             until_s: *LASTS.choose(&mut random).expect("a time"),
         }
     });
+    if seed.is_multiple_of(2) {
+        // Left to chance, few would get as far as a failover. Here the other fault comes at any moment of one.
+        let losses: Vec<Fault> = Fault::ALL.into_iter().filter(|fault| fault.silences()).collect();
+        blows[0].fault = *losses.choose(&mut random).expect("there are some");
+        blows[0].until_s = random.random_range(30..55);
+        blows[1].from_s = random.random_range(0..45);
+        blows[1].until_s = blows[1].from_s + blows[1].until_s.min(10);
+        return blows;
+    }
     // A guard is there only as long as its guest.
     let late = &mut blows[if blows[0].fault == Fault::GuardKilled {
         1
