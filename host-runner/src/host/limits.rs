@@ -16,7 +16,7 @@ pub(super) fn limits(found: &Limits, disks: DiskShares, privileged: bool) -> Cap
         return capability(
             CapabilityName::Limits,
             CapabilityState::Limited,
-            "guests' processes are not limited: this user can make no control group here, so a guest that breaks out of its engine can \
+            "guests' processes are not limited: the agent can make no control group that would limit them, so a guest that breaks out of its engine can \
              take all CPU and memory",
             Some(remedy(privileged)),
         );

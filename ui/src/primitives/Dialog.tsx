@@ -17,13 +17,15 @@ type DialogProps = Leaving & {
   firm?: boolean;
   /** Without the title bar, for a dialog that is one field. The title is still its name. */
   bare?: boolean;
+  /** For much text, which would not fit a small screen otherwise. */
+  wide?: boolean;
 };
 
 /**
  * A modal dialog: the browser's own, which keeps the focus inside, hides the rest from assistive technology, closes on Escape
  * and gives the focus back.
  */
-export function Dialog({ title, line, closeLabel, onClose, children, alarm = false, firm = false, bare = false }: DialogProps) {
+export function Dialog({ title, line, closeLabel, onClose, children, alarm = false, firm = false, bare = false, wide = false }: DialogProps) {
   const dialog = useRef<HTMLDialogElement>(null);
   const heading = useId();
   const stays = onClose === undefined;
@@ -54,6 +56,7 @@ export function Dialog({ title, line, closeLabel, onClose, children, alarm = fal
       className={styles.dialog}
       data-alarm={alarm}
       data-bare={bare}
+      data-wide={wide}
       aria-labelledby={heading}
       onCancel={(event) => {
         event.preventDefault();

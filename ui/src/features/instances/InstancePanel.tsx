@@ -216,6 +216,7 @@ function ActionRow({ machine, instance }: { machine: PoolMachine; instance: Inst
             icon="screen"
             kind={instance.progress === 'powered_on' ? 'primary' : 'plain'}
             wide
+            why={noConsole && words.say(noConsole)}
             onClick={() => session.view.getState().select({ kind: 'instance', id: instance.id, tab: 'screen' })}
           >
             {words.t('instance.open_screen')}

@@ -123,6 +123,7 @@ export function AddMachine({ again, upgrade }: { again: MachineAddress | undefin
       closeLabel={words.t('dialog.close')}
       onClose={close}
       firm={stage.at !== 'address'}
+      wide
       alarm={stage.at === 'changed'}
     >
       <Steps now={stepOf(stage)} done={stage.at === 'added'} />
