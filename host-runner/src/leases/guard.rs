@@ -31,7 +31,7 @@ pub struct Guard {
     /// The file that says until when it may run
     #[arg(long)]
     pub until: PathBuf,
-    /// The file that is made when it is ended
+    /// The file that names it once it is ended
     #[arg(long)]
     pub ended: PathBuf,
 }
@@ -55,7 +55,7 @@ pub fn run(guard: &Guard) -> ExitCode {
         let left = clock::now().map_or(Duration::ZERO, |now| until.saturating_sub(now));
         if left.is_zero() {
             // Said first: the next agent is to know that the guest did not fail.
-            let said = fs::write(&guard.ended, "");
+            let said = fs::write(&guard.ended, guard.guest.to_string());
             let killed = pidfd_send_signal(&guest, Signal::KILL);
             return if said.is_ok() && killed.is_ok() {
                 ExitCode::SUCCESS

@@ -5,7 +5,7 @@
 //! ```text
 //! RUNTIME/failover/ID.until    until when an instance may run, in milliseconds since the machine's start
 //!                  ID.lock     its guard's process, while that lives
-//!                  ID.ended    there once a guard has ended its guest
+//!                  ID.ended    the process of the guest that a guard has ended
 //!                  watchdog    the process that tells the machine's watchdog, while that lives
 //! ```
 
@@ -137,6 +137,10 @@ impl Permits {
             Some(_) => guard.end().await,
             None => {}
         }
+        if fs::read_to_string(self.path(id, "ended")).is_ok_and(|ended| ended == guest.to_string()) {
+            // Who asks has not noticed that yet, and would take it for a failure without this file.
+            return Ok(());
+        }
         remove_if_there(&self.path(id, "ended"))?;
         let option = |name: &str, path: PathBuf| format!("--{name}={}", path.display());
         let mut command = Command::new(PROGRAM);
@@ -179,5 +183,28 @@ impl Permits {
                 tracing::warn!(%error, "a file of a guard stays");
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::paths::Places;
+
+    #[tokio::test]
+    async fn an_agent_that_wakes_up_to_guard_a_guest_still_learns_that_its_guard_has_ended_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let places = Places {
+            state_dir: folder.path().into(),
+            runtime_dir: folder.path().into(),
+            socket: folder.path().join("api.sock"),
+        };
+        let files = InstanceFiles::open(folder.path(), folder.path()).unwrap();
+        let permits = Permits::new(folder.path(), &files, watchdog::Keeper::new(watchdog::Choice::Nothing, &places));
+        let id = Uuid::from_u128(7);
+        permits.allow(id, Duration::ZERO).unwrap();
+        fs::write(permits.path(id, "ended"), "4711").unwrap();
+        permits.watch(id, 4711).await.unwrap();
+        assert!(permits.has_ended(id));
     }
 }
