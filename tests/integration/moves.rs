@@ -1,26 +1,32 @@
 //! Instances that change their machine: because somebody wants it, and because theirs is lost.
 
 use api::{
-    DiskSpec, Instance, InstanceSpec, KeepCopy, Mib, MoveInstance, MoveStep, Progress, RestoreInstance,
-    RunState, StartCopy, StopInstance,
+    DiskSpec, FirstBoot, Instance, InstanceSpec, KeepCopy, Mib, MoveInstance, MoveStep, Progress,
+    RestoreInstance, RunState, StartCopy, StopInstance, TakeSnapshot,
 };
-use support::{Place, wait_until_async};
+use support::{Place, host_runner, run, wait_until_async};
 use uuid::Uuid;
 
 use crate::guest_console::output;
 use crate::linked::{FOUND, answers, link, until_it_hears};
 use crate::pool_scene::{BOOT_DEADLINE, SOON, Scene, read, share, write};
 
-/// Two linked machines, and a server with a disk on the first of them.
-pub async fn two_machines_and_a_server() -> (Scene, Scene, Uuid, String) {
+/// Two linked machines.
+async fn two_machines() -> (Scene, Scene) {
     let (atlas, borea) = (Scene::new(), Scene::new());
     atlas.machine.connect(&borea.machine).expect("a cable");
     link(&[&atlas, &borea]).await;
-    let with_disk = |spec: &mut InstanceSpec| spec.disks = vec![DiskSpec::new(Mib(64))];
-    let server = atlas.create_as("web-1", with_disk).await;
     for scene in [&atlas, &borea] {
         until_it_hears(scene, 1).await;
     }
+    (atlas, borea)
+}
+
+/// The same, and a server with a disk on the first of them.
+pub async fn two_machines_and_a_server() -> (Scene, Scene, Uuid, String) {
+    let (atlas, borea) = two_machines().await;
+    let with_disk = |spec: &mut InstanceSpec| spec.disks = vec![DiskSpec::new(Mib(64))];
+    let server = atlas.create_as("web-1", with_disk).await;
     let address = atlas.until_ready(server).await.address.expect("an address");
     (atlas, borea, server, address.to_string())
 }
@@ -75,6 +81,66 @@ async fn bring(from: &Scene, to: &Scene, server: Uuid) {
         let (from, to) = (from.agent.log(), to.agent.log());
         panic!("{err}; last seen: {last:?}\n{from}\n{to}")
     });
+}
+
+/// A system that starts from its own disk, with all the devices that such have. It only waits, and switches off for the power button.
+async fn whole_system(scene: &Scene, name: &str, first_boot: Option<FirstBoot>) -> Uuid {
+    #[rustfmt::skip]
+    const PROGRAM: [u8; 24] = [
+        0xba, 0x02, 0x06, 0xb8, 0x00, 0x01, 0xef, // enable the button in ACPI's port 0x602
+        0xb2, 0x00, 0xfb, 0xf4, 0xed, 0xf6, 0xc4, 0x01, 0x74, 0xf9, // sleep until port 0x600 says that it was pressed
+        0xb2, 0x04, 0xb8, 0x00, 0x20, 0xef, 0xf4, // switch off by port 0x604
+    ];
+    let mut disk = vec![0; 1 << 20];
+    disk[..PROGRAM.len()].copy_from_slice(&PROGRAM);
+    disk[510..512].copy_from_slice(&[0x55, 0xaa]);
+    let file = scene.machine.folder().join("system.raw");
+    std::fs::write(&file, disk).expect("a disk");
+    let mut import = scene.machine.command(host_runner().expect("the agent's program"));
+    import
+        .args(["image", "import", "--name", name, "--disk"])
+        .arg(&file);
+    run(import.arg("--state-dir").arg(scene.agent.state_dir())).expect("an image");
+    let spec = |spec: &mut InstanceSpec| {
+        (spec.image, spec.first_boot) = (name.to_owned(), first_boot);
+        (spec.memory_mib, spec.disks) = (Mib(512), vec![DiskSpec::new(Mib(64))]);
+    };
+    scene.create_as(name, spec).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cloud_system_moves_with_its_memory_and_one_with_a_clipboard_moves_all_the_same() {
+    let (atlas, borea) = two_machines().await;
+    let cloud = FirstBoot {
+        user: "ada".to_owned(),
+        ssh_keys: Vec::new(),
+        time_zone: None,
+        user_data: None,
+    };
+    for (name, first_boot) in [("cloud", Some(cloud)), ("desktop", None)] {
+        let is_cloud = first_boot.is_some();
+        let server = whole_system(&atlas, name, first_boot).await;
+        let runs = |seen: &Instance| seen.state == RunState::Running && seen.has_screen;
+        until(&atlas, server, "it runs", runs).await;
+        let asked = TakeSnapshot {
+            name: "now".to_owned(),
+            without_identity: false,
+            memory: true,
+        };
+        let begun = atlas
+            .client
+            .take_snapshot(&atlas.context, server, Uuid::now_v7(), &asked)
+            .await;
+        begun.expect("a snapshot");
+        let is_taken = |seen: &Instance| runs(seen) && seen.snapshots[0].consistency.is_some();
+        let here = until(&atlas, server, "its snapshot is taken", is_taken).await;
+        bring(&atlas, &borea, server).await;
+        let there = until(&borea, server, "it runs there", runs).await;
+        if is_cloud {
+            assert!(here.snapshots[0].memory_mib.is_some(), "{}", atlas.agent.log());
+            assert_eq!(there.started_at, here.started_at, "{}", atlas.agent.log());
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

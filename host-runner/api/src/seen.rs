@@ -132,6 +132,8 @@ pub fn instance_seen(
         // Where it moves, its disks become files beside it.
         disk.may_leave = true;
     }
+    // Its image goes with its disks, in a move as in a copy.
+    needs.image.take_if(|_| !instance.spec.disks.is_empty());
     inventory::Instance {
         id: instance.id,
         name: instance.spec.name.clone(),
@@ -153,7 +155,8 @@ pub fn instance_seen(
 fn moves_running(instance: &Instance) -> bool {
     let engine = instance.engine.as_ref().map(|engine| engine.kind);
     let has_lan = instance.spec.networks.iter().any(|network| network.lan.is_some());
-    engine == Some(EngineKind::Qemu) && !has_lan
+    let has_clipboard = instance.has_screen && instance.spec.first_boot.is_none();
+    engine == Some(EngineKind::Qemu) && !has_lan && !has_clipboard
 }
 
 /// What a spec asks of whoever holds it; `of_host` gives the pool's identity of each host that is in it.

@@ -81,6 +81,9 @@ impl Copies {
         let Some(mut departure) = Departure::begin(&self.instances.files, id).await? else {
             return closed("a disk was plugged in, or it was started by an earlier version");
         };
+        if let Some(obstacle) = departure.obstacle().await? {
+            return closed(&obstacle);
+        }
         let client = self.client(moving.to)?;
         let guest = self.described(record, sealed).await?;
         let expected = client.expect_guest(&RequestContext::generate(), id, &guest).await;

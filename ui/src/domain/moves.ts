@@ -99,10 +99,16 @@ export function pauseMs({ engine, spec }: Instance): number | undefined {
   return engine?.kind === 'microvm' ? 1000 + spec.memory_mib * 12 : undefined;
 }
 
+/** Whether its screen has a clipboard, with which QEMU neither sends nor keeps a guest's memory. */
+export function hasClipboard({ has_screen: hasScreen, spec }: Instance): boolean {
+  return hasScreen && !spec.first_boot;
+}
+
 /** Why a running instance has to restart to get from one machine to another; undefined where it runs on. The machines decide the same way. */
 export function restartReason(instance: Instance, from: PoolMachine, to: PoolMachine): Message | undefined {
   if (!instance.wanted_running) return undefined;
   if (instance.spec.networks.some((network) => network.lan != null)) return { key: 'moves.restart.lan' };
+  if (hasClipboard(instance)) return { key: 'moves.restart.clipboard' };
   const [here, there] = [from.host, to.host];
   if (!here || !there) return undefined;
   const isEmulated = !here.hardware_virtualization.available;

@@ -241,7 +241,8 @@ pub fn arguments(
     }
     if may_have_agent(order) {
         agent(&mut line);
-        if has_clipboard {
+        // QEMU does not send the memory of a guest with a clipboard. A system that cloud-init sets up has no desktop, and is to move while it runs.
+        if has_clipboard && order.first_boot.is_none() {
             clipboard(&mut line);
         }
     }

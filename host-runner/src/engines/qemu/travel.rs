@@ -79,6 +79,9 @@ struct Migration {
     ram: Ram,
     #[serde(rename = "error-desc")]
     error: Option<String>,
+    /// Why there can be none.
+    #[serde(rename = "blocked-reasons", default)]
+    blocked: Vec<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -216,7 +219,9 @@ impl Qmp {
 
     /// How much of the memory was sent. Once that is level the guest stands still.
     async fn memory_sent(&mut self) -> Result<Sent, EngineError> {
-        let Migration { status, ram, error } = self.migration().await?;
+        let Migration {
+            status, ram, error, ..
+        } = self.migration().await?;
         if matches!(
             status.as_str(),
             "failed" | "cancelled" | "cancelling" | "completed"
@@ -290,6 +295,10 @@ impl Qmp {
             (Ok(()), Ok(())) => self.send_rest().await,
             _ => still,
         };
+        if sent.is_err() {
+            // A QEMU that has refused keeps its end open, and the file would be waited for as long as the guest runs.
+            let _closed = theirs.shutdown(std::net::Shutdown::Both);
+        }
         drop(theirs);
         let went_on = self.go_on().await;
         let written = writing
@@ -376,6 +385,11 @@ impl Departure {
         }
         qmp.go_on().await?;
         Ok(Some(Self { qmp, pid }))
+    }
+
+    /// Why QEMU would not send this guest, in its own words.
+    pub async fn obstacle(&mut self) -> Result<Option<String>, EngineError> {
+        Ok(self.qmp.migration().await?.blocked.into_iter().next())
     }
 
     /// Begins to copy a disk's top to who listens at an abstract socket.

@@ -3,6 +3,7 @@ import { useState } from 'react';
 import type { DiskSnapshot, Failure, Instance, PoolMachine } from '../../api/generated/contract';
 import { errorWords } from '../../domain/errors';
 import { formatDate, formatMib } from '../../domain/format';
+import { hasClipboard } from '../../domain/moves';
 import { diskOf } from '../../domain/limits';
 import { isComing, SNAPSHOT_NAME_MAX, snapshotName, snapshotsBlocked, takingBlocked } from '../../domain/snapshots';
 import { useWords, type Words } from '../../i18n/useWords';
@@ -77,7 +78,7 @@ function Take({ machine, instance }: SnapshotsProps) {
         onValue={setTyped}
         maxLength={SNAPSHOT_NAME_MAX}
       />
-      {instance.wanted_running && (
+      {instance.wanted_running && !hasClipboard(instance) && (
         <Check
           label={words.t('snapshots.with_memory')}
           checked={memory}

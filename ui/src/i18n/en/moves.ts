@@ -1,7 +1,7 @@
 /** Words of moves to other machines, and of second copies there. */
 export const moves = {
   'moves.title': 'On other machines',
-  'moves.none': 'There is no second copy of its disk. If {{machine}} is lost, it is, too.',
+  'moves.none': 'There is no second copy of its disk. If {{machine}} is lost, only a backup brings it back.',
   'moves.none.shared': 'Its disk is on {{storage}}, and outlives {{machine}}. With a second copy, which takes no room there, another machine can start it from that disk.',
   'moves.copy': 'Second copy on {{machine}}: as it was {{age}}.',
   'moves.copy.first': 'The first copy is on its way to {{machine}}.',
@@ -42,6 +42,7 @@ export const moves = {
   'moves.line.restarts':
     'It goes on while its disk is copied. Then it shuts down, what it has written meanwhile follows, and it starts on the other machine with the same address in the pool.',
   'moves.restart.lan': 'It has to restart, because it has an address of the machine’s own network.',
+  'moves.restart.clipboard': 'Expect it to restart: most versions of QEMU do not move a running system whose screen has a clipboard.',
   'moves.restart.cpu': 'It has to restart, because the two machines have different processors.',
   'moves.line.rests': 'Its disk and its address in the pool go with it.',
   'moves.storage': 'Its disk leaves {{storage}}: it will be on the own disk of {{machine}}.',

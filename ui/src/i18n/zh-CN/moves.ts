@@ -4,7 +4,7 @@ import type { moves as english } from '../en/moves';
 /** Words of moves to other machines, and of second copies there. */
 export const moves: InWords<typeof english> = {
   'moves.title': '在其他机器上',
-  'moves.none': '它的磁盘没有第二份副本。如果 {{machine}} 损坏，它也会丢失。',
+  'moves.none': '它的磁盘没有第二份副本。如果 {{machine}} 损坏，只能从备份恢复。',
   'moves.none.shared': '它的磁盘在 {{storage}} 上，{{machine}} 损坏时不会丢失。有了第二份副本（在那里不占空间），另一台机器就能用这块磁盘启动它。',
   'moves.copy': '{{machine}} 上有第二份副本：{{age}}的状态。',
   'moves.copy.first': '第一份副本正在发送到 {{machine}}。',
@@ -43,6 +43,7 @@ export const moves: InWords<typeof english> = {
   'moves.line.pauses': '传送内存时它会停顿，在 1 Gbit/s 的网络上大约 {{time}}，然后从原处继续运行。其他服务器仍用原来的地址访问它。',
   'moves.line.restarts': '复制磁盘时它继续运行。然后它会关机，传送期间写入的内容，并在另一台机器上启动，在资源池中的地址不变。',
   'moves.restart.lan': '它有机器所在网络的地址，因此需要重新启动。',
+  'moves.restart.clipboard': '它多半需要重新启动：屏幕带剪贴板的系统，大多数版本的 QEMU 无法在运行中迁移。',
   'moves.restart.cpu': '两台机器的处理器不同，因此需要重新启动。',
   'moves.line.rests': '它的磁盘和在资源池中的地址会一起迁移。',
   'moves.storage': '它的磁盘会离开 {{storage}}，存放到 {{machine}} 自己的磁盘上。',
