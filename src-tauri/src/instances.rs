@@ -273,7 +273,12 @@ async fn put(app: &App, context: &RequestContext, creation: &Creation) -> Result
     }
 }
 
-/// Deletes an instance and creates another one like it, on the same machine. What was published keeps its port, so that people find it.
+/// How long a new instance is waited for until it has its disks, and how often it is asked.
+const MADE_WITHIN: std::time::Duration = std::time::Duration::from_secs(120);
+const LOOK: std::time::Duration = std::time::Duration::from_millis(300);
+
+/// Deletes an instance and creates another one like it, on the same machine. What was published keeps its port, so that people find it, and a
+/// second copy is kept as before.
 async fn reset(
     app: &App,
     context: &RequestContext,
@@ -303,6 +308,22 @@ async fn reset(
     };
     let created = client.create(context, id, &create).await.map_err(failed)?;
     app.show_created(machine, &created).await;
+    if let Some(copy) = before.copy {
+        let keep = api::KeepCopy {
+            machine: copy.machine,
+            every_minutes: copy.every_minutes,
+            failover: copy.failover,
+        };
+        let has_disks = async {
+            let is_made = |seen: Instance| seen.state != api::RunState::Creating;
+            while !client.instance(context, id).await.is_ok_and(is_made) {
+                tokio::time::sleep(LOOK).await;
+            }
+        };
+        // One that has none by then refuses the copy, and says why.
+        let _late = tokio::time::timeout(MADE_WITHIN, has_disks).await;
+        return client.keep_copy(context, id, &keep).await.map_err(failed);
+    }
     Ok(created)
 }
 

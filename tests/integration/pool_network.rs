@@ -278,3 +278,23 @@ async fn instances_have_ipv6_and_who_comes_after_one_that_was_deleted_has_its_ad
     assert_eq!(given.expect("an address").to_string(), address);
     serves("web-3").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_port_of_an_instance_that_is_gone_is_the_next_ones_at_once() {
+    use api::RunState::{Failed, Running};
+
+    let scene = Scene::new();
+    for _ in 0..3 {
+        let id = scene
+            .create_as("web-1", |spec| spec.ports[0].host = Some(8080))
+            .await;
+        let seen = async || scene.client.instance(&scene.context, id).await.ok();
+        let started = wait_until_async("it starts", SOON, async || {
+            seen().await.filter(|seen| matches!(seen.state, Running | Failed))
+        });
+        assert_eq!(started.await.expect("it does").failure, None);
+        scene.client.delete(&scene.context, id).await.expect("it goes");
+        let gone = wait_until_async("it is gone", SOON, async || seen().await.is_none().then_some(()));
+        gone.await.expect("it is");
+    }
+}

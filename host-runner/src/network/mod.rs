@@ -335,9 +335,15 @@ impl PoolNetwork {
         port::connect(address, card.mac).await
     }
 
-    /// Lets go of the ports that were published for an instance's last guest, so that its next one can have them.
-    pub fn release(&self, instance: Uuid) {
-        self.held().retain(|_, (held_for, _)| *held_for != instance);
+    /// Lets go of the ports that were published for an instance's last guest, and for all others that have gone since the last look, so that its next one can
+    /// have them.
+    pub async fn release(&self, instance: Uuid) {
+        let release = |records: &Records| {
+            let is_up = |id: &Uuid| records.get(id).and_then(Card::of).is_some_and(|card| card.is_up);
+            self.held()
+                .retain(|_, (held_for, _)| *held_for != instance && is_up(held_for));
+        };
+        self.registry.read(release).await;
     }
 
     fn held(&self) -> MutexGuard<'_, BTreeMap<u16, (Uuid, TcpListener)>> {

@@ -194,7 +194,7 @@ impl Launching<'_> {
         let mut tries = 0;
         loop {
             tries += 1;
-            world.network.release(record.id);
+            world.network.release(record.id).await;
             let before = if tries == 1 { ports_before(record) } else { &[] };
             let ports = choose_ports(&record.spec.ports, before, &others, candidates());
             order.ports = ports.map_err(NotMade::Engine)?;
@@ -220,7 +220,7 @@ impl Launching<'_> {
                     error = &error as &dyn std::error::Error,
                     "the instance gets no port of its own; it shares the machine's address"
                 );
-                world.network.release(record.id);
+                world.network.release(record.id).await;
                 address = None;
                 order.networks = networks(record, None);
                 let written = write_down(world, record, &choice, &order, None).await;

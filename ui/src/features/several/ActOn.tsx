@@ -42,7 +42,12 @@ export function ActOn({ action, ids }: { action: InstanceAction; ids: readonly s
     const { signal } = rest.current;
     setAsked(all);
     setStage({ at: 'working', done: 0 });
-    const act = ({ machine, instance }: Placed) => session.platform.call('instance_act', { machine, instance: instance.id, action });
+    const act = async ({ machine, instance }: Placed) => {
+      const now = await session.platform.call('instance_act', { machine, instance: instance.id, action });
+      const { selection, select } = session.view.getState();
+      // What was reset has another id.
+      if (now && selection.kind === 'instance' && selection.id === instance.id) select({ ...selection, id: now.id });
+    };
     const notDone = await doToAll(all, act, {
       signal,
       onDone: (done) => setStage((now) => (now.at === 'working' ? { at: 'working', done } : now)),
