@@ -7,6 +7,7 @@ use api::{
     BackupPlace, Backups, DiskSpec, ErrorCode, FoundBackup, InstanceSpec, KeepBackups, Mib, RecoveryKey,
     RestoreBackup, Timestamp,
 };
+use rustix::process::Signal;
 use support::{Place, wait_until_async};
 use uuid::Uuid;
 
@@ -85,9 +86,21 @@ async fn a_server_comes_back_as_it_was_here_and_where_its_machine_is_lost_with_t
     atlas.until_ready(server).await;
     write(&atlas, server, "first").await;
     let key = (atlas.client.recovery_key(&atlas.context).await).expect("a key");
+    // Somebody changes their mind while the first one is made, which then does not count.
+    let mistyped = tempfile::tempdir().expect("a folder");
+    let kept = atlas
+        .client
+        .keep_backups(&atlas.context, &daily(mistyped.path(), &key))
+        .await;
+    kept.expect("they are made");
+    let held_up = wait_until_async("a backup is under way", BOOT_DEADLINE, async || {
+        (atlas.machine.signal("\0backup\0", Signal::STOP) > 0).then_some(())
+    });
+    held_up.await.expect("one is");
     let keep = daily(shelf.path(), &key);
     let kept = atlas.client.keep_backups(&atlas.context, &keep).await;
     kept.unwrap_or_else(|err| panic!("{err:?}\n{}", atlas.agent.log()));
+    atlas.machine.signal("\0backup\0", Signal::CONT);
     let first_at = until_taken(&atlas, server, None).await;
     write(&atlas, server, "second").await;
     atlas.client.run_backups(&atlas.context).await.expect("begun");

@@ -83,7 +83,7 @@ impl Backups {
                     return;
                 }
                 match &is_there {
-                    Ok(()) => self.back_up(&record, &repository).await,
+                    Ok(()) => self.back_up(&record, &repository, &shelf).await,
                     Err(error) => self.note(record.id, Err(error)),
                 }
             }
@@ -134,11 +134,15 @@ impl Backups {
         (registry.read(|records| records.values().filter(is_due).cloned().collect())).await
     }
 
-    async fn back_up(&self, record: &Record, repository: &Repository) {
+    async fn back_up(&self, record: &Record, repository: &Repository, shelf: &Shelf) {
         let (id, name) = (record.id, record.spec.name.clone());
         self.show_work(&name, None);
         let made = self.make(id, &name, repository).await;
         *held(&self.work) = None;
+        if self.own().is_some_and(|now| now.shelf != *shelf) {
+            // Backups are kept elsewhere by now, and there is none of it yet.
+            return;
+        }
         match &made {
             // It was deleted meanwhile.
             Err(BackupError::Copy(CopyError::Instance(InstanceError::NotFound { .. }))) => {}
