@@ -244,3 +244,23 @@ async fn who_has_a_token_reaches_all_machines_through_one_and_does_what_it_allow
         "its stream ends with it"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_instance_whose_machine_is_silent_is_not_called_gone_and_not_made_twice() {
+    let (mut atlas, borea, server, _) = crate::moves::two_machines_and_a_server().await;
+    let token = token(&borea, &[TokenRight::Look, TokenRight::Change], &[]).await;
+    atlas.agent.kill();
+    for (method, body) in [
+        ("GET", ""),
+        ("PUT", r#"{"spec":{"name":"web-1","image":"tiny-linux"}}"#),
+    ] {
+        let (_, said) = ask(
+            &borea,
+            Some(&token.secret),
+            method,
+            &format!("/v1/instances/{server}"),
+            body,
+        );
+        assert!(said.contains(r#""code":"unreachable""#), "{method}: {said}");
+    }
+}

@@ -52,13 +52,17 @@ impl Whole {
             .into_response())
     }
 
-    /// Follows each machine of the pool, and those that join it, as long as the token holds.
+    /// Follows this machine and each that is linked with it, or comes to be, as long as the token holds.
     async fn follow_all(&self, token: &PoolToken, shown: &HeaderMap, reader: &mpsc::Sender<PoolEvent>) {
         let mut followed = BTreeMap::new();
         while self.token(shown).is_ok()
             && let Ok(pool) = self.api.instances.starts.facts.pool()
         {
-            for member in pool.present() {
+            let here = self.api.instances.starts.facts.now().id;
+            for member in pool
+                .present()
+                .filter(|member| member.link.is_some() || member.machine == here)
+            {
                 followed.entry(member.machine).or_insert_with(|| {
                     let follower = Follower {
                         member: member.clone(),

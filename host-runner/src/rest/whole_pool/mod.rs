@@ -231,6 +231,9 @@ impl Whole {
         upgrade::check(request.headers(), protocol, "a way to an instance")?;
         let id = id_of(id)?;
         let told = self.api.view.snapshots().await;
+        if find(&told, id).is_none() {
+            self.check_not_silent(token, id, &told)?;
+        }
         let (machine, instance) =
             find(&told, id).ok_or_else(|| Failure::from(InstanceError::NotFound { id }))?;
         check_group(token, group_of(instance))?;
@@ -269,6 +272,24 @@ impl Whole {
         Ok(upgrade::switch_to(protocol))
     }
 
+    /// Refuses what is about an instance whose machine does not answer: it is not gone, and its id is not free.
+    fn check_not_silent(&self, token: &PoolToken, id: Uuid, told: &[Snapshot]) -> Result<(), Failure> {
+        let is_silent = |machine| told.iter().all(|said| said.host.id != machine);
+        let mut others = self.api.links.others().into_iter();
+        let Some((machine, other)) = others.find(|(machine, other)| other.id == id && is_silent(*machine))
+        else {
+            return Ok(());
+        };
+        check_group(token, other.group.as_deref())?;
+        let message = format!(
+            "{} is on a machine that does not answer; try again when it does",
+            other.name
+        );
+        Err(ApiError::new(ErrorCode::Unreachable, message)
+            .with("machine", machine.to_string())
+            .into())
+    }
+
     fn client(&self, machine: Uuid) -> Result<Client, Failure> {
         let client = self.api.links.client(machine);
         client.ok_or_else(|| ApiError::new(ErrorCode::Unreachable, "its machine is out of reach").into())
@@ -288,6 +309,8 @@ impl Whole {
         let found = find(&told, id);
         if let Some((_, instance)) = found {
             check_group(token, group_of(instance))?;
+        } else {
+            self.check_not_silent(token, id, &told)?;
         }
         let machine = match (found, asked) {
             (Some((machine, _)), _) => machine,
