@@ -227,11 +227,18 @@ fn files(told: Told<'_>, password: &str) -> Files {
 /// What we ask for, beside what the owner does.
 fn vendor_data(told: Told<'_>, password: &str) -> Value {
     let config = format!("#cloud-config\n{}\n", cloud_config(told, password));
-    json!([
+    let mut parts = json!([
         { "type": "text/cloud-config", "content": config },
         { "type": "text/x-shellscript", "filename": "millpond-first-boot", "content": sayer() },
         { "type": "text/cloud-boothook", "filename": "millpond-keys", "content": key_changer(told.first_boot) },
-    ])
+    ]);
+    if let (Some(mac), Some(parts)) = (told.macs.get(1), parts.as_array_mut()) {
+        let content = include_str!("first_boot/lan-card.sh").replace("@MAC@", &mac.to_string());
+        parts.push(
+            json!({ "type": "text/cloud-boothook", "filename": "millpond-lan-card", "content": content }),
+        );
+    }
+    parts
 }
 
 fn meta_data(told: Told<'_>) -> Value {
@@ -262,7 +269,11 @@ fn cloud_config(told: Told<'_>, password: &str) -> Value {
 /// Each card by its address, under the name that the guest's kernel gives it: a name that cloud-init gives lasts no longer than cloud-init runs.
 fn network(macs: &[MacAddress]) -> Value {
     let card = |(index, mac): (usize, &MacAddress)| {
-        let settings = json!({ "match": { "macaddress": mac.to_string() }, "dhcp4": true });
+        let mut settings = json!({ "match": { "macaddress": mac.to_string() }, "dhcp4": true });
+        if index > 0 {
+            // Else the network's router knows it by an id on its disk, and gives each copy of that disk the same address.
+            settings["dhcp-identifier"] = "mac".into();
+        }
         (format!("card{index}"), settings)
     };
     let cards: serde_json::Map<String, Value> = macs.iter().enumerate().map(card).collect();

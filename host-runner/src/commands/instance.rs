@@ -130,7 +130,11 @@ fn state(instance: &Instance) -> String {
 }
 
 fn reached_at(instance: &Instance) -> String {
-    let own = instance.address.map(|address| address.to_string());
+    let own = instance
+        .address
+        .iter()
+        .chain(&instance.lan_address)
+        .map(ToString::to_string);
     let ports = instance.ports.iter().map(|port| {
         let place = if port.open { "*" } else { "127.0.0.1" };
         let pool = port
@@ -139,7 +143,7 @@ fn reached_at(instance: &Instance) -> String {
             .unwrap_or_default();
         format!("{place}:{}{pool} → {}", port.host, port.guest)
     });
-    own.into_iter().chain(ports).collect::<Vec<_>>().join(", ")
+    own.chain(ports).collect::<Vec<_>>().join(", ")
 }
 
 async fn create(common: &Common, asked: CreateInstance) -> Result<ExitCode, CommandError> {

@@ -186,9 +186,15 @@ pub async fn settle(cards: &BTreeSet<LanCard>) -> Result<(), NetworkError> {
         }
     }
     let has_twin = |card: &LanCard| exists(&card.twin());
-    command::run("nft", &["-f", "-"], &rules(cards, has_twin))
-        .await
-        .map(drop)
+    let mut rules = rules(cards, has_twin);
+    // A guest that is quiet would not be seen again.
+    for (mac, address) in addresses().await {
+        if cards.iter().any(|card| card.mac == mac) {
+            // Writing to a String cannot fail.
+            let _ = writeln!(rules, "add element netdev millpond seen {{ {mac} . {address} }}");
+        }
+    }
+    command::run("nft", &["-f", "-"], &rules).await.map(drop)
 }
 
 /// Whether what joins them is there.
