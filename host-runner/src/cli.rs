@@ -35,7 +35,7 @@ pub use token::{CreateToken, ListTokens, RevokeToken, Right, TokenCommand};
 
 /// The agent of a Millpond machine: admits, runs and reports guests.
 ///
-/// It listens on a Unix socket: whoever may log in to the machine may manage it. On the network it answers linked machines alone.
+/// It listens on a Unix socket: root and the group millpond may manage the machine. On the network it answers linked machines alone.
 #[derive(Debug, Parser)]
 #[command(name = "host-runner", version, max_term_width = 100)]
 pub struct Cli {

@@ -200,7 +200,11 @@ mod tests {
             socket: folder.path().join("api.sock"),
         };
         let files = InstanceFiles::open(folder.path(), folder.path()).unwrap();
-        let permits = Permits::new(folder.path(), &files, watchdog::Keeper::new(watchdog::Choice::Nothing, &places));
+        let permits = Permits::new(
+            folder.path(),
+            &files,
+            watchdog::Keeper::new(watchdog::Choice::Nothing, &places),
+        );
         let id = Uuid::from_u128(7);
         permits.allow(id, Duration::ZERO).unwrap();
         fs::write(permits.path(id, "ended"), "4711").unwrap();

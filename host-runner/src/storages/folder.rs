@@ -70,7 +70,8 @@ impl Unfit {
     fn of(operation: &str, err: &io::Error) -> Self {
         Self::new(
             format!("cannot {operation}: {err}"),
-            "give the folder to the user that host-runner runs as, and see that it can be written to",
+            "give the folder to the user that host-runner runs as, and see that it can be written to. Where root's agent on another machine uses it, its \
+             folder `millpond` is root's alone: install the package millpond-agent here, too",
         )
     }
 }

@@ -11,6 +11,8 @@ export function unreachable(): string[] {
   const modal = [...document.querySelectorAll<HTMLElement>('dialog[open], [role="menu"]')].at(-1);
   const within = modal ?? document;
   const found: string[] = [];
+  // WebKit scrolls it then for a control that gets the focus, and nobody scrolls it back.
+  if (document.documentElement.scrollHeight > innerHeight) found.push('the page is longer than the window');
   for (const control of within.querySelectorAll<HTMLElement>(CONTROLS)) {
     if (!control.checkVisibility({ visibilityProperty: true }) || control.closest('.visually-hidden, .xterm-helpers')) continue;
     const why = problem(control);

@@ -41,7 +41,7 @@ export function BringBack({ machine, standing, hasOwn, onDone, onBack }: BringBa
   /** This machine's own, a folder, or a machine that keeps others' backups, by what its agent calls it. */
   const [from, setFrom] = useState(hasOwn ? OWN : FOLDER);
   const holders = linkedMachines(machine);
-  const [folder, setFolder] = useState('');
+  const [folder, setFolder] = useState(standing.backups?.keep?.folder ?? '');
   const [key, setKey] = useState('');
   const [looked, setLooked] = useState<{ place: BackupPlace; found: readonly FoundBackup[] } | undefined>(undefined);
   const [isAsked, setAsked] = useState(false);
@@ -165,7 +165,7 @@ export function BringBack({ machine, standing, hasOwn, onDone, onBack }: BringBa
           </Button>
         </>
       )}
-      {looked && servers.length === 0 && <p>{words.t('backups.restore.none')}</p>}
+      {looked && servers.length === 0 && <p>{words.t(from === OWN ? 'backups.restore.none.own' : 'backups.restore.none')}</p>}
       {servers.length > 0 && (
         <Choice
           label={words.t('backups.restore.server')}

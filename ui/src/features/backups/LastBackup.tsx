@@ -4,7 +4,7 @@ import { diskOf } from '../../domain/limits';
 import { machineNamer } from '../../domain/naming';
 import { useWords, type Words } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
-import { Section } from '../../primitives/Panel';
+import { Section, Stack } from '../../primitives/Panel';
 import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
 import styles from './Backups.module.css';
@@ -17,9 +17,30 @@ const COVERED_MS = 60_000;
 
 /** How old the last good backup of a server is, in its own panel. */
 export function LastBackup({ machine, instance }: { machine: PoolMachine; instance: Instance }) {
-  // Nobody can be asked, and nothing is backed up of a server without a disk.
-  if (machine.link.state !== 'connected' || diskOf(instance.spec) === 0) return null;
-  return <Line machine={machine} instance={instance.id} />;
+  // Nothing is backed up of a server without a disk.
+  if (diskOf(instance.spec) === 0) return null;
+  return machine.link.state === 'connected' ? <Line machine={machine} instance={instance.id} /> : <Away machine={machine} />;
+}
+
+/** The way to the backups of a machine that does not answer: by another one, this computer last. */
+function Away({ machine }: { machine: PoolMachine }) {
+  const session = useSession();
+  const words = useWords();
+  const namer = machineNamer(words);
+  const answering = [...session.pool((state) => state.pool.machines).values()].filter(({ link }) => link.state === 'connected');
+  const other = answering.find(({ address }) => address.kind !== 'local') ?? answering[0];
+  return (
+    <Section title={words.t('backups.title')}>
+      <Stack>
+        <p>{words.t('backups.away', { machine: namer.title(machine) })}</p>
+        {other && (
+          <Button onClick={() => session.view.getState().openDialog({ kind: 'backups', machine: other.id })}>
+            {words.t('backups.away.open', { machine: namer.within(other) })}
+          </Button>
+        )}
+      </Stack>
+    </Section>
+  );
 }
 
 function Line({ machine, instance }: { machine: PoolMachine; instance: string }) {

@@ -90,6 +90,7 @@ export function Elsewhere({ machine, instance }: ElsewhereProps) {
         </Actions>
         {/* Nobody should have to point at a button to learn why it is dead. */}
         {why !== undefined && machine.link.state === 'connected' && <p>{why}</p>}
+        {blocked?.key === 'links.blocked.open' && <Button onClick={() => openDialog({ kind: 'link_machines' })}>{words.t('links.open')}</Button>}
       </Stack>
     </Section>
   );

@@ -8,6 +8,7 @@ import { findInstance } from '../../domain/pool';
 import { reachedAt } from '../../domain/reached';
 import { sharedBetween } from '../../domain/storages';
 import { useWords } from '../../i18n/useWords';
+import { Button } from '../../primitives/Button';
 import { Choice } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
@@ -32,7 +33,7 @@ export function MoveInstance({ id, to }: { id: string; to: string | undefined })
   const chosen = ways.find((way) => way.id === wanted) ?? (wanted === undefined ? ways[0] : undefined);
   const blocked = travelBlocked(pool, machine, instance);
   const why = blocked ? words.say(blocked) : chosen ? undefined : words.t('moves.links');
-  const restart = chosen && restartReason(instance, machine, chosen);
+  const restart = restartReason(instance, machine, chosen ?? machine);
   const pause = pauseMs(instance);
   const line = !instance.wanted_running
     ? words.t('moves.line.rests')
@@ -87,6 +88,9 @@ export function MoveInstance({ id, to }: { id: string; to: string | undefined })
       {chosen && <BackupsThere key={chosen.id} instance={id} from={machine.id} to={chosen} />}
       {restart && <Notice tone="warn">{words.say(restart)}</Notice>}
       {why !== undefined && <Notice tone="warn">{why}</Notice>}
+      {blocked?.key === 'links.blocked.open' && (
+        <Button onClick={() => session.view.getState().openDialog({ kind: 'link_machines' })}>{words.t('links.open')}</Button>
+      )}
     </FormDialog>
   );
 }

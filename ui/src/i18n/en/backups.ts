@@ -46,6 +46,8 @@ export const backups = {
   'backups.never': 'None made by this machine yet',
   'backups.last': 'Last good one: {{age}}',
   'backups.late': 'the next one is overdue',
+  'backups.away': '{{machine}} cannot be asked. If it has made backups, another machine brings this server back from them, with the recovery key.',
+  'backups.away.open': 'Backups on {{machine}}…',
   'backups.unset': 'None are made on {{machine}}.',
   'backups.added': '{{size}} new in the last one',
   'backups.failed': 'There will be another try in ten minutes.',
@@ -98,4 +100,5 @@ export const backups = {
   'backups.key.typed': 'Recovery key',
   'backups.key.typed.hint': 'It begins with AGE-SECRET-KEY-1.',
   'backups.busy': 'The machine is being asked.',
+  'backups.restore.none.own': 'This machine has made none yet. Those of a lost machine are in their folder: choose that above.',
 } as const;

@@ -49,6 +49,8 @@ export const backups: InWords<typeof english> = {
   'backups.never': '这台机器还没有为它做过备份',
   'backups.last': '最近一份成功的备份：{{age}}',
   'backups.late': '下一份已逾期',
+  'backups.away': '现在无法询问 {{machine}}。如果它做过备份，可以用恢复密钥在另一台机器上恢复这台服务器。',
+  'backups.away.open': '{{machine}} 上的备份…',
   'backups.unset': '{{machine}} 没有设置备份。',
   'backups.added': '最近一次新增 {{size}}',
   'backups.failed': '十分钟后会重试。',
@@ -99,4 +101,5 @@ export const backups: InWords<typeof english> = {
   'backups.key.typed': '恢复密钥',
   'backups.key.typed.hint': '以 AGE-SECRET-KEY-1 开头。',
   'backups.busy': '正在询问机器。',
+  'backups.restore.none.own': '这台机器还没有做过备份。失联机器的备份在备份文件夹中：请在上方选择。',
 };
