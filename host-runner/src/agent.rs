@@ -37,7 +37,7 @@ use crate::network::PoolNetwork;
 use crate::notifications::Notifier;
 use crate::paths::{PathError, Places};
 use crate::pool_view::PoolView;
-use crate::reconcile::{COPIES_MAX, LAUNCHES_MAX, Reconciler, Turns, World};
+use crate::reconcile::{COPIES_MAX, LAUNCHES_MAX, LeftPorts, Reconciler, Turns, World};
 use crate::registry::Registry;
 use crate::rest::{self, Admits, AgentSocket, SocketError};
 use crate::runtime_dir::RuntimeDir;
@@ -261,6 +261,7 @@ async fn start(
         files: files.clone(),
         deleted: Arc::clone(&deleted),
         network: Arc::clone(&network),
+        left_ports: LeftPorts::default(),
         permits: Arc::clone(&permits),
         limits: Limits::look(),
         boot_id,
@@ -296,17 +297,15 @@ async fn start(
         (&tasks, stop),
     )?;
     begin_to_look(settings, &api, &storages, deleted);
-    let failover = Arc::clone(&api.failover);
-    let router = rest::router(api);
     let running = Running {
         reconciler,
         registry,
         engines,
         files,
-        failover,
+        failover: Arc::clone(&api.failover),
         tasks,
     };
-    Ok((router, running))
+    Ok((rest::router(api), running))
 }
 
 /// What handlers work with, as far as other parts rest on it.

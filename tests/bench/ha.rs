@@ -11,14 +11,7 @@
 
 #[path = "../integration/chaos/mod.rs"]
 mod chaos;
-#[cfg_attr(
-    not(test),
-    expect(
-        clippy::wildcard_imports,
-        unused_imports,
-        reason = "its tests are not built here"
-    )
-)]
+#[cfg_attr(not(test), expect(unused_imports, reason = "its tests are not built here"))]
 #[path = "../integration/failover.rs"]
 mod failover;
 #[path = "../integration/guest_console.rs"]

@@ -111,17 +111,28 @@ async fn a_server_whose_machine_is_cut_off_ends_there_and_is_found_elsewhere_at_
     keep_address(&atlas).await;
     until_opened(&office, &[("web-1", 80)]).await;
     // It has port 80 of the machine where the first one is going to start.
-    let wiki = borea.create_for("wiki", None, true).await;
+    let first_wiki = borea.create_for("wiki", None, true).await;
     let has_other = |seen: &Instance| {
         seen.ports
             .first()
             .and_then(|port| port.pool)
             .is_some_and(|port| port != 80)
     };
-    let wiki = until(&borea, wiki, "the younger one has another port", has_other)
+    let wiki = until(&borea, first_wiki, "the younger one has another port", has_other)
         .await
         .ports[0]
         .pool;
+    // It is reset, and keeps that.
+    borea
+        .client
+        .delete(&borea.context, first_wiki)
+        .await
+        .expect("it goes");
+    let gone = wait_until_async("it is gone", FOUND, async || {
+        borea.client.instance(&borea.context, first_wiki).await.err()
+    });
+    gone.await.expect("it is");
+    borea.create_for("wiki", None, true).await;
     let bookmarks = [("web-1", 80), ("wiki", wiki.expect("a port"))];
     until_opened(&office, &bookmarks).await;
     let address = atlas.until_ready(server).await.address;

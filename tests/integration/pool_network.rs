@@ -284,15 +284,16 @@ async fn the_port_of_an_instance_that_is_gone_is_the_next_ones_at_once() {
     use api::RunState::{Failed, Running};
 
     let scene = Scene::new();
-    for _ in 0..3 {
-        let id = scene
-            .create_as("web-1", |spec| spec.ports[0].host = Some(8080))
-            .await;
+    // The last one asks for none, and has that of its name.
+    for asked in [Some(8080), Some(8080), None] {
+        let id = scene.create_as("web-1", |spec| spec.ports[0].host = asked).await;
         let seen = async || scene.client.instance(&scene.context, id).await.ok();
         let started = wait_until_async("it starts", SOON, async || {
             seen().await.filter(|seen| matches!(seen.state, Running | Failed))
         });
-        assert_eq!(started.await.expect("it does").failure, None);
+        let started = started.await.expect("it does");
+        assert_eq!(started.failure, None);
+        assert_eq!(started.ports[0].host, 8080);
         scene.client.delete(&scene.context, id).await.expect("it goes");
         let gone = wait_until_async("it is gone", SOON, async || seen().await.is_none().then_some(()));
         gone.await.expect("it is");

@@ -278,4 +278,20 @@ mod tests {
         spec.engine = EngineRequest::Microvm;
         assert_eq!(needed(&spec), Some(EngineKind::Microvm));
     }
+
+    #[test]
+    fn an_image_that_goes_with_the_disks_is_asked_of_no_machine() {
+        let needed = |disks: serde_json::Value| {
+            let instance = serde_json::json!({
+                "id": Uuid::nil(), "generation": 1, "state": "running", "wanted_running": true, "created_at": "2026-01-01T00:00:00Z", "ports": [],
+                "spec": {"name": "web-1", "image": "own", "vcpus": 1, "memory_mib": 128, "disks": disks},
+            });
+            let instance = serde_json::from_value(instance).unwrap();
+            instance_seen(&instance, Uuid::nil(), &BTreeMap::new(), None)
+                .needs
+                .image
+        };
+        assert_eq!(needed(serde_json::json!([{"size_mib": 64}])), None);
+        assert_eq!(needed(serde_json::json!([])).as_deref(), Some("own"));
+    }
 }

@@ -692,6 +692,28 @@ impl Upkeep {
                 });
             }
         }
+        attempts.extend(self.attempts_at_doors(pool, &seen, &mut gone, now));
+        let attempts = attempts.into_iter().map(|attempt| attempt.find(own));
+        for other in futures::future::join_all(attempts).await {
+            // Anew: WireGuard refuses whose clock has gone back since it was last heard.
+            changes.extend([Change::Remove(other.key), Change::Set(other)]);
+        }
+        changes.extend(gone.into_iter().map(Change::Remove));
+        if changes.is_empty() {
+            return Ok(());
+        }
+        device::change(changes).await
+    }
+
+    /// The pool's doors that are to be looked for now. None of them is `gone`.
+    fn attempts_at_doors<'a>(
+        &mut self,
+        pool: &'a PoolIdentity,
+        seen: &BTreeMap<Key, &get::Peer>,
+        gone: &mut BTreeSet<Key>,
+        now: Instant,
+    ) -> Vec<Attempt<'a>> {
+        let mut attempts = Vec::new();
         self.doors
             .retain(|machine, _| pool.open_doors().any(|door| door.machine == *machine));
         for door in pool.open_doors() {
@@ -720,16 +742,7 @@ impl Upkeep {
                 number,
             }));
         }
-        let attempts = attempts.into_iter().map(|attempt| attempt.find(own));
-        for other in futures::future::join_all(attempts).await {
-            // Anew: WireGuard refuses whose clock has gone back since it was last heard.
-            changes.extend([Change::Remove(other.key), Change::Set(other)]);
-        }
-        changes.extend(gone.into_iter().map(Change::Remove));
-        if changes.is_empty() {
-            return Ok(());
-        }
-        device::change(changes).await
+        attempts
     }
 
     fn follow(

@@ -142,22 +142,7 @@ impl Launching<'_> {
         let budget = Budget::new(record.spec.vcpus, record.spec.memory_mib, overhead);
         let mut address = address(world, record).await;
         if address.is_none() && lan_card(record).is_some() {
-            let (why, remedy) = if world.starts.facts.now().network == NetworkMode::Pool {
-                (
-                    "has none left for it, or another of its networks has the pool's",
-                    "delete an instance, or start this one on another machine",
-                )
-            } else {
-                (
-                    "gives instances none",
-                    "`host-runner doctor` says what keeps it from that; or start the instance on another machine",
-                )
-            };
-            let message = format!(
-                "a card on the machine's own network takes an address of the pool's, too, and this machine {why}"
-            );
-            let error = ApiError::new(ErrorCode::NoNetwork, format!("{message}; {remedy}"));
-            return Err(NotMade::Before(error.with("remedy", remedy)));
+            return Err(NotMade::Before(no_address(world)));
         }
         let mut order = LaunchOrder {
             id: record.id,
@@ -195,8 +180,12 @@ impl Launching<'_> {
         loop {
             tries += 1;
             world.network.release(record.id).await;
-            let before = if tries == 1 { ports_before(record) } else { &[] };
-            let ports = choose_ports(&record.spec.ports, before, &others, candidates());
+            let before = if tries == 1 {
+                ports_known(world, record)
+            } else {
+                Vec::new()
+            };
+            let ports = choose_ports(&record.spec.ports, &before, &others, candidates());
             order.ports = ports.map_err(NotMade::Engine)?;
             order.group = self.group.renew(&world.limits, record.id, budget);
             // Forgotten first, written down second, made third: whatever the agent dies between, the next pass can tell.
@@ -237,6 +226,26 @@ impl Launching<'_> {
             }
         }
     }
+}
+
+/// Why an instance with a card on the machine's own network does not start without an address of the pool's.
+fn no_address(world: &World) -> ApiError {
+    let (why, remedy) = if world.starts.facts.now().network == NetworkMode::Pool {
+        (
+            "has none left for it, or another of its networks has the pool's",
+            "delete an instance, or start this one on another machine",
+        )
+    } else {
+        (
+            "gives instances none",
+            "`host-runner doctor` says what keeps it from that; or start the instance on another machine",
+        )
+    };
+    let message = format!(
+        "a card on the machine's own network takes an address of the pool's, too, and this machine {why}"
+    );
+    let error = ApiError::new(ErrorCode::NoNetwork, format!("{message}; {remedy}"));
+    error.with("remedy", remedy)
 }
 
 /// The error of the last engine that was tried, behind why those before it did not start the guest either.
@@ -292,10 +301,9 @@ async fn write_down(
             if !is_asked_for {
                 return;
             }
+            let known = ports_known(world, record);
             for port in launch.ports.iter_mut().filter(|port| port.open) {
-                let before = ports_before(record)
-                    .iter()
-                    .find(|before| before.guest == port.guest);
+                let before = known.iter().find(|before| before.guest == port.guest);
                 port.pool = before.and_then(|before| before.pool);
             }
             record.launch = Some(launch);
@@ -364,6 +372,14 @@ async fn disks(world: &World, record: &Record) -> Result<Vec<GuestDisk>, ApiErro
         own.into_iter().zip(&disks).map(disk).collect()
     })
     .await
+}
+
+/// The ports at which people know an instance: its own, or at its first start those of the one whose place it takes.
+fn ports_known(world: &World, record: &Record) -> Vec<PublishedPort> {
+    match &record.launch {
+        Some(launch) => launch.ports.clone(),
+        None => world.left_ports.of(&record.spec.name),
+    }
 }
 
 /// The ports that it had last: people have them in their bookmarks.

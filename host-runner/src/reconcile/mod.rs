@@ -7,6 +7,7 @@ mod creation;
 mod decide;
 mod failure;
 mod launching;
+mod left_ports;
 mod owner;
 mod resets;
 mod snapshots;
@@ -23,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
+pub use self::left_ports::LeftPorts;
 pub use decide::{
     Decision, GuestSeen, KILL_GRACE, LastLaunch, PRESS_AGAIN, QUIT_GRACE, Seen, Step, StopSoFar, decide,
 };
@@ -68,6 +70,8 @@ pub struct World {
     pub files: InstanceFiles,
     /// Where instances go that are deleted.
     pub deleted: Arc<DeletedInstances>,
+    /// The ports that those had.
+    pub left_ports: LeftPorts,
     /// Where instances have addresses of the pool's.
     pub network: Arc<PoolNetwork>,
     /// What may run here, where the pool has a say in that.

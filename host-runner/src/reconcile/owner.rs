@@ -742,6 +742,9 @@ impl Owner {
     }
 
     async fn remove(&mut self, record: &Record) -> Result<Pass, ApiError> {
+        if let Some(launch) = &record.launch {
+            self.world.left_ports.leave(&record.spec.name, &launch.ports);
+        }
         let (deleted, description) = (Arc::clone(&self.world.deleted), Description::of_deleted(record));
         let (files, id) = (self.world.files.clone(), self.id);
         let has_moved = record.moves_to().is_some_and(|moving| moving.is_taken);
