@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use api::client::RequestContext;
 use api::{Affinity, AffinityKind, AffinityTarget, ErrorCode, Instance};
-use planner::inventory::Inventory;
+use planner::inventory::{Inventory, MachineState};
 use planner::placing::{BatchFailure, Policy, place_batch};
 use uuid::Uuid;
 
@@ -68,10 +68,26 @@ async fn placed(app: &App, batch: &Batch) -> Result<Result<Vec<Uuid>, BatchFailu
         had: picture.highest_number(&batch.request.name_prefix),
     });
     let batch = batch.clone();
-    tokio::task::spawn_blocking(move || place(seen, &batch, &policy)).await?
+    let linked: HashSet<Uuid> = app.pool().read(|picture| {
+        let linked = picture
+            .machines()
+            .filter(|machine| machine.host.as_ref().is_some_and(|host| host.links.is_some()));
+        linked.map(|machine| machine.id).collect()
+    });
+    tokio::task::spawn_blocking(move || {
+        // On linked machines alone where those have room: elsewhere they neither reach the others nor are at the pool's address.
+        if (1..seen.inventory.machines.len()).contains(&linked.len())
+            && let Ok(machines) = place(seen.only(&linked), &batch, &policy)?
+        {
+            return Ok(Ok(machines));
+        }
+        place(seen, &batch, &policy)
+    })
+    .await?
 }
 
 /// What a placement rests on.
+#[derive(Clone)]
 struct Seen {
     inventory: Inventory,
     /// The pool's identity of each host.
@@ -80,6 +96,19 @@ struct Seen {
     names: Vec<String>,
     /// The highest number that a name with the batch's prefix has had.
     had: u32,
+}
+
+impl Seen {
+    /// The same, where no other machines than these take anything.
+    fn only(&self, machines: &HashSet<Uuid>) -> Self {
+        let mut seen = self.clone();
+        for machine in &mut seen.inventory.machines {
+            if machine.state == MachineState::Ready && !machines.contains(&machine.id) {
+                machine.state = MachineState::Draining;
+            }
+        }
+        seen
+    }
 }
 
 /// Deletes what was created. The one that was refused, too: a machine that did not answer may have created it.

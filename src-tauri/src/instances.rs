@@ -29,12 +29,14 @@ const CHOICES_MAX: u32 = 8;
 const LINK_BACK: Duration = Duration::from_secs(5);
 
 /// Every machine's verdict under the policy that was chosen, and the best.
-pub(crate) async fn preview(app: &App, request: &InstanceRequest) -> Result<Preview, AppError> {
+pub(crate) async fn preview(app: &App, request: &InstanceRequest, moves: bool) -> Result<Preview, AppError> {
     let policy = policy(app).await?;
     let inventory = decisions::inventory_now(app, PastCarried::LastHour);
     let hosts = app.pool().read(LivePicture::machines_of_hosts);
     let mut pool = decisions::pool_of(&inventory)?;
-    let asked = pool.ask(&api::seen::needs_of(&request.spec, &hosts));
+    let mut needs = api::seen::needs_of(&request.spec, &hosts);
+    needs.image.take_if(|_| moves);
+    let asked = pool.ask(&needs);
     let mut preview = placing::verdicts(&Subject::new(&pool, &asked), &policy);
     for verdict in &mut preview.verdicts {
         // What a machine lacks is not known where nobody answers.
@@ -290,7 +292,11 @@ async fn reset(
     let held = app.pool().read(|picture| picture.instance(instance).cloned());
     let before = held.ok_or(AppError::UnknownInstance { id: instance })?.instance;
     let mut spec = before.spec.clone();
-    for port in &mut spec.ports {
+    // A newer agent gives them to the next of the name by itself. A number that is fixed would keep the instance from machines where that is taken.
+    let is_older = app
+        .pool()
+        .read(|picture| picture.machine(machine).is_some_and(|known| !known.keeps_deleted));
+    for port in spec.ports.iter_mut().filter(|_| is_older) {
         let published = before
             .ports
             .iter()

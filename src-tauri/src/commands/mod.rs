@@ -146,7 +146,7 @@ async fn run(app: &Arc<App>, context: &RequestContext, command: Command) -> Resu
         Command::TemplateRemove { id } => json(app.history().forget_template(&id).await?),
         Command::TemplateExport { id } => json(template_files::export(app, &id).await?),
         Command::TemplateRead { path } => json(template_files::read(&path).await?),
-        Command::PlacementPreview { request } => json(instances::preview(app, &request).await?),
+        Command::PlacementPreview { request, moves } => json(instances::preview(app, &request, moves).await?),
         Command::PlacementReserve { request } => json(plans::reserve(app, &request).await?),
         Command::InstanceCreate { id, machine, request } => {
             json(instances::create(app, context, id, machine, &request).await?)

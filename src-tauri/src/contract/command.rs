@@ -333,6 +333,10 @@ pub enum Command {
     PlacementPreview {
         /// What would be created.
         request: InstanceRequest,
+        /// Whether it is there already, and would move: then it brings its image along.
+        #[serde(default)]
+        #[ts(as = "Option<bool>", optional)]
+        moves: bool,
     },
     /// On which machines the instance would use up room that is kept for a failure; slower than the verdicts.
     PlacementReserve {

@@ -309,7 +309,10 @@ async fn every_template_of_the_shelf_names_an_image_and_fits_a_machine_of_the_te
         };
         let preview: Preview = bench
             .desk
-            .ask(Command::PlacementPreview { request })
+            .ask(Command::PlacementPreview {
+                request,
+                moves: false,
+            })
             .await
             .expect("a preview");
         assert!(preview.best.is_some(), "{}", template.id);
@@ -522,7 +525,10 @@ async fn a_draining_machine_is_given_nothing_new_neither_by_choice_nor_by_name()
         draining: true,
     };
     bench.desk.ask::<serde_json::Value>(drain).await.expect("set");
-    let preview = Command::PlacementPreview { request: tiny() };
+    let preview = Command::PlacementPreview {
+        request: tiny(),
+        moves: false,
+    };
     let preview: Preview = bench.desk.ask(preview).await.expect("verdicts");
     assert_eq!(preview.verdicts[0].refusals, [Refusal::Draining]);
     for named in [None, Some(machine)] {
@@ -640,4 +646,18 @@ async fn an_inventory_is_written_where_it_says() {
     std::fs::remove_file(&saved.path).expect("it can go");
     let inventory = planner::inventory::Inventory::from_json(&text).expect("an inventory");
     assert_eq!((inventory.machines.len(), inventory.instances.len()), (1, 1));
+}
+
+#[tokio::test]
+async fn what_moves_brings_its_image_along_and_what_is_new_needs_it_there() {
+    let bench = bench().await;
+    for moves in [true, false] {
+        let request = crate::desk::tiny_but(|spec| spec.image = "own".to_owned());
+        let preview: Preview = bench
+            .desk
+            .ask(Command::PlacementPreview { request, moves })
+            .await
+            .expect("verdicts");
+        assert_eq!(preview.best.is_some(), moves);
+    }
 }

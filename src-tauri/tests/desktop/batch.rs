@@ -157,3 +157,36 @@ async fn a_class_is_called_as_its_list_says() {
         .collect();
     assert_eq!(names, ["lin", "ada"]);
 }
+
+#[tokio::test]
+async fn they_stay_on_linked_machines_as_long_as_all_find_a_place_there() {
+    let bench = bench().await;
+    let boreas = bench.with_boreas().await;
+    let mut host = boreas.script().host.clone();
+    host.links = Some(api::HostLinks {
+        address: [10, 77, 255, 2].into(),
+        port: 7766,
+        machines: Vec::new(),
+        trouble: None,
+    });
+    boreas.emit(api::EventBody::HostChanged { host });
+    let picture = bench.desk.until("it is linked", |picture| {
+        picture.machines[1]
+            .host
+            .as_ref()
+            .is_some_and(|host| host.links.is_some())
+    });
+    let linked = picture.await.machines[1].id;
+    for (apart, on_linked) in [(false, 2), (true, 1)] {
+        let preview = Command::BatchPreview {
+            batch: batch(2, apart),
+        };
+        let BatchPreview::Places { machines } = bench.desk.ask(preview).await.expect("a preview") else {
+            panic!("two find places")
+        };
+        assert_eq!(
+            machines.iter().filter(|machine| **machine == linked).count(),
+            on_linked
+        );
+    }
+}

@@ -42,7 +42,10 @@ async fn a_machine_that_goes_away_keeps_its_last_picture_and_comes_back_with_wha
     assert!(away.machines[0].host.is_some());
     let preview: Preview = bench
         .desk
-        .ask(Command::PlacementPreview { request: tiny() })
+        .ask(Command::PlacementPreview {
+            request: tiny(),
+            moves: false,
+        })
         .await
         .expect("a preview");
     assert_eq!(preview.verdicts[0].refusals, [Refusal::Unreachable]);

@@ -109,6 +109,9 @@ it('brings all servers back with their pool', async () => {
   const { user, platform, dialog } = await backupsOf(/^This computer: /);
   await user.click(await within(dialog).findByRole('button', { name: 'Bring a server back…' }));
   await user.selectOptions(await screen.findByRole('combobox', { name: 'Backups' }), 'In a folder, of any machine');
+  // It begins as the machine's own.
+  expect(screen.getByLabelText('Folder')).not.toHaveValue('');
+  await user.clear(screen.getByLabelText('Folder'));
   await user.type(screen.getByLabelText('Folder'), '/mnt/nas');
   await user.click(screen.getByRole('button', { name: 'Look there' }));
   await user.selectOptions(await screen.findByLabelText('Server'), 'All, with their pool');

@@ -45,7 +45,7 @@ it('says where people reach a server that moves, before and after the click', as
   const { user, instance } = await served('rack', 'shop');
   act(() => session.view.getState().openDialog({ kind: 'move', id: instance.id, to: undefined }));
   const dialog = await screen.findByRole('dialog');
-  expect(within(dialog).getByText(/^Others in its network reach it at 192\.168\.50\.\d+:80 from then on\.$/)).toBeInTheDocument();
+  expect(within(dialog).getByText(/^Others in its network reach it at 192\.168\.50\.\d+:80 from then on\. With “One address…”/)).toBeInTheDocument();
   await user.click(within(dialog).getByRole('button', { name: 'Move' }));
   expect(await screen.findByText(/^shop moves to .* others in its network reach it at 192\.168\.50\.\d+:80\.$/)).toBeInTheDocument();
 });
@@ -92,4 +92,10 @@ it('keeps second copies of several servers with one answer', async () => {
   const asked = platform.asked.filter(({ name }) => name === 'instance_travel');
   expect(asked.map(({ args }) => 'instance' in args && args.instance).sort()).toEqual([...ids].sort());
   expect(asked[0]).toMatchObject({ args: { action: { kind: 'copy', every_minutes: 60 } } });
+});
+
+it('leads from a server whose machine is lost to the backups of one that answers', async () => {
+  const { instance } = await served('copied', 'web');
+  act(() => session.view.getState().select({ kind: 'instance', id: instance.id, tab: 'overview' }));
+  expect(await screen.findByRole('button', { name: 'Backups on borea…' })).toBeInTheDocument();
 });

@@ -100,5 +100,8 @@ it('a running server runs on while it moves, unless it is made for its machine a
   expect(reason(on(here, own, 'one'), on(there, own, 'other'))).toBe('moves.restart.cpu');
   expect(reason(on(here, own, 'one'), on(there, emulated, 'one'))).toBe('moves.restart.cpu');
   expect(restartReason({ ...engine('qemu'), wanted_running: false }, on(here, own, 'one'), on(there, own, 'other'))).toBeUndefined();
+  const desktop = { ...engine('qemu'), has_screen: true };
+  const cloud = { ...desktop, spec: { ...desktop.spec, first_boot: { user: 'ada', ssh_keys: [] } } };
+  expect([desktop, cloud].map((one) => restartReason(one, here, here)?.key)).toEqual(['moves.restart.clipboard', undefined]);
   expect([pauseMs(engine('qemu')), pauseMs(engine('microvm'))]).toEqual([undefined, 7144]);
 });

@@ -101,7 +101,7 @@ export function pauseMs({ engine, spec }: Instance): number | undefined {
 
 /** Whether its screen has a clipboard, with which QEMU neither sends nor keeps a guest's memory. */
 export function hasClipboard({ has_screen: hasScreen, spec }: Instance): boolean {
-  return hasScreen && !spec.first_boot;
+  return hasScreen === true && !spec.first_boot;
 }
 
 /** Why a running instance has to restart to get from one machine to another; undefined where it runs on. The machines decide the same way. */

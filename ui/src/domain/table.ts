@@ -1,6 +1,7 @@
 import type { Instance, PoolMachine } from '../api/generated/contract';
 import { phaseOf, type Phase } from './lifecycle';
 import { NO_INSTANCES, type Pool } from './pool';
+import { foundAt } from './reached';
 
 /** The columns of the instances' table, in order. */
 export const COLUMNS = ['name', 'group', 'machine', 'state', 'cpu', 'memory', 'ports', 'age'] as const;
@@ -23,7 +24,7 @@ export interface Row {
   readonly state: string;
   /** Of what its vCPUs could do, 0..=1; 0 for what does not run. */
   readonly cpuShare: number;
-  /** What it uses on its machine, in MiB; 0 for what does not run. */
+  /** What others type to get to it; else its ports on its machine. */
   readonly ports: string;
   /** When it was created, in milliseconds. */
   readonly created: number;
@@ -56,11 +57,16 @@ export function rowsOf(pool: Pool, words: RowWords): readonly Row[] {
         phase,
         state: machine.link.state === 'connected' ? words.state(phase) : words.unreached,
         cpuShare: (instance.usage?.cpu_percent ?? 0) / 100 / Math.max(1, instance.spec.vcpus),
-        ports: portsText(instance),
+        ports: (isShared(instance) ? foundAt(pool, instance, machine)?.join(', ') : undefined) ?? portsText(instance),
         created: Date.parse(instance.created_at),
       };
     });
   });
+}
+
+/** Whether others reach it now. */
+export function isShared({ ports, lan_address: address }: Instance): boolean {
+  return address !== undefined || ports.some(({ open }) => open === true);
 }
 
 /** Published ports, guest's first: "80 → 40080, 443 → 40443". */

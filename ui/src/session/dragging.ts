@@ -62,7 +62,7 @@ export function dragging({ platform, pool, drag, toasts, instances, trial, move,
 
   const ask = async (lifted: Lifted) => {
     room = roomOf(pool.getState().pool);
-    const answered = await platform.call('placement_preview', { request: lifted.request });
+    const answered = await platform.call('placement_preview', { request: lifted.request, ...(lifted.carried && { moves: true }) });
     if (drag.getState().lifted !== lifted) return;
     const preview = lifted.carried ? trial.answers(answered, lifted.carried.instance) : answered;
     const verdicts = new Map(preview.verdicts.map((verdict) => [verdict.machine, verdict]));

@@ -808,7 +808,11 @@ path: string, } } | { "name": "placement_preview", "args": {
 /**
  * What would be created.
  */
-request: InstanceRequest, } } | { "name": "placement_reserve", "args": { 
+request: InstanceRequest, 
+/**
+ * Whether it is there already, and would move: then it brings its image along.
+ */
+moves?: boolean, } } | { "name": "placement_reserve", "args": { 
 /**
  * What would be created.
  */

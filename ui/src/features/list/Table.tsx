@@ -4,7 +4,7 @@ import { formatDuration, formatMib, formatShare } from '../../domain/format';
 import { loadOf } from '../../domain/lifecycle';
 import { rowAfter, take, takeAll, takingWith, type Picked } from '../../domain/picked';
 import { namedWithNote, nameParts } from '../../domain/naming';
-import { COLUMNS, sortingAfter, type Row, type Sorting } from '../../domain/table';
+import { COLUMNS, isShared, sortingAfter, type Row, type Sorting } from '../../domain/table';
 import { useWords } from '../../i18n/useWords';
 import { Icon } from '../../primitives/Icon';
 import { Name } from '../../primitives/Name';
@@ -79,6 +79,7 @@ export function Table({ rows, sorting, onSort, picked, onPick, onDelete, onType,
         tabIndex={0}
         aria-label={words.t('machine.instances')}
         aria-multiselectable="true"
+        data-addresses={rows.some(({ instance }) => isShared(instance))}
         aria-rowcount={rows.length + 1}
         aria-activedescendant={picked.at === undefined ? undefined : `${base}-${picked.at}`}
         onKeyDown={onKeyDown}

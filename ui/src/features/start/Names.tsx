@@ -1,3 +1,5 @@
+import { useEffect, useRef } from 'react';
+
 import { BATCH_MAX } from '../../domain/batch';
 import type { Listed } from '../../domain/called';
 import { useWords, type Words } from '../../i18n/useWords';
@@ -18,11 +20,14 @@ export function nameHint(form: StartForm, prefix: string, names: readonly string
 /** A pasted list, and what of it will be called otherwise. */
 export function NameList({ text, listed, onText }: { text: string; listed: readonly Listed[]; onText: (text: string) => void }) {
   const words = useWords();
+  const box = useRef<HTMLDivElement>(null);
+  // Who has asked for it is about to paste.
+  useEffect(() => box.current?.querySelector('textarea')?.focus(), []);
   const changed = listed.filter(({ why }) => why !== undefined);
   const key = { letters: 'start.names.as', twice: 'start.names.twice', taken: 'start.names.taken' } as const;
   const problem = listed.length > BATCH_MAX ? words.t('start.names.too_many', { count: listed.length, max: BATCH_MAX }) : undefined;
   return (
-    <div>
+    <div ref={box}>
       <Lines label={words.t('start.names')} hint={words.t('start.names.hint')} value={text} onValue={onText} problem={problem} />
       {changed.length > 0 && <p className={styles.kept}>{words.t('start.names.kept')}</p>}
       <ul className={styles.changed} aria-live="polite">

@@ -181,3 +181,8 @@ describe('a new instance', () => {
     expect(problemOf('image', initialForm(undefined, []), undefined)).toEqual({ key: 'start.no_image' });
   });
 });
+
+it('offers Tiny Linux before any machine has made it', () => {
+  const fresh = (SCENES['rack']?.().machines ?? []).map((machine) => ({ ...machine, images: [], fetches: ['tiny-linux'] }));
+  expect(imagesOf(fresh, []).map(({ name }) => name)).toEqual(['tiny-linux']);
+});

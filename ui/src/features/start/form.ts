@@ -176,7 +176,10 @@ function limitsOf(field: NumberField, image: ImageChoice | undefined): Bounds {
   return { min: Math.max(min, least ?? 0), max };
 }
 
-/** Every image that some machine holds or can fetch, by name. */
+/** What machines make themselves for its first instance, as far as that is known before. */
+const TINY_LINUX: ImageChoice = { name: 'tiny-linux', title: 'Tiny Linux', memory_min_mib: 128, disk_min_mib: 0, has_kernel: true };
+
+/** Every image that some machine holds, can fetch or can make, by name. */
 export function imagesOf(machines: Iterable<PoolMachine>, templates: readonly Template[]): readonly ImageChoice[] {
   const byName = new Map<string, ImageChoice>();
   const cards = new Map<string, Offered>();
@@ -188,6 +191,7 @@ export function imagesOf(machines: Iterable<PoolMachine>, templates: readonly Te
     if (catalogue) byName.set(catalogue.name, { ...catalogue, disk_min_mib: 0, has_kernel: false });
   }
   for (const machine of machines) {
+    if (machine.fetches.includes(TINY_LINUX.name) && !byName.has(TINY_LINUX.name)) byName.set(TINY_LINUX.name, TINY_LINUX);
     for (const image of machine.images) byName.set(image.name, image);
   }
   for (const [name, image] of byName) {

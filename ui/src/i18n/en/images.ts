@@ -1,7 +1,7 @@
 /** Words of images: those that machines hold, and those on their way. */
 export const images = {
   'images.title': 'Images',
-  'images.line': 'What new servers begin with. Each machine keeps its own; what is missing is fetched when a server needs it.',
+  'images.line': 'What new servers begin with. Each machine keeps its own. Systems on the shelf are fetched when a server needs them; one of yours is on the machines that you add it for.',
   'images.open': 'Images…',
   'images.none': 'No machine has an image yet.',
   'images.facts': '{{size, mib}} · since {{at}}',

@@ -39,7 +39,7 @@ export const links = {
   'links.ended': '{{machine}} is linked no more.',
   'address.title': 'The pool’s address',
   'address.none': 'Colleagues find a server at its machine’s address, which changes when it moves or starts elsewhere. With one address for the pool their bookmarks keep working.',
-  'address.held': 'Services and the open ports of all servers are at {{address}}, wherever they run. {{machines}} has it now.',
+  'address.held': 'Services and the open ports of servers are at {{address}}, on whichever linked machine they run. {{machines}} has it now.',
   'address.unheld': 'No machine has {{address}} at the moment. Setting it up takes a minute; only linked machines in its network can have it.',
   'address.twice': '{{machines}} have {{address}} at once: they do not hear each other. Let the protocol VRRP (number 112) pass their firewalls.',
   'address.trouble': '{{machine}} cannot have it: {{why}}',

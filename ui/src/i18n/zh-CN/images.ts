@@ -4,7 +4,7 @@ import type { InWords } from '../en';
 /** Words of images: those that machines hold, and those on their way. */
 export const images: InWords<typeof english> = {
   'images.title': '镜像',
-  'images.line': '新服务器从镜像开始。每台机器各存一份；缺少的镜像在需要时自动获取。',
+  'images.line': '新服务器从镜像开始。每台机器各存一份。卡片上的系统在需要时自动获取；你自己的镜像只在为其添加的机器上。',
   'images.open': '镜像…',
   'images.none': '还没有机器有镜像。',
   'images.facts': '{{size, mib}} · 自 {{at}}',
