@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::client::RequestContext;
-use api::seen::{instance_seen, machine_seen, needs_of};
+use api::seen::{instance_seen, machine_seen, needs_of, with_its_image};
 use api::{ApiError, ErrorCode, InstanceSpec, PeerState, PoolMember, Snapshot};
 use planner::inventory::{INVENTORY_FORMAT, Inventory, MachineState};
 use planner::placing::{Policy, Subject, choose};
@@ -128,7 +128,7 @@ pub fn inventory(snapshots: &[Snapshot], willing: impl Fn(&Snapshot) -> bool) ->
     });
     let instances = snapshots.iter().flat_map(|said| {
         let instances = said.instances.iter();
-        instances.map(|instance| instance_seen(instance, said.host.id, &of_host, None))
+        instances.map(|instance| with_its_image(instance_seen(instance, said.host.id, &of_host, None)))
     });
     Inventory {
         format: INVENTORY_FORMAT,

@@ -132,8 +132,6 @@ pub fn instance_seen(
         // Where it moves, its disks become files beside it.
         disk.may_leave = true;
     }
-    // Its image goes with its disks, in a move as in a copy.
-    needs.image.take_if(|_| !instance.spec.disks.is_empty());
     inventory::Instance {
         id: instance.id,
         name: instance.spec.name.clone(),
@@ -149,6 +147,12 @@ pub fn instance_seen(
         usage,
         moved_at_s: None,
     }
+}
+
+/// The same as another machine would take it: its image goes with its disks, in a move as in a copy, so none needs to have that.
+pub fn with_its_image(mut seen: inventory::Instance) -> inventory::Instance {
+    seen.needs.image.take_if(|_| !seen.needs.disks.is_empty());
+    seen
 }
 
 /// Whether it can go to another machine while it runs, as far as its own one can tell.
@@ -287,7 +291,7 @@ mod tests {
                 "spec": {"name": "web-1", "image": "own", "vcpus": 1, "memory_mib": 128, "disks": disks},
             });
             let instance = serde_json::from_value(instance).unwrap();
-            instance_seen(&instance, Uuid::nil(), &BTreeMap::new(), None)
+            with_its_image(instance_seen(&instance, Uuid::nil(), &BTreeMap::new(), None))
                 .needs
                 .image
         };

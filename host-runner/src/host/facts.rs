@@ -107,7 +107,7 @@ impl HostProbe {
         })
     }
 
-    /// What of `known` changes while the machine runs and costs nothing to look at: its name, and whether it takes new instances.
+    /// What of `known` changes while the machine runs and costs nothing to look at: its name, its addresses, and whether it takes new instances.
     ///
     /// # Errors
     /// Where the kernel does not tell.
@@ -116,6 +116,7 @@ impl HostProbe {
             hostname: hostname()?,
             draining: Some(self.is_draining()),
             pool: self.place(known.id, &known.hostname),
+            addresses: own_addresses().into_iter().map(|own| own.address).collect(),
             ..known.clone()
         })
     }

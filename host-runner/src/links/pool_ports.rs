@@ -44,13 +44,17 @@ impl Links {
         }
     }
 
-    /// The name of the instance that a port of the pool's address leads to.
-    pub fn behind_pool_port(&self, port: u16) -> Option<String> {
+    /// The ports of the pool's address that lead to instances, with their names.
+    pub fn pool_ports(&self) -> BTreeMap<u16, String> {
         let own = self.told.borrow().as_ref().map(|told| told.instances.clone());
         let others = self.others().into_iter().map(|(_, other)| other);
-        let mut all = own.into_iter().flatten().chain(others);
-        let found = all.find(|one| one.ports.iter().any(|known| known.pool == port))?;
-        Some(found.name)
+        let all = own.into_iter().flatten().chain(others);
+        all.flat_map(|one| {
+            one.ports
+                .into_iter()
+                .map(move |port| (port.pool, one.name.clone()))
+        })
+        .collect()
     }
 }
 

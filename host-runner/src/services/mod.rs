@@ -164,7 +164,7 @@ impl Services {
             let holder = other.spec.name.clone();
             return Err(ServiceError::PortOfOther { port, holder });
         }
-        if let Some(holder) = self.links.behind_pool_port(port) {
+        if let Some(holder) = self.links.pool_ports().remove(&port) {
             return Err(ServiceError::PortOfOther { port, holder });
         }
         let has_port = held.is_some_and(|held| held.spec.port == port);
@@ -296,8 +296,9 @@ impl Services {
     }
 
     /// Has this machine take part in having the pool's address, where there is one. Whoever has the address has the work: a machine that is `unable` to serve
-    /// has neither.
+    /// has neither, unless instances are reached there. They need no HAProxy, and what keeps that from one machine often keeps it from all.
     async fn keep_address(&self, unable: Option<&ServiceError>) {
+        let unable = unable.filter(|_| self.links.pool_ports().is_empty());
         let facts = self.facts.now();
         let address = facts.pool.as_ref().and_then(|pool| pool.upkeep?.address);
         let seat = address.and_then(|address| seat(address, &cards(), &self.facts.pool().ok()?, facts.id));

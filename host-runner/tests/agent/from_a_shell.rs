@@ -88,8 +88,17 @@ async fn a_service_is_what_its_file_says_and_the_same_file_changes_nothing() {
         let (is_done, _, said) = run(&agent, &["service", "apply", path]).await;
         assert!(is_done && said.contains(told), "{said}");
     }
+    // It is listed for as long as there is an HAProxy, which would outlive the agent.
+    let until_listed = async |text: &str| {
+        let listed = async { while !run(&agent, &["service", "list"]).await.1.contains(text) {} };
+        tokio::time::timeout(std::time::Duration::from_secs(60), listed)
+            .await
+            .expect(text);
+    };
+    until_listed("web").await;
     let (is_done, _, said) = run(&agent, &["service", "end", "web"]).await;
     assert!(is_done && said.contains("web ends"), "{said}");
+    until_listed("no services").await;
     std::fs::write(&file, "{").expect("written");
     let (is_done, _, said) = run(&agent, &["service", "apply", path]).await;
     assert!(!is_done && said.contains("the file is no service: "), "{said}");

@@ -45,9 +45,9 @@ end_agents() {
 
 # What worked beside the agent for the pool is needed no more: each is told by the file that it holds.
 end_helpers() {
-  for lock in "$1/services/haproxy.lock" "$2/store/lock"; do
+  for lock in "$1/services/haproxy.lock" "$1/services/keepalived.lock" "$2/store/lock"; do
     process=$(cat "$lock" 2>/dev/null) || continue
-    case $(readlink "/proc/${process:-none}/exe") in */haproxy | */etcd) try kill "$process" ;; esac
+    case $(readlink "/proc/${process:-none}/exe") in */haproxy | */keepalived | */etcd) try kill "$process" ;; esac
   done
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::Timestamp;
 use api::carrying::is_needed_awake;
-use api::seen::{instance_seen, machine_seen, machine_unseen};
+use api::seen::{instance_seen, machine_seen, machine_unseen, with_its_image};
 use planner::inventory::{self, INVENTORY_FORMAT, Inventory, MachineState};
 use uuid::Uuid;
 
@@ -56,7 +56,7 @@ impl LivePicture {
                         moved_at_s: self
                             .moved_at(placed.instance.id)
                             .map(|at| at.unix_ms().div_euclid(1000)),
-                        ..instance_seen(&placed.instance, placed.machine, &of_host, usage)
+                        ..with_its_image(instance_seen(&placed.instance, placed.machine, &of_host, usage))
                     }
                 })
                 .collect(),
