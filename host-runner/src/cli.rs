@@ -6,6 +6,7 @@ mod pool;
 mod service;
 mod simulate;
 mod size;
+mod stack;
 mod token;
 
 use std::path::PathBuf;
@@ -31,6 +32,7 @@ pub use simulate::{
     MemoryBinds, Simulate, SimulateCommand, SimulatePlanetlab, SimulateScenario, SimulateTune,
     SimulatedPolicy,
 };
+pub use stack::{ApplyStack, NamedStack, PrintTemplate, StackCommand};
 pub use token::{CreateToken, ListTokens, RevokeToken, Right, TokenCommand};
 
 /// The agent of a Millpond machine: admits, runs and reports guests.
@@ -151,6 +153,12 @@ pub enum Command {
         /// What.
         #[command(subcommand)]
         command: ServiceCommand,
+    },
+    /// Make, change and end stacks: services that belong together, such as PostgreSQL with a replica that takes over
+    Stack {
+        /// What.
+        #[command(subcommand)]
+        command: StackCommand,
     },
     /// List, make and revoke tokens: keys to the pool's interface for programs
     Token {

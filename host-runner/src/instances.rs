@@ -421,6 +421,8 @@ impl Instances {
     pub async fn restore(&self, id: Uuid, name: Option<String>) -> Result<Instance, InstanceError> {
         let kept = self.deleted.get(id).ok_or(InstanceError::NotKept { id })?;
         let mut spec = kept.spec.clone();
+        // Its service has ended, has fewer members by now, or another one in its place.
+        spec.placement.leave_service();
         if let Some(name) = name {
             spec.name = name;
         }

@@ -154,22 +154,55 @@ pub fn place(
     willing: impl Fn(&Snapshot) -> bool,
     what: &str,
 ) -> Result<Uuid, ApiError> {
-    let inventory = inventory(snapshots, willing);
-    let unsound = |said: String| ApiError::new(ErrorCode::Internal, said);
-    let pool = planner::Pool::new(&inventory, inventory.taken_at_s);
-    let mut pool = pool.map_err(|error| unsound(error.to_string()))?;
-    let asked = pool.ask(&needs_of(spec, &hosts(snapshots)));
-    match choose(&Subject::new(&pool, &asked), &Policy::default()) {
-        Ok(choice) => Ok(pool.machine(choice.machine).id),
-        Err(none) => {
-            let message = format!("no machine can take {what}: {none}");
-            let message = snapshots.iter().fold(message, |message, said| {
-                message.replace(&said.host.id.to_string(), &said.host.hostname)
-            });
-            Err(match none.refusals.first() {
-                Some(refusal) => ApiError::of_refusal(refusal, message),
-                None => ApiError::new(ErrorCode::InsufficientMemory, message),
-            })
+    Placer::new(snapshots, willing)?.choose(spec, what)
+}
+
+/// The planner's view of the pool, in which instances can be placed one after the other.
+#[derive(Debug)]
+pub struct Placer<'a> {
+    pool: planner::Pool,
+    snapshots: &'a [Snapshot],
+}
+
+impl<'a> Placer<'a> {
+    /// The pool as it is, in which only those machines take anything that are `willing`.
+    ///
+    /// # Errors
+    /// What the machines say makes no pool.
+    pub fn new(snapshots: &'a [Snapshot], willing: impl Fn(&Snapshot) -> bool) -> Result<Self, ApiError> {
+        let inventory = inventory(snapshots, willing);
+        let pool = planner::Pool::new(&inventory, inventory.taken_at_s);
+        let pool = pool.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
+        Ok(Self { pool, snapshots })
+    }
+
+    /// As [`place`].
+    ///
+    /// # Errors
+    /// The same.
+    pub fn choose(&mut self, spec: &InstanceSpec, what: &str) -> Result<Uuid, ApiError> {
+        let asked = self.pool.ask(&needs_of(spec, &hosts(self.snapshots)));
+        match choose(&Subject::new(&self.pool, &asked), &Policy::default()) {
+            Ok(choice) => Ok(self.pool.machine(choice.machine).id),
+            Err(none) => {
+                let message = format!("no machine can take {what}: {none}");
+                let message = self.snapshots.iter().fold(message, |message, said| {
+                    message.replace(&said.host.id.to_string(), &said.host.hostname)
+                });
+                Err(match none.refusals.first() {
+                    Some(refusal) => ApiError::of_refusal(refusal, message),
+                    None => ApiError::new(ErrorCode::InsufficientMemory, message),
+                })
+            }
+        }
+    }
+
+    /// Counts an instance as being on a machine from here on.
+    pub fn seat(&mut self, id: Uuid, spec: &InstanceSpec, machine: Uuid) {
+        let asked = self.pool.ask(&needs_of(spec, &hosts(self.snapshots)));
+        let instance = self.pool.add_instance(id, &spec.name, asked);
+        if let Some(machine) = self.pool.machine_of_id(machine) {
+            self.pool.seat(instance, machine);
         }
     }
 }

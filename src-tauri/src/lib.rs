@@ -41,6 +41,7 @@ mod sendings;
 mod services;
 mod snapshots;
 mod ssh_names;
+mod stacks;
 mod storages;
 pub mod streams;
 mod suggestions;

@@ -144,15 +144,9 @@ fn service(name: &str, port: u16, generation: u32, scale: ServiceScale, memory: 
     SetService {
         generation,
         spec: ServiceSpec {
-            name: name.to_owned(),
-            port,
-            member_port: 80,
+            port: Some(port),
             check_path: Some("/".to_owned()),
-            sticky: false,
-            certificate: None,
-            scale,
-            hours: Vec::new(),
-            member: InstanceSpec::new(name, IMAGE, 1, Mib(memory)),
+            ..ServiceSpec::new(name, InstanceSpec::new(name, IMAGE, 1, Mib(memory)), 80, scale)
         },
     }
 }

@@ -23,15 +23,9 @@ fn web(generation: u32, scale: ServiceScale, image: &str, memory: Mib) -> SetSer
     SetService {
         generation,
         spec: ServiceSpec {
-            name: "web".to_owned(),
-            port: PORT,
-            member_port: 80,
+            port: Some(PORT),
             check_path: Some("/".to_owned()),
-            sticky: false,
-            certificate: None,
-            scale,
-            hours: Vec::new(),
-            member: InstanceSpec::new("web", image, 1, memory),
+            ..ServiceSpec::new("web", InstanceSpec::new("web", image, 1, memory), 80, scale)
         },
     }
 }

@@ -12,7 +12,8 @@ use crate::{
     ConsoleLogin, CopyLacks, CreateInstance, CreatedToken, DeletedInstance, DiskLimit, DiskSpec, EngineKind,
     ErrorCode, EventBody, FoundBackup, GuestExpected, HeldBackups, HeldCopy, HostDoor, HostFacts, HostUsage,
     Image, ImageDownload, ImageState, Instance, InstanceHere, LogLine, Mib, Neighbours, NetworkMode,
-    NotificationTarget, PoolIdentity, PoolToken, Progress, RecoveryKey, RunState, Service, Snapshot, Storage,
+    NotificationTarget, PoolIdentity, PoolToken, Progress, RecoveryKey, RunState, Service, Snapshot,
+    StackPlan, Storage,
 };
 
 /// The disks of a spec that has one size and one limit: none where that is nothing.
@@ -249,6 +250,10 @@ impl Answer for HostDoor {
 }
 
 impl Answer for Service {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
+impl Answer for StackPlan {
     fn to_contract_1(_answer: &mut Value) {}
 }
 

@@ -2,11 +2,14 @@
 //!
 //! The [`Catalogue`] holds rules and no links: builds vanish after months, and new ones close holes. [`newest`] follows a rule to a dated build and its
 //! digest; [`Web::receive`] fetches it, goes on where it was cut, and [`Digest::check`] says whether it is what was published.
+//!
+//! [`stacks`] has what is made of several such systems.
 
 mod digest;
 mod error;
 mod newest;
 mod receive;
+pub mod stacks;
 mod sums;
 mod system;
 mod systems;

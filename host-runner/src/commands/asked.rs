@@ -33,6 +33,17 @@ pub enum AskedError {
     /// A file is not what it should be.
     #[error("the file is no service")]
     Malformed(#[source] Box<input::json::JsonFault>),
+    /// Nor is this one.
+    #[error("the file is no template of a stack")]
+    NoTemplate(#[source] catalogue::stacks::TemplateFault),
+    /// There is no such stack.
+    #[error(
+        "this pool has no stack {name:?}; `host-runner service list` shows the roles of those that it has"
+    )]
+    NoStack {
+        /// What was asked for.
+        name: String,
+    },
     /// There is no SSH key to let anybody in with.
     #[error("nobody could log in")]
     Login(#[from] ssh::OwnKeyError),

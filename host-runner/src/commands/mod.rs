@@ -11,6 +11,7 @@ mod pool;
 mod save;
 mod service;
 mod simulate;
+mod stack;
 mod table;
 mod text_file;
 mod token;
@@ -105,6 +106,7 @@ pub async fn run(cli: Cli) -> ExitCode {
         Command::Doctor(options) => doctor(&cli.common, &options).await,
         Command::Instance { command } => Box::pin(instance::run(&cli.common, command)).await,
         Command::Service { command } => Box::pin(service::run(&cli.common, command)).await,
+        Command::Stack { command } => Box::pin(stack::run(&cli.common, command)).await,
         Command::Token { command } => token::run(&cli.common, command).await,
         Command::Guests {
             command: GuestsCommand::Stop(shutdown),

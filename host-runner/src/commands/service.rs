@@ -12,7 +12,7 @@ use super::{CommandError, note, text_file};
 use crate::cli::{ApplyService, Common, EndService, ListServices, ServiceCommand};
 
 /// The largest file that is read: user-data has its place in it.
-const FILE_BYTES_MAX: u64 = 1 << 20;
+pub(super) const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Does what was asked for.
 pub async fn run(common: &Common, command: ServiceCommand) -> Result<ExitCode, CommandError> {
@@ -42,15 +42,28 @@ fn table(services: &[ServiceState]) -> String {
     table.row(["NAME", "PORT", "MEMBERS THAT ANSWER", ""]);
     for service in services {
         let answering = service.members.iter().filter(|member| member.answers).count();
-        let trouble = service.problem.as_ref().or(service.went_back.as_ref());
         table.row([
             service.name.clone(),
-            service.port.to_string(),
+            service
+                .port
+                .map_or_else(|| "-".to_owned(), |port| port.to_string()),
             format!("{answering} of {}", service.members.len()),
-            trouble.map(|error| error.message.clone()).unwrap_or_default(),
+            remark(service).unwrap_or_default(),
         ]);
     }
     table.to_string()
+}
+
+/// What there is to know of a service beside its numbers.
+fn remark(service: &ServiceState) -> Option<String> {
+    if let Some(trouble) = service.problem.as_ref().or(service.went_back.as_ref()) {
+        return Some(trouble.message.clone());
+    }
+    if let Some(role) = service.role.as_ref().filter(|role| !role.waits_for.is_empty()) {
+        return Some(format!("waits for {}", role.waits_for.join(", ")));
+    }
+    let primary = (service.members.iter()).find(|member| member.is_primary == Some(true))?;
+    Some(format!("{} is the primary", primary.name))
 }
 
 async fn apply(common: &Common, asked: ApplyService) -> Result<ExitCode, CommandError> {
@@ -89,7 +102,7 @@ async fn end(common: &Common, asked: EndService) -> Result<ExitCode, CommandErro
 }
 
 impl Agent {
-    async fn services(&self) -> Result<Vec<Service>, AskedError> {
+    pub(super) async fn services(&self) -> Result<Vec<Service>, AskedError> {
         let services = self.client.services(&self.context).await;
         services.map_err(|err| self.failed(err))
     }

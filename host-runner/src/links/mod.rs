@@ -285,9 +285,8 @@ impl Links {
                 DoorWay {
                     door,
                     port,
-                    leads_to: service.map_or(Behind::Instance(leads_to, guest), |service| {
-                        Behind::Service(service.spec.port)
-                    }),
+                    leads_to: (service.and_then(|service| service.spec.port))
+                        .map_or(Behind::Instance(leads_to, guest), Behind::Service),
                 }
             },
         );

@@ -26,7 +26,7 @@ impl Links {
         let mut after = before.clone();
         if has_address {
             let services = self.services.list().into_iter().filter(|service| !service.ended);
-            let reserved = services.map(|service| service.spec.port).collect();
+            let reserved = services.filter_map(|service| service.spec.port).collect();
             number(&mut after, others, &reserved, candidates());
         } else {
             after.values_mut().flatten().for_each(|port| port.pool = None);

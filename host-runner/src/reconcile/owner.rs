@@ -748,8 +748,9 @@ impl Owner {
         let (deleted, description) = (Arc::clone(&self.world.deleted), Description::of_deleted(record));
         let (files, id) = (self.world.files.clone(), self.id);
         let has_moved = record.moves_to().is_some_and(|moving| moving.is_taken);
-        // A member of a service has nothing of its own.
-        let is_kept = !has_moved && record.spec.placement.service.is_none();
+        // Most members of services have nothing of their own.
+        let placement = &record.spec.placement;
+        let is_kept = !has_moved && (placement.service.is_none() || placement.keeps_data);
         let copy = record.is_expected().then(|| files.copy_dir(id));
         // A large disk takes its time to be given back, where it is not kept.
         let gone = move || {

@@ -163,6 +163,8 @@ fn action(method: &Method, route: &str) -> Option<AuditAction> {
         ("PUT", "services/{id}") => AuditAction::ServiceSet,
         ("PATCH", "services/{id}") => AuditAction::ServiceScale,
         ("DELETE", "services/{id}") => AuditAction::ServiceEnd,
+        ("PUT", "stacks/{name}") => AuditAction::StackSet,
+        ("DELETE", "stacks/{name}") => AuditAction::StackEnd,
         ("PUT", "door") => AuditAction::DoorOpen,
         ("DELETE", "door") => AuditAction::DoorClose,
         ("PUT", "link") => AuditAction::HostLink,
@@ -181,8 +183,9 @@ mod tests {
 
     #[test]
     fn every_route_that_changes_something_is_noted_but_for_what_desktops_do_by_themselves() {
-        // Pieces of a file, of which the first request tells; and what machines are told of their pool.
-        const BY_ITSELF: [(&str, &str); 3] = [
+        // Pieces of a file, of which the first request tells; what machines are told of their pool; and a question.
+        const BY_ITSELF: [(&str, &str); 4] = [
+            ("post", "/v1/stacks/{name}/plan"),
             ("post", "/v1/downloads/{image}/file"),
             ("put", "/v1/pool"),
             ("put", "/v1/backups/templates"),

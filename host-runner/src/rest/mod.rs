@@ -28,6 +28,7 @@ mod server;
 mod services;
 mod snapshots;
 mod socket;
+mod stacks;
 mod storages;
 mod tokens;
 mod upgrade;
@@ -140,6 +141,8 @@ fn endpoints() -> OpenApiRouter<Api> {
         .routes(routes!(tokens::revoke))
         .routes(routes!(services::list))
         .routes(routes!(services::set, services::scale, services::end))
+        .routes(routes!(stacks::set, stacks::end))
+        .routes(routes!(stacks::plan))
         .routes(routes!(copies::keep, copies::end))
         .routes(routes!(copies::begin_move, copies::cancel_move))
         .routes(routes!(copies::list))
@@ -219,6 +222,8 @@ fn endpoints_for_links() -> OpenApiRouter<Api> {
         .routes(routes!(handlers::snapshot))
         .routes(routes!(services::list))
         .routes(routes!(services::set, services::scale, services::end))
+        .routes(routes!(stacks::set, stacks::end))
+        .routes(routes!(stacks::plan))
         .routes(routes!(services::add_member, services::remove_member))
         .routes(routes!(copies::keep, copies::end))
         .routes(routes!(events::stream))

@@ -1,8 +1,9 @@
 //! What a service must be. Pure.
 
 use api::{
-    BUSY_HOURS_MAX, CreateInstance, InstanceSpec, SERVICE_CPU_PERCENT, SERVICE_MEMBERS,
-    SERVICE_REQUESTS_PER_S, SERVICE_SLEEPS_AFTER_S, Service, ServiceScale,
+    BUSY_HOURS_MAX, CreateInstance, InstanceSpec, ROLE_SECRETS_MAX, Role, SERVICE_CPU_PERCENT,
+    SERVICE_MEMBERS, SERVICE_REQUESTS_PER_S, SERVICE_SLEEPS_AFTER_S, STACK_ROLES_MAX, Service, ServiceScale,
+    ServiceSpec,
 };
 use jiff::civil::Time;
 use rustls::pki_types::pem::PemObject as _;
@@ -10,12 +11,14 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 
 use super::ServiceError;
-use crate::spec_rules::check_create;
+use crate::spec_rules::{check_create, check_name, is_name};
 
 /// The longest name of a time zone.
 const ZONE_CHARS_MAX: usize = 64;
 /// The longest path that members are asked for.
 const PATH_CHARS_MAX: usize = 200;
+/// The longest password or digest of a role.
+const WORD_CHARS_MAX: usize = 64;
 
 /// The longest certificate with those above it and its key: five times what is usual.
 const CERTIFICATE_BYTES_MAX: usize = 32 << 10;
@@ -29,7 +32,7 @@ pub fn check(service: &Service) -> Result<(), ServiceError> {
     let before = service.before.iter().map(|before| &before.member);
     for member in before.chain([&spec.member]) {
         let member = InstanceSpec {
-            name: format!("{}-{}", spec.name, SERVICE_MEMBERS.max),
+            name: spec.member_name(SERVICE_MEMBERS.max),
             ..member.clone()
         };
         check_create(&CreateInstance {
@@ -99,15 +102,81 @@ pub fn check(service: &Service) -> Result<(), ServiceError> {
             });
         }
     }
-    if spec.port == 0 || spec.member_port == 0 {
-        return Err(ServiceError::PortTaken { port: 0 });
+    check_asking(spec)?;
+    if spec.keeps_data && !(is_fixed && spec.hours.is_empty()) {
+        return Err(ServiceError::Unfit {
+            field: "scale",
+            rule: "members that keep data are a fixed number: members_min is members_max, and there are no hours",
+        });
+    }
+    spec.role.iter().try_for_each(check_role)
+}
+
+/// Whether its ports, and what its members are asked there, are as they have to be.
+fn check_asking(spec: &ServiceSpec) -> Result<(), ServiceError> {
+    for (field, port) in [
+        ("port", spec.port),
+        ("member_port", Some(spec.member_port)),
+        ("check_port", spec.check_port),
+    ] {
+        if port == Some(0) {
+            return Err(ServiceError::Range {
+                field,
+                given: 0,
+                min: 1,
+                max: u16::MAX.into(),
+            });
+        }
     }
     let is_path = |path: &String| {
         let is_plain = |c: char| c.is_ascii_graphic() && !"\"'\\#`$".contains(c);
         path.starts_with('/') && path.len() <= PATH_CHARS_MAX && path.chars().all(is_plain)
     };
-    if spec.check_path.as_ref().is_some_and(|path| !is_path(path)) {
-        return Err(ServiceError::Path);
+    for (field, path) in [
+        ("check_path", &spec.check_path),
+        ("primary_path", &spec.primary_path),
+    ] {
+        if !path.iter().all(is_path) {
+            return Err(ServiceError::Path { field });
+        }
+    }
+    let unfit = |field, rule| Err(ServiceError::Unfit { field, rule });
+    if spec.check_path.is_none() && (spec.check_port.is_some() || spec.primary_path.is_some()) {
+        return unfit("check_path", "check_port and primary_path go with a check_path");
+    }
+    if spec.scale.members_min == 0
+        && (spec.port.is_none() || spec.check_port.is_some() || spec.primary_path.is_some())
+    {
+        return unfit(
+            "scale",
+            "a service that sleeps has a port, and neither check_port nor primary_path",
+        );
+    }
+    Ok(())
+}
+
+/// Whether a role is as it has to be: its names and passwords become variables of a script.
+fn check_role(role: &Role) -> Result<(), ServiceError> {
+    check_name(&role.stack)?;
+    check_name(&role.name)?;
+    let broken = |rule| {
+        let role = role.name.clone();
+        Err(ServiceError::Role { role, rule })
+    };
+    if role.after.len() > STACK_ROLES_MAX || !role.after.iter().all(|name| is_name(name)) {
+        return broken("it comes after at most 10 roles, each by its name");
+    }
+    // These two say where the role is.
+    let is_free = |name: &String| is_name(name) && !["members", "port"].contains(&name.as_str());
+    if role.secrets.len() > ROLE_SECRETS_MAX || !role.secrets.keys().all(is_free) {
+        return broken(
+            "it has at most 10 secrets, whose names are of a-z, 0-9 and -, and neither `members` nor `port`",
+        );
+    }
+    let is_plain =
+        |text: &String| text.len() <= WORD_CHARS_MAX && text.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    if !role.secrets.values().chain([&role.template_digest]).all(is_plain) {
+        return broken("its secrets and its digest are at most 64 letters and digits");
     }
     Ok(())
 }

@@ -27,8 +27,43 @@ pub enum ServiceError {
         max: u32,
     },
     /// What members are asked for cannot be a path.
-    #[error("check_path begins with / and has no spaces, quotes, # or \\; at most 200 characters")]
-    Path,
+    #[error("{field} begins with / and has no spaces, quotes, # or \\; at most 200 characters")]
+    Path {
+        /// Which.
+        field: &'static str,
+    },
+    /// Something does not go with the rest.
+    #[error("{rule}")]
+    Unfit {
+        /// What.
+        field: &'static str,
+        /// The rule.
+        rule: &'static str,
+    },
+    /// A role of a stack breaks a rule.
+    #[error("the role {role}: {rule}")]
+    Role {
+        /// Its name.
+        role: String,
+        /// The rule.
+        rule: &'static str,
+    },
+    /// A name that a stack takes is somebody else's.
+    #[error(
+        "{name} is the name of a service, or of a group with instances in it; call the stack something else"
+    )]
+    NameTaken {
+        /// The name.
+        name: String,
+    },
+    /// The members of a stack could not reach each other.
+    #[error(
+        "instances have no addresses on this machine, so the members of a stack could not reach each other"
+    )]
+    NoPoolNetwork,
+    /// No machine can take a member of a stack.
+    #[error("{}", .0.message)]
+    NoRoom(Box<ApiError>),
     /// Hours are none.
     #[error(
         "hours are from and until such as 08:00, on days from 1 to 7, and at most {BUSY_HOURS_MAX} of them"
@@ -51,8 +86,10 @@ pub enum ServiceError {
         /// What was given.
         given: u32,
     },
-    /// All its members answer at one port.
-    #[error("the port of its members stays as it is: make another service, and end this one")]
+    /// All its members answer at the same ports, and either keep data or do not.
+    #[error(
+        "the ports of its members, and whether they keep data, stay as they are: make another service, and end this one"
+    )]
     Fixed,
     /// There is no such service.
     #[error("the pool has no such service")]
@@ -98,6 +135,11 @@ pub enum ServiceError {
 }
 
 impl ServiceError {
+    /// The planner's refusal.
+    pub fn no_room(refusal: ApiError) -> Self {
+        Self::NoRoom(Box::new(refusal))
+    }
+
     /// Whether a number of members is one.
     pub fn members(given: u32) -> Self {
         Self::Range {
@@ -147,7 +189,15 @@ impl ServiceError {
                 .with("max", *max),
             Self::Hours => error(ErrorCode::OutOfRange).with("field", "hours"),
             Self::TimeZone { .. } => error(ErrorCode::OutOfRange).with("field", "hours.time_zone"),
-            Self::Path => error(ErrorCode::OutOfRange).with("field", "check_path"),
+            Self::Path { field } => error(ErrorCode::OutOfRange).with("field", *field),
+            Self::Unfit { field, .. } => error(ErrorCode::MalformedRequest).with("field", *field),
+            Self::Role { .. } => error(ErrorCode::MalformedRequest).with("field", "roles"),
+            Self::NameTaken { name } => error(ErrorCode::NameTaken).with("name", name.as_str()),
+            Self::NoPoolNetwork => error(ErrorCode::NoNetwork).with("why", "stack").with(
+                "remedy",
+                "choose a machine whose agent is its own service, or install the package millpond-agent here",
+            ),
+            Self::NoRoom(refusal) => ApiError::clone(refusal),
             Self::TooMany | Self::Fixed => error(ErrorCode::WrongState),
             Self::Stale { held, given } => error(ErrorCode::StaleGeneration)
                 .with("held", *held)

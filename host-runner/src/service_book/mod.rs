@@ -76,7 +76,12 @@ impl ServiceBook {
     pub fn take(&self, told: Vec<Service>) -> Result<bool, FileError> {
         let mut known = self.known();
         let mut next = known.clone();
-        for service in told {
+        for mut service in told {
+            if let Some(had) = next.get_mut(&service.id) {
+                // It only grows, whichever of the two counts.
+                had.members_made = had.members_made.max(service.members_made);
+                service.members_made = had.members_made;
+            }
             let newer = next.get(&service.id).is_none_or(|had| rank(had) < rank(&service));
             if newer {
                 next.insert(service.id, service);
@@ -164,16 +169,10 @@ mod tests {
 
     fn service(generation: u32, port: u16, ended: bool) -> Service {
         let scale = ServiceScale::of(2, 2);
+        let member = InstanceSpec::new("web", "tiny-linux", 1, Mib(128));
         let spec = ServiceSpec {
-            name: "web".to_owned(),
-            port,
-            member_port: 80,
-            check_path: None,
-            sticky: false,
-            certificate: None,
-            scale,
-            hours: Vec::new(),
-            member: InstanceSpec::new("web", "tiny-linux", 1, Mib(128)),
+            port: Some(port),
+            ..ServiceSpec::new("web", member, 80, scale)
         };
         Service {
             ended,
@@ -198,6 +197,50 @@ mod tests {
         assert_eq!(ServiceBook::open(folder[0].path()).list(), one.list());
         assert!(one.take(vec![service(3, 80, true)]).unwrap());
         assert!(one.get(Uuid::from_u128(1)).unwrap().ended);
+    }
+
+    #[test]
+    fn that_a_member_was_made_is_not_forgotten_over_a_newer_generation() {
+        let made = Service {
+            members_made: 2,
+            ..service(1, 80, false)
+        };
+        for told in [
+            [made.clone(), service(2, 81, false)],
+            [service(2, 81, false), made],
+        ] {
+            let folder = tempfile::tempdir().unwrap();
+            let book = ServiceBook::open(folder.path());
+            book.take(told.to_vec()).unwrap();
+            let known = book.list().remove(0);
+            assert_eq!((known.generation, known.members_made), (2, 2));
+        }
+    }
+
+    #[test]
+    fn a_role_that_would_put_more_than_names_and_passwords_into_a_script_is_not_taken() {
+        let folder = tempfile::tempdir().unwrap();
+        let book = ServiceBook::open(folder.path());
+        let with = |name: &str, secret: &str, password: &str| {
+            let mut service = service(1, 80, false);
+            service.spec.role = Some(api::Role {
+                stack: "shop".to_owned(),
+                name: name.to_owned(),
+                after: Vec::new(),
+                secrets: [(secret.to_owned(), password.to_owned())].into(),
+                template_digest: String::new(),
+            });
+            vec![service]
+        };
+        for odd in [
+            with("a;b", "key", "x"),
+            with("db", "a=b", "x"),
+            with("db", "key", "it's"),
+            with("db", "port", "x"),
+        ] {
+            assert!(!book.hear(odd).unwrap());
+        }
+        assert!(book.hear(with("db", "key", "x")).unwrap());
     }
 
     #[test]

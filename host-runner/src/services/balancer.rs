@@ -25,6 +25,7 @@ use tokio::process::Command;
 use uuid::Uuid;
 
 use super::ServiceError;
+use super::backend::{Backend, Server};
 use crate::daemon::Daemon;
 use crate::distribution::Program;
 use crate::engines::cap_log;
@@ -38,6 +39,9 @@ const HAPROXY: Program = Program {
 };
 /// What it calls the place where requests wait for a service that sleeps.
 const WAITING_ROOM: &str = "waiting";
+/// Begin its names for those who get a backend's work, and for all who could where that is one primary.
+const WORKING: &str = "b-";
+const STANDING_BY: &str = "s-";
 /// Ends the names of the files with certificates.
 const CERTIFICATE: &str = ".pem";
 /// How long a new member may take to answer.
@@ -49,29 +53,6 @@ const TOLD_WITHIN: Duration = Duration::from_secs(2);
 /// How long it may take until it works as it was told last, and how often it is asked.
 const TAKEN_WITHIN: Duration = Duration::from_secs(5);
 const ASK: Duration = Duration::from_millis(100);
-
-/// A port of this machine, and who answers there: a service's members, or the machines behind a door.
-#[derive(Debug, Clone)]
-pub struct Backend {
-    /// The service's id, or what stands for a door's port.
-    pub id: Uuid,
-    /// What people call it.
-    pub name: String,
-    /// The port.
-    pub port: u16,
-    /// What members are asked for by HTTP; `None` for what is no HTTP.
-    pub check_path: Option<String>,
-    /// Whether whoever was answered by one stays with it.
-    pub is_sticky: bool,
-    /// What is shown who asks over TLS, with its key; `None` for what speaks plainly.
-    pub certificate: Option<String>,
-    /// Who answers, each with where it is reached from here.
-    pub members: Vec<(Uuid, SocketAddr)>,
-    /// Whether it has no members while nobody asks for it.
-    pub sleeps: bool,
-    /// Where those wait then who ask.
-    pub waiting_room: Option<PathBuf>,
-}
 
 /// Why some of them have no port on this machine.
 pub type Refused = BTreeMap<Uuid, ServiceError>;
@@ -94,6 +75,8 @@ pub struct Work {
     pub backend: Uuid,
     /// Which it is.
     pub member: Uuid,
+    /// Whether it gets nothing, as another one is the primary.
+    pub stands_by: bool,
     /// How many requests it has got since HAProxy was told of its members last.
     pub requests: u64,
     /// How long its last answers took to begin, in milliseconds; `None` for what is no HTTP.
@@ -214,14 +197,14 @@ impl Balancer {
     /// Waits until it works as it was told. One that cannot goes on as before, and says so in its log alone.
     async fn wait_for(&self, backends: &[Backend], path: &Path) -> Result<(), ServiceError> {
         let members = backends.iter().flat_map(|backend| &backend.members);
-        let members = members.map(|(member, _)| member.to_string());
+        let members = members.map(|member| member.id.to_string());
         let rooms = backends
             .iter()
             .filter(|backend| backend.waiting_room.is_some())
             .map(|_| WAITING_ROOM.to_owned());
         let expected: BTreeSet<String> = backends
             .iter()
-            .map(frontend)
+            .filter_map(frontend)
             .chain(members)
             .chain(rooms)
             .collect();
@@ -292,18 +275,7 @@ impl Balancer {
 
     /// The members that answer, each behind the backend that it is of.
     pub async fn answering(&self) -> Vec<Work> {
-        let rows = self.rows().await.unwrap_or_default().into_iter();
-        let up = rows.filter(|row| row.is_up);
-        let read = |row: Row| {
-            Some(Work {
-                backend: Uuid::parse_str(row.proxy.strip_prefix("b-")?).ok()?,
-                member: Uuid::parse_str(&row.server).ok()?,
-                requests: row.requests,
-                response_ms: row.response_ms,
-                is_busy: row.is_busy,
-            })
-        };
-        up.filter_map(read).collect()
+        work(&self.rows().await.unwrap_or_default())
     }
 
     /// What it says of its work; `None` where it does not answer, as while it starts.
@@ -333,55 +305,127 @@ impl Balancer {
              default-server inter 1s fall 2 rise 1\n",
         );
         for backend in backends {
-            let Backend { id, members, .. } = backend;
-            let (mode, check) = match &backend.check_path {
-                Some(path) => (
-                    "http",
-                    format!("  option forwardfor\n  option httpchk GET {path}\n"),
-                ),
-                None => ("tcp", String::new()),
-            };
-            // Else a browser that keeps its connection loses a request when the list of members changes.
-            let kept = if mode == "http" {
-                "  option idle-close-on-response\n"
-            } else {
-                ""
-            };
-            // A browser is known by a cookie, as many people may share an address; anything else by where it is.
-            let stays = match (backend.is_sticky, mode) {
-                (false, _) => "",
-                (true, "http") => "  cookie millpond insert indirect nocache httponly\n",
-                (true, _) => "  stick-table type ip size 100k expire 30m\n  stick on src\n",
-            };
-            let (tls, told) = match (self.certificate(backend), mode) {
-                (None, _) => (String::new(), ""),
-                (Some(path), "http") => (
-                    format!(" ssl crt {} alpn h2,http/1.1", path.display()),
-                    "  http-request set-header X-Forwarded-Proto https\n",
-                ),
-                (Some(path), _) => (format!(" ssl crt {}", path.display()), ""),
-            };
-            // Writing to a String cannot fail.
-            let _ = write!(
-                text,
-                "frontend {name}\n  bind :{port}{tls}\n{told}  mode {mode}\n{kept}  default_backend b-{id}\nbackend b-{id}\n  mode {mode}\n  balance leastconn\n{stays}{check}",
-                name = frontend(backend),
-                port = backend.port,
-            );
-            for (member, place) in members {
-                let _ = write!(text, "  server {member} {place} check");
-                if backend.is_sticky && mode == "http" {
-                    let _ = write!(text, " cookie {member}");
-                }
-                text.push('\n');
-            }
-            if let Some(room) = &backend.waiting_room {
-                // It gets work while no member does.
-                let _ = writeln!(text, "  server {WAITING_ROOM} unix@{} backup", room.display());
-            }
+            self.tell_frontend(&mut text, backend);
+            tell_backend(&mut text, backend);
         }
         text
     }
+
+    fn tell_frontend(&self, text: &mut String, backend: &Backend) {
+        let (Some(name), Some(port)) = (frontend(backend), backend.port) else {
+            return;
+        };
+        let (tls, told) = match (self.certificate(backend), backend.is_http) {
+            (None, _) => (String::new(), ""),
+            (Some(path), true) => (
+                format!(" ssl crt {} alpn h2,http/1.1", path.display()),
+                "  http-request set-header X-Forwarded-Proto https\n",
+            ),
+            (Some(path), false) => (format!(" ssl crt {}", path.display()), ""),
+        };
+        let mode = if backend.is_http {
+            // Else a browser that keeps its connection loses a request when the list of members changes.
+            "  mode http\n  option idle-close-on-response\n"
+        } else if backend.primary_path.is_some() {
+            // Programs keep their connections to a database for whenever they need them.
+            "  mode tcp\n  timeout client 24h\n  option clitcpka\n"
+        } else {
+            "  mode tcp\n"
+        };
+        // Writing to a String cannot fail.
+        let _ = write!(
+            text,
+            "frontend {name}\n  bind :{port}{tls}\n{told}{mode}  default_backend {WORKING}{}\n",
+            backend.id
+        );
+    }
+}
+
+/// Tells it who gets a backend's work; and where that is a primary alone, who is asked whether it answers at all.
+fn tell_backend(text: &mut String, backend: &Backend) {
+    let Backend { id, members, .. } = backend;
+    let check = |path: Option<&String>| {
+        path.map(|path| format!("  option httpchk GET {path}\n"))
+            .unwrap_or_default()
+    };
+    let server = |member: &Server| {
+        format!(
+            "  server {} {} check port {}",
+            member.id,
+            member.place,
+            member.asked_at.port()
+        )
+    };
+    let mode = if backend.is_http {
+        "  mode http\n  option forwardfor\n"
+    } else {
+        "  mode tcp\n"
+    };
+    // A browser is known by a cookie, as many people may share an address; anything else by where it is.
+    let stays = match (backend.is_sticky, backend.is_http) {
+        (false, _) => "",
+        (true, true) => "  cookie millpond insert indirect nocache httponly\n",
+        (true, false) => "  stick-table type ip size 100k expire 30m\n  stick on src\n",
+    };
+    let asked = check(backend.primary_path.as_ref().or(backend.check_path.as_ref()));
+    // Writing to a String cannot fail.
+    let _ = write!(
+        text,
+        "backend {WORKING}{id}\n{mode}  balance leastconn\n{stays}{asked}"
+    );
+    if backend.primary_path.is_some() && !backend.is_http {
+        text.push_str("  timeout server 24h\n  option srvtcpka\n");
+    }
+    for member in members {
+        text.push_str(&server(member));
+        if backend.is_sticky && backend.is_http {
+            let _ = write!(text, " cookie {}", member.id);
+        }
+        if backend.primary_path.is_some() {
+            // Whoever stayed with one that is the primary no more would wait for it, or could only read.
+            text.push_str(" on-marked-down shutdown-sessions");
+            if backend.primary != Some(member.id) {
+                // It calls all of them up after it was told something new, until it has asked them. One in reserve gets nothing meanwhile, and all
+                // once it is the only one that is up, also while no agent is there.
+                text.push_str(" backup");
+            }
+        }
+        text.push('\n');
+    }
+    if let Some(room) = &backend.waiting_room {
+        // It gets work while no member does.
+        let _ = writeln!(text, "  server {WAITING_ROOM} unix@{} backup", room.display());
+    }
+    if backend.primary_path.is_some() {
+        let _ = write!(
+            text,
+            "backend {STANDING_BY}{id}\n{}",
+            check(backend.check_path.as_ref())
+        );
+        for member in members {
+            let _ = writeln!(text, "{}", server(member));
+        }
+    }
+}
+
+/// Who answers, of all that it tells of.
+fn work(rows: &[Row]) -> Vec<Work> {
+    let behind = |kind: &'static str| {
+        let up = rows.iter().filter(|row| row.is_up);
+        up.filter_map(move |row| {
+            Some(Work {
+                backend: Uuid::parse_str(row.proxy.strip_prefix(kind)?).ok()?,
+                member: Uuid::parse_str(&row.server).ok()?,
+                stands_by: kind == STANDING_BY,
+                requests: row.requests,
+                response_ms: row.response_ms,
+                is_busy: row.is_busy,
+            })
+        })
+    };
+    let working: BTreeSet<Uuid> = behind(WORKING).map(|work| work.member).collect();
+    let others = behind(STANDING_BY).filter(|work| !working.contains(&work.member));
+    behind(WORKING).chain(others).collect()
 }
 
 /// Whether a member takes work: it is asked once before it gets any, as HAProxy calls a new one up until it has asked it itself.
@@ -399,9 +443,9 @@ pub async fn takes_work(place: SocketAddr, path: Option<&str>) -> bool {
     matches!(tokio::time::timeout(TAKES_WITHIN, asked).await, Ok(Ok(true)))
 }
 
-/// What it calls a service at its port.
-fn frontend(backend: &Backend) -> String {
-    format!("f-{}-{}", backend.id, backend.port)
+/// What it calls a service at its port, where that has one.
+fn frontend(backend: &Backend) -> Option<String> {
+    Some(format!("f-{}-{}", backend.id, backend.port?))
 }
 
 /// Those whose port it can have, or has already, and why the others have none: one port that is taken would keep it from serving any of them.
@@ -409,13 +453,14 @@ fn with_ports(backends: Vec<Backend>, held: &BTreeSet<String>) -> (Vec<Backend>,
     let (mut ports, mut refused) = (BTreeMap::new(), Refused::new());
     let mut served = Vec::new();
     for backend in backends {
-        let (id, port) = (backend.id, backend.port);
+        let (id, Some(port), Some(frontend)) = (backend.id, backend.port, frontend(&backend)) else {
+            served.push(backend);
+            continue;
+        };
         // Two machines may have been asked for the same port at once.
         if let Some(holder) = ports.get(&port).cloned() {
             refused.insert(id, ServiceError::PortOfOther { port, holder });
-        } else if !held.contains(&frontend(&backend))
-            && TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).is_err()
-        {
+        } else if !held.contains(&frontend) && TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).is_err() {
             refused.insert(id, ServiceError::PortTaken { port });
         } else {
             ports.insert(port, backend.name.clone());
@@ -506,22 +551,31 @@ mod tests {
     }
 
     #[test]
+    fn whoever_answers_beside_a_primary_stands_by() {
+        let [service, primary, replica, lost] = [1, 2, 3, 4].map(Uuid::from_u128);
+        let told = [
+            "# pxname,svname,stot,status,check_status,".to_owned(),
+            format!("b-{service},{primary},41,UP,L7OK,"),
+            format!("b-{service},{replica},0,DOWN,L7STS,"),
+            format!("s-{service},{primary},0,UP,L7OK,"),
+            format!("s-{service},{replica},0,UP,L7OK,"),
+            format!("s-{service},{lost},0,DOWN,L4TOUT,"),
+        ];
+        let work = work(&rows(&told.join("\n"))).into_iter();
+        let work: Vec<_> = work
+            .map(|one| (one.member, one.stands_by, one.requests))
+            .collect();
+        assert_eq!(work, [(primary, false, 41), (replica, true, 0)]);
+    }
+
+    #[test]
     fn a_port_that_another_program_has_keeps_no_other_service_from_its_own() {
         let taken = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).unwrap();
         let free = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).unwrap();
         let [port, other] = [&taken, &free].map(|listener| listener.local_addr().unwrap().port());
         drop(free);
-        let backend = |id: u128, port: u16| Backend {
-            id: Uuid::from_u128(id),
-            name: format!("web-{id}"),
-            port,
-            check_path: None,
-            is_sticky: false,
-            certificate: None,
-            members: Vec::new(),
-            sleeps: false,
-            waiting_room: None,
-        };
+        let backend =
+            |id: u128, port: u16| Backend::new(Uuid::from_u128(id), &format!("web-{id}"), Some(port));
         let all = vec![backend(1, port), backend(2, other), backend(3, other)];
         let (served, refused) = with_ports(all.clone(), &BTreeSet::new());
         assert_eq!(served.len(), 1);

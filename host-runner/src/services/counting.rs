@@ -84,6 +84,7 @@ mod tests {
             let work = Work {
                 backend: Uuid::nil(),
                 member,
+                stands_by: false,
                 requests,
                 response_ms: Some(12),
                 is_busy: false,

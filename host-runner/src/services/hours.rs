@@ -52,16 +52,10 @@ mod tests {
     use super::*;
 
     fn spec(scale: (u32, u32), hours: BusyHours) -> ServiceSpec {
+        let member = InstanceSpec::new("web", "tiny-linux", 1, Mib(128));
         ServiceSpec {
-            name: "web".to_owned(),
-            port: 80,
-            member_port: 80,
-            check_path: None,
-            sticky: false,
-            certificate: None,
-            scale: ServiceScale::of(scale.0, scale.1),
             hours: vec![hours],
-            member: InstanceSpec::new("web", "tiny-linux", 1, Mib(128)),
+            ..ServiceSpec::new("web", member, 80, ServiceScale::of(scale.0, scale.1))
         }
     }
 

@@ -1,6 +1,6 @@
 //! Sees to it that each service has as many members as it should, on whatever machines.
 //!
-//! One machine does that: the first whose agent answers. Two that think so do no harm, as members keep nothing of their own.
+//! One machine does that: the first whose agent answers. Two that think so do no harm, as members keep nothing of their own; for those that do, see [`keeping`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use api::client::RequestContext;
 use api::{
-    Affinity, AffinityKind, AffinityTarget, ApiError, CreateInstance, ErrorCode, Instance, InstanceSpec,
-    PortRequest, RunState, Service, ServiceChange, ServiceChangeReason, Snapshot, Timestamp,
+    ApiError, CreateInstance, ErrorCode, Instance, RunState, Service, ServiceChange, ServiceChangeReason,
+    Snapshot, Timestamp,
 };
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -17,11 +17,15 @@ use uuid::Uuid;
 use super::Services;
 use super::foresight::Foresight;
 use super::hours::scale_at;
+use super::keeping::{self, Holder, Standing, Step, number_of};
+use super::placing::{member_spec, place};
 use super::rules::{Act, Change, Demand, Down, Member, Memory, members_needed, next};
+use super::stacks::roles::{awaited, tell};
+use super::state::is_silent;
 use crate::instance_error::InstanceError;
 use crate::instances::OnlyIf;
 use crate::ledger::{Login, Record, now};
-use crate::pool_view::place;
+use crate::pool_view::Placer;
 use crate::registry::Records;
 use crate::sleepers;
 
@@ -147,53 +151,178 @@ impl Services {
                 self.problems().remove(&service.id);
                 continue;
             }
-            let memory = minded.memories.entry(service.id).or_default();
-            let demand = demand(service, &snapshots, &mut minded.foresight);
-            let act = next(&demand, &members, memory, now);
-            if let Some(change) = memory.take_change() {
-                self.note_change(service, change);
+            if members.is_empty() && !awaited(service, all, &facts.services).is_empty() {
+                continue;
             }
-            match act {
-                None if memory.is_whole() => drop(self.problems().remove(&service.id)),
-                None => {}
-                Some(Act::Remove(id)) => {
-                    if let Some(failure) = failure_of(id, &snapshots) {
-                        memory.failed(now);
-                        self.problems().insert(service.id, failure);
-                    }
+            if service.spec.keeps_data {
+                self.see_to_keepers(service, &members, &snapshots, minded, now)
+                    .await;
+            } else {
+                self.see_to_alike(service, &members, &snapshots, minded, now)
+                    .await;
+            }
+        }
+    }
+
+    /// Takes the next step for a service whose members keep nothing of their own.
+    async fn see_to_alike(
+        &self,
+        service: &Service,
+        members: &[Member],
+        snapshots: &[Snapshot],
+        minded: &mut Minded,
+        now: Duration,
+    ) {
+        let memory = minded.memories.entry(service.id).or_default();
+        let demand = demand(service, snapshots, &mut minded.foresight);
+        let act = next(&demand, members, memory, now);
+        if let Some(change) = memory.take_change() {
+            self.note_change(service, change);
+        }
+        match act {
+            None if memory.is_whole() => self.note_problem(service, unready(members, snapshots)),
+            None => {}
+            Some(Act::Remove(id)) => {
+                if let Some(failure) = failure_of(id, snapshots) {
+                    memory.failed(now);
+                    self.problems().insert(service.id, failure);
+                }
+                if let Some(member) = members.iter().find(|member| member.id == id) {
+                    self.remove(member, minded, now).await;
+                }
+            }
+            Some(Act::GoBack(id)) => {
+                let failure = failure_of(id, snapshots).unwrap_or_else(|| silent(service, id, snapshots));
+                memory.failed(now);
+                if !self.go_back(service, &failure) {
+                    self.problems().insert(service.id, failure);
                     if let Some(member) = members.iter().find(|member| member.id == id) {
                         self.remove(member, minded, now).await;
                     }
                 }
-                Some(Act::GoBack(id)) => {
-                    let failure =
-                        failure_of(id, &snapshots).unwrap_or_else(|| silent(service, id, &snapshots));
-                    memory.failed(now);
-                    if !self.go_back(service, &failure) {
-                        self.problems().insert(service.id, failure);
-                        if let Some(member) = members.iter().find(|member| member.id == id) {
-                            self.remove(member, minded, now).await;
-                        }
+            }
+            Some(Act::Add) => {
+                if let Err(error) = self
+                    .add(
+                        service,
+                        free_name(service, snapshots),
+                        members,
+                        snapshots,
+                        minded,
+                        now,
+                    )
+                    .await
+                {
+                    let memory = minded.memories.entry(service.id).or_default();
+                    let is_rolling = members.iter().any(|member| member.is_outdated);
+                    if is_rolling && is_about_room(&error) && memory.found_no_room(members) {
+                        return;
                     }
-                }
-                Some(Act::Add) => {
-                    if let Err(error) = self.add(service, &snapshots, minded, now).await {
-                        let memory = minded.memories.entry(service.id).or_default();
-                        let is_rolling = members.iter().any(|member| member.is_outdated);
-                        if is_rolling && is_about_room(&error) && memory.found_no_room(&members) {
-                            continue;
-                        }
-                        tracing::warn!(service = service.spec.name, %error, "it lacks a member");
-                        memory.failed(now);
-                        // A machine that slept may have room soon.
-                        let has_hope = is_about_room(&error) && sleepers::call_one(&self.facts).await;
-                        if !is_rolling || has_hope || !self.go_back(service, &error) {
-                            self.problems().insert(service.id, error);
-                        }
+                    tracing::warn!(service = service.spec.name, %error, "it lacks a member");
+                    memory.failed(now);
+                    // A machine that slept may have room soon.
+                    let has_hope = is_about_room(&error) && sleepers::call_one(&self.facts).await;
+                    if !is_rolling || has_hope || !self.go_back(service, &error) {
+                        self.problems().insert(service.id, error);
                     }
                 }
             }
         }
+    }
+
+    /// Takes the next step for a service whose members keep data.
+    async fn see_to_keepers(
+        &self,
+        service: &Service,
+        members: &[Member],
+        snapshots: &[Snapshot],
+        minded: &mut Minded,
+        now: Duration,
+    ) {
+        let holders = holders(service, snapshots, &minded.going);
+        let own = holders
+            .iter()
+            .filter(|holder| holder.standing == Standing::Member);
+        self.note_made(service, own.map(|holder| holder.number).max().unwrap_or_default());
+        let silent = self.silent_machine(snapshots);
+        let problem = match keeping::next(service, &holders, silent.is_none()) {
+            Step::Rest => at_rest(members, snapshots).or_else(|| unready(members, snapshots)),
+            Step::Remove(id) => {
+                if let Some(member) = members.iter().find(|member| member.id == id) {
+                    self.remove(member, minded, now).await;
+                }
+                None
+            }
+            Step::NameTaken(number) => {
+                let name = service.spec.member_name(number);
+                let message = format!("another instance is called {name}, as a member has to be; rename it");
+                Some(ApiError::new(ErrorCode::NameTaken, message).with("name", name))
+            }
+            Step::Unheard(number) => silent.map(|(id, machine)| {
+                let name = service.spec.member_name(number);
+                let message = format!(
+                    "{name} may be on {machine}, which does not answer; it is made anew once that is out of the pool"
+                );
+                let error = ApiError::new(ErrorCode::MayRunElsewhere, message);
+                error.with("name", name).with("machine", id.to_string())
+            }),
+            Step::Add(number) => {
+                if minded.memories.entry(service.id).or_default().is_paused(now) {
+                    return;
+                }
+                let name = service.spec.member_name(number);
+                let refusal = self.add(service, name, members, snapshots, minded, now).await.err();
+                match &refusal {
+                    None => {
+                        minded.memories.remove(&service.id);
+                        self.note_made(service, number);
+                    }
+                    Some(error) => {
+                        tracing::warn!(service = service.spec.name, %error, "it lacks a member");
+                        minded.memories.entry(service.id).or_default().failed(now);
+                        if is_about_room(error) {
+                            sleepers::call_one(&self.facts).await;
+                        }
+                    }
+                }
+                refusal
+            }
+        };
+        self.note_problem(service, problem);
+    }
+
+    fn note_problem(&self, service: &Service, problem: Option<ApiError>) {
+        match problem {
+            Some(problem) => self.problems().insert(service.id, problem),
+            None => self.problems().remove(&service.id),
+        };
+    }
+
+    /// Has all machines know that there has been a member with this number.
+    fn note_made(&self, service: &Service, number: u32) {
+        if number <= service.members_made {
+            return;
+        }
+        let made = Service {
+            members_made: number,
+            ..service.clone()
+        };
+        if let Err(error) = self.book.take(vec![made]) {
+            tracing::warn!(
+                error = &error as &dyn std::error::Error,
+                "it is not written down which members there are"
+            );
+        }
+    }
+
+    /// A linked machine that has not said what it has, with its name.
+    fn silent_machine(&self, snapshots: &[Snapshot]) -> Option<(Uuid, String)> {
+        let (here, pool) = (self.facts.now().id, self.facts.pool().ok()?);
+        let mut linked = pool
+            .present()
+            .filter(|one| one.link.is_some() || one.machine == here);
+        let silent = linked.find(|one| !snapshots.iter().any(|said| said.host.id == one.machine))?;
+        Some((silent.machine, silent.name.clone()))
     }
 
     /// Notes for people why a service has another number of members now.
@@ -259,25 +388,22 @@ impl Services {
     async fn add(
         &self,
         service: &Service,
+        name: String,
+        siblings: &[Member],
         snapshots: &[Snapshot],
         minded: &mut Minded,
         now: Duration,
     ) -> Result<(), ApiError> {
-        let spec = member_spec(service, snapshots);
+        let siblings: Vec<Uuid> = siblings.iter().map(|member| member.id).collect();
+        let (id, mut spec) = (Uuid::now_v7(), member_spec(service, name, &siblings));
+        tell(&mut spec, service, &self.list());
         let willing = |said: &Snapshot| !minded.refused.contains_key(&said.host.id);
-        // First where no other member is: what is even about a pool is not what keeps a service alive.
-        let mut alone = spec.clone();
-        for affinity in &mut alone.placement.affinities {
-            affinity.hard = true;
-        }
-        let machine = place(&alone, snapshots, willing, "another member")
-            .or_else(|_| place(&spec, snapshots, willing, "another member"))?;
+        let machine = place(&mut Placer::new(snapshots, willing)?, id, &spec, "another member")?;
         let member = CreateInstance {
             generation: 1,
             spec,
             start: true,
         };
-        let id = Uuid::now_v7();
         tracing::info!(service = service.spec.name, member = member.spec.name, %machine, "one more member");
         let added = if machine == self.facts.now().id {
             self.add_member(id, member).await.map(drop)
@@ -344,28 +470,87 @@ impl Services {
     }
 }
 
-/// Members of services that nobody here knows. One that has just come may be ahead of the news of its service.
+/// Members of services that nobody here knows. One that has just come may be ahead of the news of its service, and one that keeps data is for people to delete.
 fn orphans(records: &Records, known: &[Service], now: Timestamp) -> Vec<Uuid> {
     let is_known = |id: &Uuid| known.iter().any(|service| service.id == *id);
     let is_old = |record: &&Record| now.unix_ms() - record.created_at.unix_ms() > ORPHAN_MS;
     let of_none = |record: &&Record| record.spec.placement.service.is_some_and(|id| !is_known(&id));
-    let left = records.values().filter(is_old).filter(of_none);
+    let may_go = |record: &&Record| !record.spec.placement.keeps_data;
+    let left = records.values().filter(is_old).filter(of_none).filter(may_go);
     left.map(|record| record.id).collect()
+}
+
+fn instances(snapshots: &[Snapshot]) -> impl Iterator<Item = &Instance> {
+    snapshots.iter().flat_map(|said| &said.instances)
+}
+
+fn instance(id: Uuid, snapshots: &[Snapshot]) -> Option<&Instance> {
+    instances(snapshots).find(|instance| instance.id == id)
+}
+
+/// The first name for a member that nothing has.
+fn free_name(service: &Service, snapshots: &[Snapshot]) -> String {
+    let names: BTreeSet<&str> = instances(snapshots)
+        .map(|instance| instance.spec.name.as_str())
+        .collect();
+    let mut numbered = (1_u32..).map(|number| service.spec.member_name(number));
+    numbered
+        .find(|name| !names.contains(name.as_str()))
+        .unwrap_or_default()
+}
+
+/// The instances that have names of a service's members. Those that are `going` were told to.
+fn holders(service: &Service, snapshots: &[Snapshot], going: &BTreeMap<Uuid, Duration>) -> Vec<Holder> {
+    let holder = |instance: &Instance| {
+        Some(Holder {
+            id: instance.id,
+            number: number_of(service, &instance.spec.name)?,
+            standing: if instance.state == RunState::Deleting || going.contains_key(&instance.id) {
+                Standing::Going
+            } else if instance.spec.placement.service == Some(service.id) {
+                Standing::Member
+            } else {
+                Standing::Stranger
+            },
+        })
+    };
+    instances(snapshots).filter_map(holder).collect()
 }
 
 /// Why a member has failed, where it has.
 fn failure_of(id: Uuid, snapshots: &[Snapshot]) -> Option<ApiError> {
-    let mut instances = snapshots.iter().flat_map(|said| &said.instances);
-    let failure = instances.find(|instance| instance.id == id)?.failure.as_ref()?;
+    let failure = instance(id, snapshots)?.failure.as_ref()?;
     Some(ApiError::new(failure.code, &failure.message))
+}
+
+/// What is said of a member that keeps data and does not run: nothing takes its place.
+fn at_rest(members: &[Member], snapshots: &[Snapshot]) -> Option<ApiError> {
+    let down = members.iter().find(|member| member.down.is_some())?;
+    let name = &instance(down.id, snapshots)?.spec.name;
+    let message = format!("{name} does not run; start it, or delete it to have a new one in its place");
+    let error = ApiError::new(ErrorCode::WrongState, message);
+    Some(error.with("name", name.as_str()).with("why", "member_at_rest"))
+}
+
+/// What is said of a member that does not answer, and whose first boot went wrong.
+fn unready(members: &[Member], snapshots: &[Snapshot]) -> Option<ApiError> {
+    let silent = members.iter().filter(|member| !member.answers);
+    silent
+        .filter_map(|member| instance(member.id, snapshots))
+        .find_map(|instance| {
+            let (name, said) = (&instance.spec.name, instance.first_boot.as_ref()?.errors.first()?);
+            let message = format!(
+                "{name} does not answer, and its first boot went wrong; its console says more: {said}"
+            );
+            let error = ApiError::new(ErrorCode::WrongState, message);
+            Some(error.with("name", name.as_str()).with("why", "first_boot"))
+        })
 }
 
 /// What is said of a member that runs, and has not answered in time.
 fn silent(service: &Service, id: Uuid, snapshots: &[Snapshot]) -> ApiError {
-    let mut instances = snapshots.iter().flat_map(|said| &said.instances);
-    let name = instances.find(|instance| instance.id == id);
-    let name = name.map_or("a member", |instance| &instance.spec.name);
-    super::is_silent(name, service.spec.member_port)
+    let name = instance(id, snapshots).map_or("a member", |instance| &instance.spec.name);
+    is_silent(name, service.spec.member_port)
 }
 
 /// Whether a machine with more room would have taken it.
@@ -458,67 +643,25 @@ fn requests_of(member: Uuid, snapshots: &[Snapshot]) -> Option<f64> {
     counted.reduce(std::ops::Add::add)
 }
 
-/// What the next member is: as the service says, with a name that nothing has, and far from the others.
-fn member_spec(service: &Service, snapshots: &[Snapshot]) -> InstanceSpec {
-    let spec = &service.spec;
-    let names: BTreeSet<&str> = (snapshots.iter())
-        .flat_map(|said| said.instances.iter().map(|instance| instance.spec.name.as_str()))
-        .collect();
-    let mut numbered = (1_u32..).map(|number| format!("{}-{number}", spec.name));
-    let mut member = spec.member.clone();
-    // What somebody has noted about a server that it was made from is not about its members.
-    member.note = None;
-    member.name = numbered
-        .find(|name| !names.contains(name.as_str()))
-        .unwrap_or_default();
-    (member.placement.service, member.placement.revision) = (Some(service.id), service.revision);
-    member.placement.group = Some(spec.name.clone());
-    member.placement.affinities = vec![Affinity {
-        kind: AffinityKind::Apart,
-        target: AffinityTarget::Group {
-            name: spec.name.clone(),
-        },
-        hard: false,
-    }];
-    if !member.ports.iter().any(|port| port.guest == spec.member_port) {
-        member.ports.push(PortRequest {
-            guest: spec.member_port,
-            host: None,
-            open: false,
-        });
-    }
-    for port in &mut member.ports {
-        // Two on one machine cannot have the same.
-        (port.host, port.open) = (None, false);
-    }
-    member
-}
-
 #[cfg(test)]
 mod tests {
-    use api::{Mib, ServiceScale, ServiceSpec};
+    use api::{InstanceSpec, Mib, ServiceScale, ServiceSpec};
 
     use super::*;
     use crate::admission::tests::record;
 
     #[test]
     fn a_member_goes_where_nobody_knows_its_service_once_that_is_no_news_on_its_way() {
-        let spec = ServiceSpec {
-            name: "web".to_owned(),
-            port: 80,
-            member_port: 80,
-            check_path: None,
-            sticky: false,
-            certificate: None,
-            scale: ServiceScale::of(1, 1),
-            hours: Vec::new(),
-            member: InstanceSpec::new("web", "tiny-linux", 1, Mib(128)),
-        };
+        let example = InstanceSpec::new("web", "tiny-linux", 1, Mib(128));
+        let spec = ServiceSpec::new("web", example, 80, ServiceScale::of(1, 1));
         let service = Service::new(Uuid::from_u128(9), 1, spec);
         let (mut member, plain) = (record(128, 1_000), record(128, 1_000));
         member.spec.placement.service = Some(service.id);
         let (id, made) = (member.id, member.created_at.unix_ms());
-        let records = Records::from([(id, member), (plain.id, plain)]);
+        let mut keeper = record(128, 1_000);
+        (keeper.spec.placement.service, keeper.spec.placement.keeps_data) = (Some(service.id), true);
+        keeper.created_at = member.created_at;
+        let records = Records::from([(id, member), (plain.id, plain), (keeper.id, keeper)]);
         let at = |ms: i64| Timestamp::from_unix_ms(made + ms).unwrap();
         assert!(orphans(&records, &[], at(ORPHAN_MS)).is_empty());
         assert_eq!(orphans(&records, &[], at(ORPHAN_MS + 1)), [id]);

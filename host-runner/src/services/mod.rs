@@ -1,37 +1,45 @@
 //! Services: instances that are alike, share their work behind one port of each machine, and replace each other.
 //!
 //! What a service is all machines [know](crate::service_book). Each has an HAProxy that gives the work to those that answer. One of them sees to the [members].
+//! Several that belong together are a [stack](stacks).
 
 mod address;
+mod backend;
 mod balancer;
 mod counting;
 mod foresight;
 mod hours;
+mod keeping;
 mod members;
+mod placing;
 mod rules;
+mod stacks;
+mod state;
 mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use api::{
-    ApiError, DoorPortState, ErrorCode, HostPoolAddress, InstanceSpec, Mib, SERVICES_MAX, Service,
-    ServiceChange, ServiceMember, ServiceRevision, ServiceScale, ServiceSpec, ServiceState, SetService,
+    ApiError, DoorPortState, HostPoolAddress, InstanceSpec, Mib, SERVICES_MAX, Service, ServiceChange,
+    ServiceRevision, ServiceScale, ServiceSpec, ServiceState, SetService,
 };
 use jiff::tz::TimeZone;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use self::address::{PoolAddress, cards, seat};
-use self::balancer::{Backend, Balancer, takes_work};
+use self::backend::{Backend, Known, own_member};
+use self::balancer::{Balancer, takes_work};
 use self::counting::Counts;
+use self::stacks::roles::awaited;
+use self::state::{silent, state};
 use self::waiting::WaitingRooms;
 use crate::host::PresentFacts;
 use crate::instances::Instances;
-use crate::ledger::Record;
 use crate::links::Links;
 use crate::pool_view::PoolView;
 use crate::registry::Records;
@@ -39,8 +47,6 @@ use crate::service_book::{ServiceBook, ServiceError, check};
 
 /// How often it is looked who answers.
 const LOOK: Duration = Duration::from_secs(1);
-/// How long a member may not answer until people are told: a system needs its time to start.
-const QUIET: Duration = Duration::from_secs(180);
 
 /// The services of the pool, as this machine serves them.
 #[derive(Debug)]
@@ -60,21 +66,10 @@ pub struct Services {
     problems: Mutex<BTreeMap<Uuid, ApiError>>,
     /// The members that have answered once, and get work.
     admitted: Mutex<BTreeSet<Uuid>>,
-}
-
-/// A member, wherever it is.
-#[derive(Debug, Clone)]
-struct Known {
-    service: Uuid,
-    instance: Uuid,
-    name: String,
-    machine: Uuid,
-    /// Which revision of its service it is.
-    revision: u32,
-    /// Where it is reached from here; `None` until it has started.
-    address: Option<IpAddr>,
-    /// The port of this machine that leads to its own, where it has no address.
-    published: BTreeMap<u16, u16>,
+    /// Who has said last that it is the primary, of each service that has one.
+    primaries: Mutex<BTreeMap<Uuid, Uuid>>,
+    /// Who changes services does so alone: what is free is found out before it is taken.
+    turn: Mutex<()>,
 }
 
 impl Services {
@@ -100,6 +95,8 @@ impl Services {
             address: PoolAddress::new(runtime_dir),
             problems: Mutex::default(),
             admitted: Mutex::default(),
+            primaries: Mutex::default(),
+            turn: Mutex::default(),
         }
     }
 
@@ -109,6 +106,10 @@ impl Services {
 
     fn changes(&self) -> MutexGuard<'_, BTreeMap<Uuid, Vec<ServiceChange>>> {
         self.changes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn turn(&self) -> MutexGuard<'_, ()> {
+        self.turn.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// All that have not ended.
@@ -125,8 +126,15 @@ impl Services {
     /// # Errors
     /// It breaks a rule, its port is taken, or somebody else has changed it.
     pub fn set(&self, id: Uuid, asked: SetService) -> Result<Service, ServiceError> {
-        let SetService { generation, spec } = asked;
-        let (all, held) = (self.list(), self.book.get(id));
+        let _turn = self.turn();
+        let service = self.next_of(id, asked, &self.list())?;
+        self.book.take(vec![service.clone()])?;
+        Ok(service)
+    }
+
+    /// What a service would be that is asked for beside `all` others.
+    fn next_of(&self, id: Uuid, asked: SetService, all: &[Service]) -> Result<Service, ServiceError> {
+        let (SetService { generation, spec }, held) = (asked, self.book.get(id));
         let is_as_asked = |held: &&Service| !held.ended && held.generation == generation && held.spec == spec;
         if let Some(held) = held.as_ref().filter(is_as_asked) {
             return Ok(held.clone());
@@ -136,9 +144,10 @@ impl Services {
             return Err(ServiceError::Stale { held, given });
         }
         let held = held.filter(|held| !held.ended);
+        let fixed = |spec: &ServiceSpec| (spec.member_port, spec.check_port, spec.keeps_data);
         if held
             .as_ref()
-            .is_some_and(|held| held.spec.member_port != spec.member_port)
+            .is_some_and(|held| fixed(&held.spec) != fixed(&spec))
         {
             return Err(ServiceError::Fixed);
         }
@@ -159,21 +168,23 @@ impl Services {
         if let Some(zone) = zones.into_iter().find(|zone| TimeZone::get(zone).is_err()) {
             return Err(ServiceError::TimeZone { given: zone.clone() });
         }
-        let port = service.spec.port;
-        if let Some(other) = all.iter().find(|other| other.id != id && other.spec.port == port) {
+        let Some(port) = service.spec.port else {
+            return Ok(service);
+        };
+        if let Some(other) = all
+            .iter()
+            .find(|other| other.id != id && other.spec.port == Some(port))
+        {
             let holder = other.spec.name.clone();
             return Err(ServiceError::PortOfOther { port, holder });
         }
         if let Some(holder) = self.links.pool_ports().remove(&port) {
             return Err(ServiceError::PortOfOther { port, holder });
         }
-        let has_port = held.is_some_and(|held| held.spec.port == port);
+        let has_port = held.is_some_and(|held| held.spec.port == Some(port));
         if !has_port && TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).is_err() {
             return Err(ServiceError::PortTaken { port });
         }
-        self.book
-            .take(vec![service.clone()])
-            .map_err(ServiceError::File)?;
         Ok(service)
     }
 
@@ -198,21 +209,10 @@ impl Services {
     /// # Errors
     /// It cannot be written down.
     pub fn end(&self, id: Uuid) -> Result<(), ServiceError> {
-        let Some(held) = self.book.get(id).filter(|held| !held.ended) else {
-            return Ok(());
-        };
-        let mut ended = Service {
-            generation: held.generation.saturating_add(1),
-            ended: true,
-            before: None,
-            went_back: None,
-            ..held
-        };
-        // Only that it has ended is told on, and not what its members began with.
-        ended.spec.certificate = None;
-        let member = &mut ended.spec.member;
-        *member = InstanceSpec::new(&member.name, &member.image, 1, Mib(128));
-        self.book.take(vec![ended]).map(drop).map_err(ServiceError::File)
+        let _turn = self.turn();
+        let held = self.book.get(id).filter(|held| !held.ended);
+        self.book.take(held.map(ended).into_iter().collect())?;
+        Ok(())
     }
 
     /// Serves them, until `cancel`. What serves them outlives the agent.
@@ -238,7 +238,8 @@ impl Services {
 
     /// Has HAProxy know those that there are, and notes who answers. `quiet` is since when others do not, and `counts` are counted from `born` on.
     async fn look(&self, quiet: &mut BTreeMap<Uuid, Instant>, counts: &mut Counts, born: Instant) {
-        let (services, doors) = (self.list(), doors(self.links.ports_of_door()));
+        let (services, doors) = (self.list(), self.links.ports_of_door());
+        let doors: Vec<Backend> = doors.into_iter().map(Backend::of_door).collect();
         if services.is_empty() && doors.is_empty() {
             self.balancer.end().await;
             self.keep_address(None).await;
@@ -246,7 +247,11 @@ impl Services {
             return;
         }
         let members = self.members().await;
-        let mut backends = self.admit(backends(&services, &members)).await;
+        let backends = services
+            .iter()
+            .map(|service| Backend::of_service(service, &members));
+        let mut backends = self.admit(backends.collect()).await;
+        self.find_primaries(&mut backends).await;
         backends.extend(doors.iter().cloned());
         let served = match self.waiting_rooms.keep(&mut backends) {
             Ok(()) => self.balancer.serve(backends).await,
@@ -254,18 +259,20 @@ impl Services {
         };
         self.keep_address(served.as_ref().err()).await;
         let answering = self.balancer.answering().await;
-        let ports = doors.iter().map(|door| {
+        let ports = doors.iter().filter_map(|door| {
             let state = DoorPortState {
-                port: door.port,
+                port: door.port?,
                 answers: answering.iter().any(|work| work.backend == door.id),
                 taken: served
                     .as_ref()
                     .is_ok_and(|refused| refused.contains_key(&door.id)),
             };
-            (door.port, state)
+            Some((state.port, state))
         });
         self.links.note_ports_of_door(ports.collect());
         counts.take(&answering, born.elapsed());
+        let working = answering.iter().filter(|work| !work.stands_by);
+        let working: BTreeSet<Uuid> = working.map(|work| work.member).collect();
         let answering: BTreeSet<Uuid> = answering.into_iter().map(|work| work.member).collect();
         quiet.retain(|id, _| members.iter().any(|member| member.instance == *id) && !answering.contains(id));
         for member in members
@@ -286,13 +293,24 @@ impl Services {
             state.waiting = self.waiting_rooms.waiting(service.id);
             state.changes = self.changes().get(&service.id).cloned().unwrap_or_default();
             for member in &mut state.members {
+                member.is_primary =
+                    (service.spec.primary_path.as_ref()).map(|_| working.contains(&member.instance));
                 let load = counts.of(member.instance);
                 member.requests_per_min = load.requests_per_min;
                 member.response_ms = load.response_ms.filter(|_| state.is_http);
             }
             state
         };
-        self.facts.show_services(services.iter().map(state).collect());
+        let mut states: Vec<ServiceState> = services.iter().map(state).collect();
+        let awaited: Vec<_> = (services.iter())
+            .map(|service| awaited(service, &services, &states))
+            .collect();
+        for (state, awaited) in states.iter_mut().zip(awaited) {
+            if let Some(role) = state.role.as_mut().filter(|_| state.members.is_empty()) {
+                role.waits_for = awaited;
+            }
+        }
+        self.facts.show_services(states);
     }
 
     /// Has this machine take part in having the pool's address, where there is one. Whoever has the address has the work: a machine that is `unable` to serve
@@ -318,7 +336,10 @@ impl Services {
         let known = admitted().clone();
         let all = backends.iter().flat_map(|backend| {
             let path = backend.check_path.as_deref();
-            backend.members.iter().map(move |(id, place)| (*id, *place, path))
+            backend
+                .members
+                .iter()
+                .map(move |member| (member.id, member.asked_at, path))
         });
         let asked = all.map(async |(id, place, path)| {
             (known.contains(&id) || takes_work(place, path).await).then_some(id)
@@ -329,10 +350,35 @@ impl Services {
             .flatten()
             .collect();
         for backend in &mut backends {
-            backend.members.retain(|(id, _)| now.contains(id));
+            backend.members.retain(|member| now.contains(&member.id));
         }
         *admitted() = now;
         backends
+    }
+
+    /// Notes who the primary is, of each that has one. While nobody says so it is who was: HAProxy asks them itself.
+    async fn find_primaries(&self, backends: &mut [Backend]) {
+        let all = backends.iter().flat_map(|backend| {
+            let asked = backend.primary_path.iter();
+            asked.flat_map(move |path| {
+                backend
+                    .members
+                    .iter()
+                    .map(move |member| (backend.id, *member, path))
+            })
+        });
+        let asked = all.map(async |(service, member, path)| {
+            takes_work(member.asked_at, Some(path))
+                .await
+                .then_some((service, member.id))
+        });
+        let found = futures::future::join_all(asked).await;
+        let mut primaries = self.primaries.lock().unwrap_or_else(PoisonError::into_inner);
+        primaries.retain(|id, _| backends.iter().any(|backend| backend.id == *id));
+        primaries.extend(found.into_iter().flatten());
+        for backend in backends {
+            backend.primary = primaries.get(&backend.id).copied();
+        }
     }
 
     /// All members, on this machine and on others.
@@ -360,23 +406,25 @@ impl Services {
     }
 }
 
-/// A member of this machine, as the others know theirs.
-fn own_member(record: &Record, here: Uuid) -> Option<Known> {
-    let service = record.spec.placement.service.filter(|_| record.serves())?;
-    let launch = record.launch.as_ref().filter(|launch| !launch.ended);
-    let published = launch.into_iter().flat_map(|launch| &launch.ports);
-    Some(Known {
-        service,
-        instance: record.id,
-        name: record.spec.name.clone(),
-        machine: here,
-        revision: record.spec.placement.revision,
-        address: launch
-            .filter(|launch| launch.has_port)
-            .and_then(|launch| launch.address)
-            .map(IpAddr::from),
-        published: published.map(|port| (port.guest, port.host)).collect(),
-    })
+/// A service that has ended. Only that is told on, and not what its members began with.
+fn ended(held: Service) -> Service {
+    let ServiceSpec {
+        name,
+        member,
+        member_port,
+        scale,
+        ..
+    } = held.spec;
+    let member = InstanceSpec::new(member.name, member.image, 1, Mib(128));
+    let scale = ServiceScale::of(scale.members_max, scale.members_max);
+    let spec = ServiceSpec {
+        port: held.spec.port,
+        ..ServiceSpec::new(name, member, member_port, scale)
+    };
+    Service {
+        ended: true,
+        ..Service::new(held.id, held.generation.saturating_add(1), spec)
+    }
 }
 
 /// A service as somebody wants it now. Where its members are to be something else, they are replaced, and it is kept what they were.
@@ -389,7 +437,10 @@ fn changed(held: &Service, generation: u32, spec: ServiceSpec) -> Service {
         };
         *one == renamed
     };
-    let next = Service::new(held.id, generation, spec);
+    let next = Service {
+        members_made: held.members_made,
+        ..Service::new(held.id, generation, spec)
+    };
     if is_same(&held.spec.member, &next.spec.member) {
         return Service {
             revision: held.revision,
@@ -411,125 +462,13 @@ fn changed(held: &Service, generation: u32, spec: ServiceSpec) -> Service {
     }
 }
 
-fn backends(services: &[Service], members: &[Known]) -> Vec<Backend> {
-    let place = |known: &Known, port: u16| match known.address {
-        Some(address) => Some(SocketAddr::new(address, port)),
-        None => Some(SocketAddr::from((
-            Ipv4Addr::LOCALHOST,
-            *known.published.get(&port)?,
-        ))),
-    };
-    let backend = |service: &Service| {
-        let own = members.iter().filter(|known| known.service == service.id);
-        let mut members: Vec<(Uuid, SocketAddr)> = own
-            .filter_map(|known| Some((known.instance, place(known, service.spec.member_port)?)))
-            .collect();
-        members.sort_unstable();
-        Backend {
-            id: service.id,
-            name: service.spec.name.clone(),
-            port: service.spec.port,
-            check_path: service.spec.check_path.clone(),
-            is_sticky: service.spec.sticky,
-            certificate: service.spec.certificate.clone(),
-            members,
-            sleeps: service.spec.scale.members_min == 0,
-            waiting_room: None,
-        }
-    };
-    services.iter().map(backend).collect()
-}
-
-/// The ports of this machine as a door: any of the pool's machines may answer there, and those that have what is behind it do.
-fn doors(ports: Vec<(u16, Vec<(Uuid, Ipv4Addr)>)>) -> Vec<Backend> {
-    let door = |(port, machines): (u16, Vec<(Uuid, Ipv4Addr)>)| Backend {
-        id: Uuid::from_u128(port.into()),
-        name: "a door".to_owned(),
-        port,
-        check_path: None,
-        is_sticky: false,
-        certificate: None,
-        members: machines
-            .into_iter()
-            .map(|(machine, address)| (machine, SocketAddr::from((address, port))))
-            .collect(),
-        sleeps: false,
-        waiting_room: None,
-    };
-    ports.into_iter().map(door).collect()
-}
-
-/// What is wrong with a member that runs, and does not answer.
-fn silent(service: &Service, members: &[Known], quiet: &BTreeMap<Uuid, Instant>) -> Option<ApiError> {
-    let is_quiet = |member: &&Known| {
-        let since = quiet.get(&member.instance);
-        member.service == service.id && since.is_some_and(|since| since.elapsed() >= QUIET)
-    };
-    let member = members.iter().find(is_quiet)?;
-    Some(is_silent(&member.name, service.spec.member_port))
-}
-
-fn is_silent(name: &str, port: u16) -> ApiError {
-    let message = format!("{name} runs, and nothing answers at its port {port}");
-    let error = ApiError::new(ErrorCode::Unreachable, message);
-    error
-        .with("address", format!("{name}:{port}"))
-        .with("why", "silent")
-}
-
-fn state(
-    service: &Service,
-    members: &[Known],
-    answering: &BTreeSet<Uuid>,
-    problem: Option<ApiError>,
-) -> ServiceState {
-    let own = members.iter().filter(|known| known.service == service.id);
-    let mut members: Vec<ServiceMember> = own
-        .map(|known| ServiceMember {
-            instance: known.instance,
-            name: known.name.clone(),
-            machine: known.machine,
-            answers: answering.contains(&known.instance),
-            outdated: known.revision != service.revision,
-            requests_per_min: None,
-            response_ms: None,
-        })
-        .collect();
-    members.sort_by(|one, other| (&one.name, one.instance).cmp(&(&other.name, other.instance)));
-    ServiceState {
-        id: service.id,
-        name: service.spec.name.clone(),
-        port: service.spec.port,
-        is_http: service.spec.check_path.is_some(),
-        has_certificate: service.spec.certificate.is_some(),
-        scale: service.spec.scale,
-        hours: service.spec.hours.clone(),
-        members,
-        waiting: 0,
-        changes: Vec::new(),
-        has_before: service.before.is_some(),
-        went_back: service.went_back.clone(),
-        problem,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn spec(image: &str) -> ServiceSpec {
-        let scale = ServiceScale::of(2, 2);
-        ServiceSpec {
-            name: "web".to_owned(),
-            port: 80,
-            member_port: 80,
-            check_path: None,
-            sticky: false,
-            certificate: None,
-            scale,
-            hours: Vec::new(),
-            member: InstanceSpec::new("web", image, 1, Mib(128)),
-        }
+        let member = InstanceSpec::new("web", image, 1, Mib(128));
+        ServiceSpec::new("web", member, 80, ServiceScale::of(2, 2))
     }
 
     #[test]

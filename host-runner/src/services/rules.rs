@@ -195,7 +195,8 @@ impl Memory {
         (self.answered.len() == members.len() && now.saturating_sub(*at) >= HANGS).then_some(*id)
     }
 
-    fn is_paused(&self, now: Duration) -> bool {
+    /// Whether none is started now, after one that did not.
+    pub fn is_paused(&self, now: Duration) -> bool {
         self.pause.is_some_and(|(until, _)| now < until)
     }
 

@@ -18,7 +18,7 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
-use super::balancer::Backend;
+use super::backend::Backend;
 use crate::files::{FileError, failed, remove_if_there};
 
 /// How long anybody waits: a system that installs something at its first boot takes minutes, and HAProxy waits for five.
@@ -79,10 +79,10 @@ impl WaitingRooms {
         for backend in backends.iter_mut().filter(|backend| backend.sleeps) {
             let path = self.folder.join(backend.id.to_string());
             if let Entry::Vacant(room) = rooms.entry(backend.id) {
-                room.insert(self.open(&path, backend.check_path.is_some())?);
+                room.insert(self.open(&path, backend.is_http)?);
             }
             backend.waiting_room = Some(path);
-            let places: Vec<SocketAddr> = backend.members.iter().map(|(_, place)| *place).collect();
+            let places: Vec<SocketAddr> = backend.members.iter().map(|member| member.place).collect();
             if let Some(room) = rooms.get(&backend.id) {
                 room.places.send_if_modified(|held| {
                     let is_new = *held != places;
@@ -186,18 +186,17 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+    use crate::services::backend::Server;
 
     fn backend(members: Vec<(Uuid, SocketAddr)>) -> Backend {
         Backend {
-            id: Uuid::from_u128(1),
-            name: "web".to_owned(),
-            port: 80,
-            check_path: Some("/".to_owned()),
-            is_sticky: false,
-            certificate: None,
-            members,
+            is_http: true,
+            members: members
+                .into_iter()
+                .map(|(id, place)| Server::at(id, place))
+                .collect(),
             sleeps: true,
-            waiting_room: None,
+            ..Backend::new(Uuid::from_u128(1), "web", Some(80))
         }
     }
 

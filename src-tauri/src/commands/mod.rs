@@ -38,6 +38,7 @@ use crate::sendings;
 use crate::services;
 use crate::snapshots;
 use crate::ssh_names;
+use crate::stacks;
 use crate::storages;
 use crate::suggestions;
 use crate::template_files;
@@ -245,6 +246,17 @@ async fn run(app: &Arc<App>, context: &RequestContext, command: Command) -> Resu
         Command::ServiceEnd { machine, service } => {
             json(services::end(app, context, machine, service).await?)
         }
+        Command::StackTemplates {} => json(catalogue::stacks::ready()),
+        Command::StackPlan { machine, template } => {
+            json(stacks::plan(app, context, machine, template).await?)
+        }
+        Command::StackStart { machine, template } => {
+            json(stacks::start(app, context, machine, template).await?)
+        }
+        Command::StackSecrets { machine, stack } => {
+            json(stacks::secrets(app, context, machine, &stack).await?)
+        }
+        Command::StackEnd { machine, stack } => json(stacks::end(app, context, machine, &stack).await?),
         Command::DoorOpen { machine } => json(doors::open(app, context, machine).await?),
         Command::DoorPortsSet { door, ports } => json(doors::set_ports(app, context, door, ports).await?),
         Command::DoorClose { door } => json(doors::close(app, context, door).await?),
@@ -469,6 +481,11 @@ fn name(command: &Command) -> &'static str {
         Command::ServiceRollOut { .. } => "service_roll_out",
         Command::ServiceRollBack { .. } => "service_roll_back",
         Command::ServiceEnd { .. } => "service_end",
+        Command::StackTemplates {} => "stack_templates",
+        Command::StackPlan { .. } => "stack_plan",
+        Command::StackStart { .. } => "stack_start",
+        Command::StackSecrets { .. } => "stack_secrets",
+        Command::StackEnd { .. } => "stack_end",
         Command::DoorOpen { .. } => "door_open",
         Command::DoorPortsSet { .. } => "door_ports_set",
         Command::DoorClose { .. } => "door_close",
@@ -574,6 +591,8 @@ impl Subject {
             | Command::ServiceRollOut { .. }
             | Command::ServiceRollBack { .. }
             | Command::ServiceEnd { .. }
+            | Command::StackStart { .. }
+            | Command::StackEnd { .. }
             | Command::DoorOpen { .. }
             | Command::DoorPortsSet { .. }
             | Command::DoorClose { .. }
@@ -604,6 +623,9 @@ impl Subject {
             | Command::OwnLoginGet {}
             | Command::PoolGet {}
             | Command::TemplatesList {}
+            | Command::StackTemplates {}
+            | Command::StackPlan { .. }
+            | Command::StackSecrets { .. }
             | Command::TemplateRead { .. }
             | Command::PlacementPreview { .. }
             | Command::PlacementReserve { .. }

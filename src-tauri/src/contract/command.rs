@@ -3,8 +3,8 @@ use std::collections::BTreeMap;
 use api::{
     ApiError, AuditPage, Autostart, BackupPlace, BusyHours, ConsoleLogin, CreateToken, CreatedToken,
     DeletedInstance, DoorPort, DownloadImage, EngineRequest, FoundBackup, ImageDownload, Instance,
-    InstanceSpec, LogLine, Mib, NetworkSpec, PoolToken, PortRequest, PowerAction, ServiceScale, ServiceSpec,
-    SetUpkeep,
+    InstanceSpec, LogLine, Mib, NetworkSpec, PoolToken, PortRequest, PowerAction, Role, ServiceScale,
+    ServiceSpec, SetUpkeep, StackPlan, StackTemplate,
 };
 use planner::placing::Preview;
 use serde::{Deserialize, Serialize};
@@ -536,6 +536,36 @@ pub enum Command {
         /// The service.
         service: Uuid,
     },
+    /// The templates of stacks that are ready for use.
+    StackTemplates {},
+    /// Says where the members of a new stack would go; refused where it cannot be made.
+    StackPlan {
+        /// A machine that hears of it first: its members go there, and to the machines that are linked with it.
+        machine: Uuid,
+        /// What it is made of.
+        template: StackTemplate,
+    },
+    /// Starts a new stack, under a name that is free.
+    StackStart {
+        /// A machine that hears of it first: its members go there, and to the machines that are linked with it.
+        machine: Uuid,
+        /// What it is made of.
+        template: StackTemplate,
+    },
+    /// The roles of a stack, with their passwords.
+    StackSecrets {
+        /// A machine that tells of it.
+        machine: Uuid,
+        /// Its name.
+        stack: String,
+    },
+    /// Ends all roles of a stack.
+    StackEnd {
+        /// A machine that tells of it.
+        machine: Uuid,
+        /// Its name.
+        stack: String,
+    },
     /// Has a machine with an address in the Internet be a door: its ports lead to the pool, of which it is no member any more.
     DoorOpen {
         /// The machine.
@@ -820,6 +850,11 @@ pub struct CommandResults {
     service_roll_out: (),
     service_roll_back: (),
     service_end: (),
+    stack_templates: Vec<StackTemplate>,
+    stack_plan: StackPlan,
+    stack_start: StackPlan,
+    stack_secrets: Vec<Role>,
+    stack_end: (),
     door_open: (),
     door_ports_set: (),
     door_close: (),

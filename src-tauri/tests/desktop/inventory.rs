@@ -146,6 +146,7 @@ fn wishes_travel_with_the_instance_and_name_hosts_that_every_desktop_knows() {
         pin: Some(id(HOST)),
         service: None,
         revision: 0,
+        keeps_data: false,
     };
     let elsewhere = Placement {
         pin: Some(id(999)),

@@ -1,10 +1,10 @@
-//! Calls about services, and about their members on other machines.
+//! Calls about services and stacks, and about their members on other machines.
 
 use hyper::Method;
 use uuid::Uuid;
 
-use super::{Client, ClientError, LIST_BYTES_MAX, RequestContext, get, send};
-use crate::{CreateInstance, Instance, Service, ServiceScale, SetService};
+use super::{Client, ClientError, LIST_BYTES_MAX, RequestContext, escaped, get, send};
+use crate::{CreateInstance, Instance, Service, ServiceScale, SetService, SetStack, StackPlan};
 
 impl Client {
     /// The pool's services: `GET /v1/services`.
@@ -63,6 +63,46 @@ impl Client {
             format!("/v1/services/{service}"),
             None::<&()>,
         )?;
+        self.http.call(context, call).await.map(drop)
+    }
+
+    /// Makes a stack, or changes it: `PUT /v1/stacks/{name}`. Safe to repeat. Answers what it has begun.
+    ///
+    /// # Errors
+    /// Refused where it breaks a rule, its name is taken, or there is no room for it.
+    pub async fn set_stack(
+        &self,
+        context: &RequestContext,
+        name: &str,
+        asked: &SetStack,
+    ) -> Result<StackPlan, ClientError> {
+        let path = format!("/v1/stacks/{}", escaped(name));
+        self.json(context, send("make a stack", Method::PUT, path, Some(asked))?)
+            .await
+    }
+
+    /// What would come of that: `POST /v1/stacks/{name}/plan`.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn plan_stack(
+        &self,
+        context: &RequestContext,
+        name: &str,
+        asked: &SetStack,
+    ) -> Result<StackPlan, ClientError> {
+        let path = format!("/v1/stacks/{}/plan", escaped(name));
+        self.json(context, send("plan a stack", Method::POST, path, Some(asked))?)
+            .await
+    }
+
+    /// Ends all of its roles: `DELETE /v1/stacks/{name}`.
+    ///
+    /// # Errors
+    /// As all calls.
+    pub async fn end_stack(&self, context: &RequestContext, name: &str) -> Result<(), ClientError> {
+        let path = format!("/v1/stacks/{}", escaped(name));
+        let call = send("end a stack", Method::DELETE, path, None::<&()>)?;
         self.http.call(context, call).await.map(drop)
     }
 

@@ -110,6 +110,10 @@ pub enum AuditAction {
     ServiceScale,
     /// A service was ended.
     ServiceEnd,
+    /// A stack was made or changed.
+    StackSet,
+    /// A stack was ended.
+    StackEnd,
     /// One that this version does not know.
     #[serde(other)]
     Unknown,

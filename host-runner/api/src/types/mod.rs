@@ -23,6 +23,7 @@ mod placement;
 mod plan;
 mod pool;
 mod service;
+mod stack;
 mod storage;
 mod timestamp;
 mod token;
@@ -80,6 +81,10 @@ pub use service::{
     BUSY_HOURS_MAX, BusyHours, SERVICE_CPU_PERCENT, SERVICE_MEMBERS, SERVICE_REQUESTS_PER_S,
     SERVICE_SLEEPS_AFTER_S, SERVICE_SLEEPS_AFTER_S_DEFAULT, SERVICES_MAX, Service, ServiceChange,
     ServiceChangeReason, ServiceMember, ServiceRevision, ServiceScale, ServiceSpec, ServiceState, SetService,
+};
+pub use stack::{
+    PlannedMember, ROLE_SECRETS_MAX, Role, RoleState, RoleTemplate, STACK_ROLES_MAX, STACK_TEMPLATE_VERSION,
+    SetStack, StackPlan, StackTemplate,
 };
 pub use storage::{AddStorage, STORAGES_MAX, Storage, StorageState};
 pub use timestamp::Timestamp;

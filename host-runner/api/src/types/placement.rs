@@ -27,7 +27,7 @@ pub struct Placement {
     pub hint: Option<Uuid>,
     /// The only host that may hold it, by [`HostFacts::id`](super::HostFacts::id): every other is refused, and no plan moves it.
     pub pin: Option<Uuid>,
-    /// The service that it is a member of: whoever sees to that may replace it at any time.
+    /// The service that it is a member of: whoever sees to that may replace it at any time, unless it keeps data.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub service: Option<Uuid>,
@@ -35,6 +35,10 @@ pub struct Placement {
     #[serde(skip_serializing_if = "is_zero")]
     #[ts(as = "Option<u32>", optional)]
     pub revision: u32,
+    /// Whether it is a member whose disk matters: it can be brought back when it has gone, and nothing removes it for its service being unknown.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    pub keeps_data: bool,
 }
 
 impl Placement {
@@ -44,5 +48,10 @@ impl Placement {
     /// Whether it wishes nothing: any machine will do.
     pub fn is_indifferent(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// Has it be no member of a service any more.
+    pub fn leave_service(&mut self) {
+        (self.service, self.revision, self.keeps_data) = (None, 0, false);
     }
 }

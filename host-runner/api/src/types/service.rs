@@ -4,7 +4,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::instance::is_zero;
-use super::{Bounds, InstanceSpec, Timestamp};
+use super::{Bounds, InstanceSpec, Role, RoleState, Timestamp};
 use crate::ApiError;
 
 /// The most services that a pool has.
@@ -22,20 +22,39 @@ pub const SERVICE_SLEEPS_AFTER_S_DEFAULT: u32 = 300;
 /// From how many requests a second for each member on it grows.
 pub const SERVICE_REQUESTS_PER_S: Bounds = Bounds { min: 1, max: 100_000 };
 
-/// Instances that are alike and share their work: whoever asks any machine of the pool at the service's port reaches one of them. They keep nothing of their own, so each can
+/// Instances that are alike and share their work: whoever asks any machine of the pool at the service's port reaches one of them. Unless they keep data, each can
 /// be replaced at any time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct ServiceSpec {
     /// Its name, as an instance's; its members are called `web-1`, `web-2` and so on.
     pub name: String,
-    /// The TCP port at which each machine answers for it.
-    pub port: u16,
+    /// The TCP port at which each machine answers for it; absent for one that only other instances use.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub port: Option<u16>,
     /// The one at which its members do.
     pub member_port: u16,
     /// What a member is asked for by HTTP, such as `/`: one that does not answer well gets no work. Absent for what is no HTTP: then it is enough that it takes connections.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub check_path: Option<String>,
+    /// The port at which members are asked that, where what they serve is no HTTP.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub check_port: Option<u16>,
+    /// What members are asked for beside `check_path`, where one of them has all the work: the one that answers well. The others stand by.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub primary_path: Option<String>,
+    /// Whether what is on its members' disks matters. Their number is fixed then, they keep their names, and none is replaced until somebody deletes it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    #[schema(required = false)]
+    pub keeps_data: bool,
+    /// Its place in a stack.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub role: Option<Role>,
     /// Whether whoever was answered by a member stays with it as long as it answers, for programs that keep a login or a basket in their memory.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[ts(as = "Option<bool>", optional)]
@@ -54,6 +73,37 @@ pub struct ServiceSpec {
     pub hours: Vec<BusyHours>,
     /// What each member is. Its name and its group are the service's.
     pub member: InstanceSpec,
+}
+
+impl ServiceSpec {
+    /// The least that a service can be: so many members that take connections at a port. Whatever else there is has its default.
+    pub fn new(name: impl Into<String>, member: InstanceSpec, member_port: u16, scale: ServiceScale) -> Self {
+        Self {
+            name: name.into(),
+            port: None,
+            member_port,
+            check_path: None,
+            check_port: None,
+            primary_path: None,
+            keeps_data: false,
+            role: None,
+            sticky: false,
+            certificate: None,
+            scale,
+            hours: Vec::new(),
+            member,
+        }
+    }
+
+    /// Whether what it serves is HTTP.
+    pub fn is_http(&self) -> bool {
+        self.check_path.is_some() && self.check_port.is_none()
+    }
+
+    /// What its member with this number is called, from 1.
+    pub fn member_name(&self, number: u32) -> String {
+        format!("{}-{number}", self.name)
+    }
 }
 
 /// Hours at which a service has more members than usual.
@@ -186,6 +236,10 @@ pub struct Service {
     /// Why it went back to what it was before by itself; absent once somebody has changed it since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub went_back: Option<ApiError>,
+    /// The highest number that one of its members has had, where they keep data: such a one may be on a machine that is silent. It grows within a generation.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    #[schema(required = false)]
+    pub members_made: u32,
 }
 
 impl Service {
@@ -199,6 +253,7 @@ impl Service {
             revision: 0,
             before: None,
             went_back: None,
+            members_made: 0,
         }
     }
 }
@@ -220,8 +275,19 @@ pub struct ServiceState {
     pub id: Uuid,
     /// Its name.
     pub name: String,
-    /// The port at which each machine answers for it.
-    pub port: u16,
+    /// The port at which each machine answers for it; absent where there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub port: Option<u16>,
+    /// Whether what is on its members' disks matters.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    #[schema(required = false)]
+    pub keeps_data: bool,
+    /// Its place in a stack.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub role: Option<RoleState>,
     /// Whether it speaks HTTP.
     pub is_http: bool,
     /// Whether it speaks TLS.
@@ -272,8 +338,12 @@ pub struct ServiceMember {
     pub name: String,
     /// The machine that it is on, by its agent's id.
     pub machine: Uuid,
-    /// Whether it answers, and so gets work.
+    /// Whether it answers, and so gets work unless it stands by.
     pub answers: bool,
+    /// Whether it is the one that has all the work; absent in a service whose members share it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub is_primary: Option<bool>,
     /// How many requests a minute this machine gives it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
@@ -282,7 +352,7 @@ pub struct ServiceMember {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub response_ms: Option<u32>,
-    /// Whether it is of an earlier revision, and is going to be replaced.
+    /// Whether it is of an earlier revision. It is going to be replaced then, unless it keeps data.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[ts(as = "Option<bool>", optional)]
     #[schema(required = false)]

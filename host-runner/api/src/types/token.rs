@@ -16,7 +16,7 @@ pub const ON_BEHALF_HEADER: &str = "millpond-on-behalf-of";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema, TS)]
 #[serde(rename_all = "snake_case")]
 pub enum TokenRight {
-    /// See machines, instances and services.
+    /// See machines, instances and services, but for the secrets in them: user-data, keys and passwords.
     Look,
     /// Start, stop and restart instances.
     Switch,

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
-use super::{Whole, group_of, is_for};
+use super::{Whole, group_of, is_for, secrets};
 use crate::http1;
 use crate::rest::answer::Failure;
 use crate::rest::events::{KEEP_ALIVE, take_place};
@@ -36,7 +36,7 @@ impl Whole {
     pub(super) fn events(&self, token: PoolToken, shown: HeaderMap) -> Result<Response, Failure> {
         let place = take_place(&self.api)?;
         let (reader, mut waiting) = mpsc::channel(WAITING_MAX);
-        let whole = self.clone();
+        let (whole, are_secrets_shown) = (self.clone(), secrets::are_shown_to(&token));
         self.api.tasks.spawn(async move {
             tokio::select! {
                 () = whole.api.cancel.cancelled() => {}
@@ -46,7 +46,13 @@ impl Whole {
             drop(place);
         });
         let events = futures::stream::poll_fn(move |context| waiting.poll_recv(context));
-        let events = events.map(|event| Event::default().json_data(event));
+        let events = events.map(move |event| {
+            let mut told = serde_json::to_value(event).map_err(axum::Error::new)?;
+            if !are_secrets_shown {
+                secrets::withhold(&mut told);
+            }
+            Event::default().json_data(told)
+        });
         Ok(Sse::new(events)
             .keep_alive(KeepAlive::new().interval(KEEP_ALIVE))
             .into_response())

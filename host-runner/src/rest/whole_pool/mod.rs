@@ -4,6 +4,7 @@
 
 mod events;
 mod openapi;
+mod secrets;
 
 use api::client::{Client, PassedOn, RequestContext};
 use api::{
@@ -110,7 +111,8 @@ impl Whole {
                 let message = format!("the request's body is larger than {limit_kib} KiB");
                 Failure::from(ApiError::new(ErrorCode::BodyTooLarge, message).with("limit_kib", limit_kib))
             })?;
-        match (&parts.method, path.as_slice()) {
+        let are_secrets_shown = secrets::are_shown_to(&token);
+        let answer = match (&parts.method, path.as_slice()) {
             (&Method::GET, ["v1", "machines"]) => {
                 check_parameters(&parts.uri, &[])?;
                 Ok(Json(self.machines(&token).await).into_response())
@@ -124,7 +126,7 @@ impl Whole {
                 check_parameters(&parts.uri, &[])?;
                 self.events(token, parts.headers)
             }
-            (&Method::GET, ["v1", "openapi.json"]) => Ok(Json(openapi::document()).into_response()),
+            (&Method::GET, ["v1", "openapi.json"]) => return Ok(Json(openapi::document()).into_response()),
             (&Method::PUT, ["v1", "instances", id]) => {
                 // Read as its machine reads it: else that would take what nobody has checked here.
                 let asked: CreateInstance = read_json(&body)?;
@@ -135,17 +137,21 @@ impl Whole {
                 self.instance(&token, id, Some(&asked), parts, body).await
             }
             (_, ["v1", "instances", id, ..]) => self.instance(&token, id, None, parts, body).await,
-            (_, ["v1", "services", ..]) => {
+            (_, ["v1", "services" | "stacks", ..]) => {
                 check_services(&token)?;
                 self.here(&token, parts, body).await
             }
             _ => {
                 let message = format!(
-                    "the pool's interface has nothing at {}; it has /v1/machines, /v1/instances, /v1/services, /v1/events and /v1/openapi.json",
+                    "the pool's interface has nothing at {}; it has /v1/machines, /v1/instances, /v1/services, /v1/stacks, /v1/events and /v1/openapi.json",
                     parts.uri.path()
                 );
                 Err(ApiError::new(ErrorCode::NoSuchEndpoint, message).into())
             }
+        };
+        match answer {
+            Ok(answer) if !are_secrets_shown => Ok(secrets::without(answer).await),
+            answer => answer,
         }
     }
 

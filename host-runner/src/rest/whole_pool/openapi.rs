@@ -47,7 +47,11 @@ fn events() {}
 /// The document.
 pub fn document() -> Document {
     let mut passed_on = endpoints_for_links().into_openapi();
-    let is_passed_on = |path: &str| path.starts_with("/v1/instances/") || path.starts_with("/v1/services");
+    let is_passed_on = |path: &str| {
+        ["/v1/instances/", "/v1/services", "/v1/stacks/"]
+            .iter()
+            .any(|start| path.starts_with(start))
+    };
     passed_on.paths.paths.retain(|path, _| is_passed_on(path));
     passed_on.components.clone_from(&DOCUMENT.components);
     let mut document = Own::openapi().merge_from(passed_on);

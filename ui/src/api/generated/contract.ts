@@ -211,7 +211,7 @@ details: { [key in string]: DetailValue }, };
 /**
  * What somebody has asked a machine for.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "host_change" | "door_open" | "door_close" | "host_power" | "host_link" | "host_unlink" | "notifications_set" | "notifications_test" | "notifications_read" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "service_set" | "service_scale" | "service_end" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "host_change" | "door_open" | "door_close" | "host_power" | "host_link" | "host_unlink" | "notifications_set" | "notifications_test" | "notifications_read" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "unknown";
 
 /**
  * One line of a machine's audit log: who has asked for what.
@@ -1028,7 +1028,39 @@ machine: string,
 /**
  * The service.
  */
-service: string, } } | { "name": "door_open", "args": { 
+service: string, } } | { "name": "stack_templates", "args": Record<symbol, never> } | { "name": "stack_plan", "args": { 
+/**
+ * A machine that hears of it first: its members go there, and to the machines that are linked with it.
+ */
+machine: string, 
+/**
+ * What it is made of.
+ */
+template: StackTemplate, } } | { "name": "stack_start", "args": { 
+/**
+ * A machine that hears of it first: its members go there, and to the machines that are linked with it.
+ */
+machine: string, 
+/**
+ * What it is made of.
+ */
+template: StackTemplate, } } | { "name": "stack_secrets", "args": { 
+/**
+ * A machine that tells of it.
+ */
+machine: string, 
+/**
+ * Its name.
+ */
+stack: string, } } | { "name": "stack_end", "args": { 
+/**
+ * A machine that tells of it.
+ */
+machine: string, 
+/**
+ * Its name.
+ */
+stack: string, } } | { "name": "door_open", "args": { 
 /**
  * The machine.
  */
@@ -1286,7 +1318,7 @@ instance_act: Instance | null, instance_change: Instance, image_download: ImageD
 /**
  * `null` where its image has users of its own, and before its first start.
  */
-console_login_get: ConsoleLogin | null, machine_add: AddMachineOutcome, machine_remove: null, machine_storage: string | null, machine_backups: BackupStanding, backups_find: Array<FoundBackup>, machine_drain_set: PoolMachine, machine_reconnect: LoginQuestions | null, login_answer: AddMachineOutcome | null, machine_install: AddMachineOutcome | null, machine_install_cancel: boolean, machine_upgrade: AddMachineOutcome | null, machine_leave: LeaveOutcome, machine_site_set: null, machine_audit: AuditPage, machine_switch: null, machine_wake: null, machines_link: Array<MachineOutcome>, machine_unlink: null, service_set: null, service_scale: null, service_hours_set: null, service_certificate_set: null, service_roll_out: null, service_roll_back: null, service_end: null, door_open: null, door_ports_set: null, door_close: null, failover_begin: null, failover_end: null, upkeep_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, plan_apply: string, moves_apply: string, plan_steer: null, instance_travel: Instance, copy_start: null, machine_log: Array<LogLine>, notifications_set: Array<MachineOutcome>, notifications_test: Array<MachineOutcome>, machine_suggest: Array<MachineSuggestion>, port_open: OpenPort, deleted_list: Array<KeptInstance>, instance_snapshot: Instance, file_send: FileSending, file_send_cancel: boolean, deleted_restore: Instance, deleted_remove: null, activity_list: ActivityPage, plan_make: MadePlan, plan_check: PlanStanding, recovery_check: FailureCheck, inventory_save: SavedFile, settings_set: Settings, versions_look: Published, machine_chart: string, };
+console_login_get: ConsoleLogin | null, machine_add: AddMachineOutcome, machine_remove: null, machine_storage: string | null, machine_backups: BackupStanding, backups_find: Array<FoundBackup>, machine_drain_set: PoolMachine, machine_reconnect: LoginQuestions | null, login_answer: AddMachineOutcome | null, machine_install: AddMachineOutcome | null, machine_install_cancel: boolean, machine_upgrade: AddMachineOutcome | null, machine_leave: LeaveOutcome, machine_site_set: null, machine_audit: AuditPage, machine_switch: null, machine_wake: null, machines_link: Array<MachineOutcome>, machine_unlink: null, service_set: null, service_scale: null, service_hours_set: null, service_certificate_set: null, service_roll_out: null, service_roll_back: null, service_end: null, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_secrets: Array<Role>, stack_end: null, door_open: null, door_ports_set: null, door_close: null, failover_begin: null, failover_end: null, upkeep_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, plan_apply: string, moves_apply: string, plan_steer: null, instance_travel: Instance, copy_start: null, machine_log: Array<LogLine>, notifications_set: Array<MachineOutcome>, notifications_test: Array<MachineOutcome>, machine_suggest: Array<MachineSuggestion>, port_open: OpenPort, deleted_list: Array<KeptInstance>, instance_snapshot: Instance, file_send: FileSending, file_send_cancel: boolean, deleted_restore: Instance, deleted_remove: null, activity_list: ActivityPage, plan_make: MadePlan, plan_check: PlanStanding, recovery_check: FailureCheck, inventory_save: SavedFile, settings_set: Settings, versions_look: Published, machine_chart: string, };
 
 /**
  * What a guest was at when a snapshot of its disks was taken.
@@ -3388,13 +3420,17 @@ hint: string | null,
  */
 pin: string | null, 
 /**
- * The service that it is a member of: whoever sees to that may replace it at any time.
+ * The service that it is a member of: whoever sees to that may replace it at any time, unless it keeps data.
  */
 service?: string, 
 /**
  * Which revision of the service it was made as; absent for the first.
  */
-revision?: number, };
+revision?: number, 
+/**
+ * Whether it is a member whose disk matters: it can be brought back when it has gone, and nothing removes it for its service being unknown.
+ */
+keeps_data?: boolean, };
 
 /**
  * What a person wants a plan for.
@@ -3492,6 +3528,27 @@ change: Changed, } | { "standing": "forgotten" };
  * What becomes of a plan that is carried out.
  */
 export type PlanSteering = "pause" | "resume" | "end" | "undo";
+
+/**
+ * A member that is not there yet.
+ */
+export type PlannedMember = { 
+/**
+ * Its role.
+ */
+role: string, 
+/**
+ * Its name.
+ */
+name: string, 
+/**
+ * Its memory.
+ */
+memory_mib: Mib, 
+/**
+ * Where it would go as the pool is now, by the agent's id.
+ */
+machine: string, };
 
 /**
  * A policy that has a name.
@@ -4237,6 +4294,125 @@ instances: number,
 templates: number, };
 
 /**
+ * A service's place in a stack.
+ */
+export type Role = { 
+/**
+ * The stack's name, which is the group of all its members: they reach each other, and no other instance does.
+ */
+stack: string, 
+/**
+ * The role's name.
+ */
+name: string, 
+/**
+ * The roles that it comes after.
+ */
+after: Array<string>, 
+/**
+ * Its passwords, by name: letters and digits.
+ */
+secrets: { [key in string]: string }, 
+/**
+ * The SHA-256 of the role's template, by which the same one is known again.
+ */
+template_digest: string, };
+
+/**
+ * The same as the window shows it.
+ */
+export type RoleState = { 
+/**
+ * The stack's name.
+ */
+stack: string, 
+/**
+ * The role's name.
+ */
+name: string, 
+/**
+ * The roles that it comes after.
+ */
+after: Array<string>, 
+/**
+ * Those of them that its first member still waits for.
+ */
+waits_for: Array<string>, 
+/**
+ * Whether it has passwords.
+ */
+has_secrets: boolean, };
+
+/**
+ * One role of a stack. It becomes the service `STACK-ROLE`.
+ */
+export type RoleTemplate = { 
+/**
+ * Its name, as an instance's.
+ */
+name: string, 
+/**
+ * How many members it has.
+ */
+members: number, 
+/**
+ * Up to so many, as far as there is room when the stack is made.
+ */
+members_if_room?: number, 
+/**
+ * The roles whose members all answer before its first one starts. It is told of them.
+ */
+after?: Array<string>, 
+/**
+ * What its members boot from: an image with cloud-init.
+ */
+image: string, 
+/**
+ * Each member's virtual CPUs.
+ */
+vcpus: number, 
+/**
+ * Each member's memory.
+ */
+memory_mib: Mib, 
+/**
+ * Each member's disk.
+ */
+disk_mib: Mib, 
+/**
+ * As a service's.
+ */
+keeps_data?: boolean, 
+/**
+ * The port at which each machine answers for it; the next free one where that is taken. Absent for what the stack alone uses.
+ */
+port?: number, 
+/**
+ * As a service's.
+ */
+member_port: number, 
+/**
+ * As a service's.
+ */
+check_path?: string, 
+/**
+ * As a service's.
+ */
+check_port?: number, 
+/**
+ * As a service's.
+ */
+primary_path?: string, 
+/**
+ * The names of passwords that are drawn when the stack is made. Its members are told them, and those of the roles after it.
+ */
+secrets?: Array<string>, 
+/**
+ * What `/bin/sh` does as root at each member's first boot. What the member is told is in variables that begin with `MILLPOND_`.
+ */
+script: string, };
+
+/**
  * Where an instance is in its life.
  *
  * ```text
@@ -4316,9 +4492,13 @@ name: string,
  */
 machine: string, 
 /**
- * Whether it answers, and so gets work.
+ * Whether it answers, and so gets work unless it stands by.
  */
 answers: boolean, 
+/**
+ * Whether it is the one that has all the work; absent in a service whose members share it.
+ */
+is_primary?: boolean, 
 /**
  * How many requests a minute this machine gives it.
  */
@@ -4328,7 +4508,7 @@ requests_per_min?: number,
  */
 response_ms?: number, 
 /**
- * Whether it is of an earlier revision, and is going to be replaced.
+ * Whether it is of an earlier revision. It is going to be replaced then, unless it keeps data.
  */
 outdated?: boolean, };
 
@@ -4360,7 +4540,7 @@ requests_per_s?: number,
 sleeps_after_s?: number, };
 
 /**
- * Instances that are alike and share their work: whoever asks any machine of the pool at the service's port reaches one of them. They keep nothing of their own, so each can
+ * Instances that are alike and share their work: whoever asks any machine of the pool at the service's port reaches one of them. Unless they keep data, each can
  * be replaced at any time.
  */
 export type ServiceSpec = { 
@@ -4369,9 +4549,9 @@ export type ServiceSpec = {
  */
 name: string, 
 /**
- * The TCP port at which each machine answers for it.
+ * The TCP port at which each machine answers for it; absent for one that only other instances use.
  */
-port: number, 
+port?: number, 
 /**
  * The one at which its members do.
  */
@@ -4380,6 +4560,22 @@ member_port: number,
  * What a member is asked for by HTTP, such as `/`: one that does not answer well gets no work. Absent for what is no HTTP: then it is enough that it takes connections.
  */
 check_path?: string, 
+/**
+ * The port at which members are asked that, where what they serve is no HTTP.
+ */
+check_port?: number, 
+/**
+ * What members are asked for beside `check_path`, where one of them has all the work: the one that answers well. The others stand by.
+ */
+primary_path?: string, 
+/**
+ * Whether what is on its members' disks matters. Their number is fixed then, they keep their names, and none is replaced until somebody deletes it.
+ */
+keeps_data?: boolean, 
+/**
+ * Its place in a stack.
+ */
+role?: Role, 
 /**
  * Whether whoever was answered by a member stays with it as long as it answers, for programs that keep a login or a basket in their memory.
  */
@@ -4414,9 +4610,17 @@ id: string,
  */
 name: string, 
 /**
- * The port at which each machine answers for it.
+ * The port at which each machine answers for it; absent where there is none.
  */
-port: number, 
+port?: number, 
+/**
+ * Whether what is on its members' disks matters.
+ */
+keeps_data?: boolean, 
+/**
+ * Its place in a stack.
+ */
+role?: RoleState, 
 /**
  * Whether it speaks HTTP.
  */
@@ -4677,6 +4881,48 @@ autostart_priority: Bounds,
  * How long the next ones wait, in seconds.
  */
 autostart_delay_s: Bounds, };
+
+/**
+ * What would come of a [`SetStack`] now.
+ */
+export type StackPlan = { 
+/**
+ * The stack's name.
+ */
+name: string, 
+/**
+ * Whether it is as the template says already.
+ */
+is_unchanged: boolean, 
+/**
+ * The members of its new roles, in the order in which they start.
+ */
+members: Array<PlannedMember>, 
+/**
+ * The roles that it has and the template has not: they end.
+ */
+ends: Array<string>, };
+
+/**
+ * What a stack is made of: services that belong together, each in a role, as a database and those that choose its primary.
+ */
+export type StackTemplate = { 
+/**
+ * The version of this form: 1.
+ */
+version: number, 
+/**
+ * What a stack of it is called where nobody says otherwise.
+ */
+name: string, 
+/**
+ * What people call it.
+ */
+title?: string, 
+/**
+ * Its roles, each behind those that it comes after.
+ */
+roles: Array<RoleTemplate>, };
 
 /**
  * Why a machine is not put to sleep.

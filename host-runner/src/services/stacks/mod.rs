@@ -1,0 +1,185 @@
+//! Stacks: services that belong together, each in a role.
+//!
+//! A stack is no more than its services. So all machines know it as they know those, and each role is healed, counted and served as any service is.
+
+pub mod roles;
+mod template;
+
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, TcpListener};
+
+use api::{NetworkMode, PlannedMember, RoleTemplate, Service, SetService, SetStack, Snapshot, StackPlan};
+use uuid::Uuid;
+
+use self::roles::role_of;
+use super::placing::{member_spec, place};
+use super::{Services, ended};
+use crate::pool_view::Placer;
+use crate::service_book::ServiceError;
+
+/// A stack as it is going to be.
+#[derive(Debug)]
+struct Draft {
+    plan: StackPlan,
+    /// The services that are new, change or end.
+    services: Vec<Service>,
+}
+
+impl Services {
+    /// What would come of [`set_stack`](Self::set_stack) now.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn plan_stack(&self, name: &str, asked: &SetStack) -> Result<StackPlan, ServiceError> {
+        let snapshots = self.view.snapshots().await;
+        Ok(self.draft(name, asked, &snapshots)?.plan)
+    }
+
+    /// Makes a stack, or changes it: all of it, or nothing. Roles whose template is the same as before stay as they are.
+    ///
+    /// # Errors
+    /// It breaks a rule, a name is taken, or the pool has no room for the members of its new roles.
+    pub async fn set_stack(&self, name: &str, asked: &SetStack) -> Result<StackPlan, ServiceError> {
+        let snapshots = self.view.snapshots().await;
+        let _turn = self.turn();
+        let Draft { plan, services } = self.draft(name, asked, &snapshots)?;
+        self.book.take(services)?;
+        Ok(plan)
+    }
+
+    /// Ends all roles of a stack. None there is as good.
+    ///
+    /// # Errors
+    /// It cannot be written down.
+    pub fn end_stack(&self, name: &str) -> Result<(), ServiceError> {
+        let _turn = self.turn();
+        let own = self.list().into_iter();
+        let own = own.filter(|service| role_of(service, name).is_some());
+        self.book.take(own.map(ended).collect())?;
+        Ok(())
+    }
+
+    fn draft(&self, name: &str, asked: &SetStack, snapshots: &[Snapshot]) -> Result<Draft, ServiceError> {
+        template::check(name, &asked.template)?;
+        if self.facts.now().network != NetworkMode::Pool {
+            return Err(ServiceError::NoPoolNetwork);
+        }
+        let mut all = self.list();
+        check_names(name, &asked.template.roles, &all, snapshots)?;
+        let (ends, mut services): (Vec<String>, Vec<Service>) = (all.iter())
+            .filter_map(|service| Some((role_of(service, name)?.name.clone(), service)))
+            .filter(|(role, _)| !asked.template.roles.iter().any(|kept| kept.name == *role))
+            .map(|(role, service)| (role, ended(service.clone())))
+            .unzip();
+        all.retain(|service| !services.iter().any(|gone| gone.id == service.id));
+        let mut new = Vec::new();
+        for role in &asked.template.roles {
+            let is_it = |service: &&Service| role_of(service, name).is_some_and(|own| own.name == role.name);
+            let held = all.iter().find(is_it).cloned();
+            let Some(mut spec) =
+                template::spec(name, role, &asked.login, held.as_ref(), template::new_secret)
+            else {
+                continue;
+            };
+            let has_port = held.as_ref().and_then(|held| held.spec.port);
+            spec.port = spec.port.map(|wanted| self.free_port(wanted, has_port, &all));
+            let (id, generation) = held.as_ref().map_or_else(
+                || (Uuid::now_v7(), 1),
+                |held| (held.id, held.generation.saturating_add(1)),
+            );
+            let service = self.next_of(id, SetService { generation, spec }, &all)?;
+            all.retain(|other| other.id != id);
+            all.push(service.clone());
+            match held {
+                Some(_) => services.push(service),
+                None => new.push((role, service)),
+            }
+        }
+        let members = find_room(&mut new, snapshots)?;
+        services.extend(new.into_iter().map(|(_, service)| service));
+        let plan = StackPlan {
+            name: name.to_owned(),
+            is_unchanged: services.is_empty(),
+            members,
+            ends,
+        };
+        Ok(Draft { plan, services })
+    }
+
+    /// The first port from `wanted` on that nobody else has; that one itself where there is none, so that the refusal names it.
+    fn free_port(&self, wanted: u16, own: Option<u16>, all: &[Service]) -> u16 {
+        /// How far from the wanted one it may be.
+        const NEAR: u16 = 100;
+        let mut near = wanted..=wanted.saturating_add(NEAR);
+        if let Some(own) = own.filter(|own| near.contains(own)) {
+            return own;
+        }
+        let of_instances = self.links.pool_ports();
+        let is_free = |port: &u16| {
+            !all.iter().any(|other| other.spec.port == Some(*port))
+                && !of_instances.contains_key(port)
+                && TcpListener::bind((Ipv4Addr::UNSPECIFIED, *port)).is_ok()
+        };
+        near.find(is_free).unwrap_or(wanted)
+    }
+}
+
+/// Whether the names are free that a stack takes. Whoever is in its group reaches all of its members, so a new one begins with an empty group.
+fn check_names(
+    stack: &str,
+    roles: &[RoleTemplate],
+    all: &[Service],
+    snapshots: &[Snapshot],
+) -> Result<(), ServiceError> {
+    let (own, others): (Vec<&Service>, Vec<&Service>) =
+        all.iter().partition(|service| role_of(service, stack).is_some());
+    let mut taken: BTreeSet<&str> = others.iter().map(|other| other.spec.name.as_str()).collect();
+    if own.is_empty() {
+        let instances = snapshots.iter().flat_map(|said| &said.instances);
+        taken.extend(instances.filter_map(|instance| instance.spec.placement.group.as_deref()));
+    }
+    let services = roles.iter().map(|role| template::service_name(stack, &role.name));
+    let mut names = std::iter::once(stack.to_owned()).chain(services);
+    match names.find(|name| taken.contains(name.as_str())) {
+        Some(name) => Err(ServiceError::NameTaken { name }),
+        None => Ok(()),
+    }
+}
+
+/// Where the members of new roles would go. Those that take what room there is get it once all others have theirs, and are set to that number.
+fn find_room(
+    new: &mut [(&RoleTemplate, Service)],
+    snapshots: &[Snapshot],
+) -> Result<Vec<PlannedMember>, ServiceError> {
+    let mut placer = Placer::new(snapshots, |_| true).map_err(ServiceError::no_room)?;
+    let mut placed: Vec<(Vec<Uuid>, Vec<PlannedMember>)> = new.iter().map(|_| Default::default()).collect();
+    for is_needed in [true, false] {
+        for ((role, service), (siblings, members)) in new.iter_mut().zip(&mut placed) {
+            let numbers = if is_needed {
+                1..=role.members
+            } else {
+                role.members.saturating_add(1)..=role.members_if_room.unwrap_or_default()
+            };
+            for number in numbers {
+                let (id, name) = (Uuid::now_v7(), service.spec.member_name(number));
+                let member = member_spec(service, name.clone(), siblings);
+                let machine = match place(&mut placer, id, &member, &name) {
+                    Ok(machine) => machine,
+                    Err(refusal) if is_needed => {
+                        return Err(ServiceError::no_room(refusal.with("name", name)));
+                    }
+                    Err(_) => break,
+                };
+                siblings.push(id);
+                members.push(PlannedMember {
+                    role: role.name.clone(),
+                    name,
+                    memory_mib: member.memory_mib,
+                    machine,
+                });
+                (service.spec.scale.members_min, service.spec.scale.members_max) = (number, number);
+            }
+        }
+    }
+    Ok(placed.into_iter().flat_map(|(_, members)| members).collect())
+}
