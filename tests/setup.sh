@@ -97,6 +97,9 @@ missing_packages() {
   # What spreads the work of services.
   has haproxy || echo haproxy
   has keepalived || echo keepalived
+  # What reads the templates of stacks and fetches Spark, and what asks their database.
+  python3 -c 'import ensurepip, tomllib, venv' 2>/dev/null || echo python3-venv
+  has psql || echo postgresql-client
   # Links between machines, where the kernel has no WireGuard.
   has wireguard-go || echo wireguard-go
   has nft || echo nftables

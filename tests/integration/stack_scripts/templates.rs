@@ -1,0 +1,49 @@
+//! The ready templates as their files are now, and what Spark's fetches.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use api::StackTemplate;
+use support::run;
+
+pub const POSTGRESQL: &str = "host-runner/catalogue/stacks/postgresql.toml";
+pub const SPARK: &str = "host-runner/catalogue/stacks/spark.toml";
+/// A job for Spark. It is given the number of workers, and prints `sum: 499500 from` and their names.
+pub const JOB: &str = include_str!("job.py");
+/// All of this, for a record.
+pub const SOURCES: [&str; 2] = [file!(), "tests/integration/stack_scripts/job.py"];
+
+/// Reads one of the files.
+pub fn template(file: &str) -> StackTemplate {
+    const AS_JSON: &str =
+        "import json, sys, tomllib; print(json.dumps(tomllib.load(open(sys.argv[1], 'rb'))))";
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file);
+    let json = run(Command::new("python3").args(["-c", AS_JSON]).arg(path)).expect("TOML");
+    serde_json::from_str(&json).expect("a template")
+}
+
+/// The target directory.
+pub fn target() -> &'static Path {
+    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent();
+    target.expect("the target directory")
+}
+
+/// A folder with the pyspark that the template asks for, and what that needs: fetched once, as it is half a gigabyte.
+pub fn wheels() -> PathBuf {
+    const FETCH: &str = r#"[ -d "$1" ] && exit
+rm -rf "$1.part"
+python3 -m venv "$1.part/pip"
+"$1.part/pip/bin/pip" wheel --quiet --no-cache-dir --wheel-dir "$1.part" "pyspark==$2.*"
+rm -r "$1.part/pip"
+mv "$1.part" "$1""#;
+    let spark = template(SPARK);
+    let pinned = spark.roles[0].script.split_once("pyspark==");
+    let (version, _) = (pinned.and_then(|(_, rest)| rest.split_once(".*"))).expect("a minor version");
+    let kept = target().join("tests");
+    std::fs::create_dir_all(&kept).expect("a folder");
+    let folder = kept.join(format!("pyspark-{version}"));
+    let mut fetch = Command::new("flock");
+    fetch.arg(kept.join("pyspark.lock"));
+    run(fetch.args(["sh", "-ec", FETCH, "sh"]).arg(&folder).arg(version)).expect("pyspark");
+    folder
+}
