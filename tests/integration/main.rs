@@ -35,7 +35,6 @@ mod ssh_keys;
 mod ssh_link;
 mod ssh_login;
 mod ssh_questions;
-mod stacks;
 mod stack_scripts;
 mod systemd_machine;
 mod whole_pool;
