@@ -8,6 +8,7 @@ import { DragCard } from '../features/placement/DragCard';
 import { DragVoice } from '../features/placement/DragVoice';
 import { WhyPanel } from '../features/placement/WhyPanel';
 import { Shelf } from '../features/shelf/Shelf';
+import { HeldStack } from '../features/stacks/HeldStack';
 import { TopLine } from '../features/top/TopLine';
 import { Keys } from '../features/welcome/Keys';
 import { Welcome } from '../features/welcome/Welcome';
@@ -58,6 +59,10 @@ const Certificate = lazy(async () => ({ default: (await import('../features/serv
 const PoolAddress = lazy(async () => ({ default: (await import('../features/address/PoolAddress')).PoolAddress }));
 const SetAddress = lazy(async () => ({ default: (await import('../features/address/SetAddress')).SetAddress }));
 const EndService = lazy(async () => ({ default: (await import('../features/services/EndService')).EndService }));
+const FewerMembers = lazy(async () => ({ default: (await import('../features/services/FewerMembers')).FewerMembers }));
+const EndStack = lazy(async () => ({ default: (await import('../features/services/EndStack')).EndStack }));
+const StackPasswords = lazy(async () => ({ default: (await import('../features/services/StackPasswords')).StackPasswords }));
+const StartStack = lazy(async () => ({ default: (await import('../features/stacks/StartStack')).StartStack }));
 const RollOut = lazy(async () => ({ default: (await import('../features/services/RollOut')).RollOut }));
 const MakeService = lazy(async () => ({ default: (await import('../features/services/MakeService')).MakeService }));
 const PoolServices = lazy(async () => ({ default: (await import('../features/services/PoolServices')).PoolServices }));
@@ -216,6 +221,7 @@ function SidePanel() {
         </Suspense>
       </div>
       {dragging && <WhyPanel />}
+      {dragging && <HeldStack />}
     </aside>
   );
 }
@@ -253,6 +259,14 @@ function Dialogs() {
       return <SetAddress />;
     case 'end_service':
       return <EndService key={dialog.id} id={dialog.id} />;
+    case 'fewer_members':
+      return <FewerMembers key={dialog.id} id={dialog.id} />;
+    case 'start_stack':
+      return <StartStack key={dialog.template.name} template={dialog.template} />;
+    case 'stack_passwords':
+      return <StackPasswords key={dialog.id} id={dialog.id} />;
+    case 'end_stack':
+      return <EndStack key={dialog.id} id={dialog.id} />;
     case 'roll_out':
       return <RollOut key={dialog.id} id={dialog.id} />;
     case 'notifications':

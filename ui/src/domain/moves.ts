@@ -66,6 +66,7 @@ export function copyPlaces(
 
 /** Why no second copy of an instance can be kept; undefined means go ahead. */
 function copyBlocked(pool: Pool, machine: PoolMachine, instance: Instance): Message | undefined {
+  if (instance.spec.placement?.keeps_data === true) return { key: 'stacks.keeper.no_copy' };
   if (instance.spec.placement?.service !== undefined) return { key: 'moves.copies.member' };
   if (diskOf(instance.spec) === 0) return { key: 'moves.copies.diskless' };
   return travelBlocked(pool, machine, instance);

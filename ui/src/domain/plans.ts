@@ -31,8 +31,8 @@ export function isAway({ machines }: Pick<Pool, 'machines'>, machine: string): b
 /** What becomes of a server when its machine fails. */
 export interface Fate {
   readonly instance: Instance;
-  /** Whether it starts by itself, is started by somebody, is replaced by its service, or is missing until the machine is back. */
-  readonly comes: 'by_itself' | 'by_hand' | 'replaced' | 'anew' | 'not';
+  /** Whether it starts by itself, is started by somebody, is replaced or awaited by its service, or is missing until the machine is back. */
+  readonly comes: 'by_itself' | 'by_hand' | 'replaced' | 'awaited' | 'anew' | 'not';
   /** The machine where it starts, where that is known. */
   readonly on: string | undefined;
 }
@@ -45,10 +45,11 @@ export function fatesOf(pool: Pool, machine: string): readonly Fate[] {
   const holderOf = (host: string) => machineOfHost(pool, host)?.id;
   return (pool.instances.get(machine) ?? []).filter(({ wanted_running: runs }) => runs).map((instance): Fate => {
     const { copy, spec } = instance;
-    if (spec.placement?.service !== undefined) return { instance, comes: 'replaced', on: undefined };
-    if (spec.disks.length === 0) return { instance, comes: 'anew', on: undefined };
+    const keepsData = spec.placement?.keeps_data === true;
+    if (spec.placement?.service !== undefined && !keepsData) return { instance, comes: 'replaced', on: undefined };
+    if (spec.disks.length === 0 && !keepsData) return { instance, comes: 'anew', on: undefined };
     const on = copy?.taken_at === undefined ? undefined : holderOf(copy.machine);
-    if (on === undefined) return { instance, comes: 'not', on };
+    if (on === undefined) return { instance, comes: keepsData ? 'awaited' : 'not', on };
     return { instance, comes: copy?.is_guarded === true && isDecided ? 'by_itself' : 'by_hand', on };
   });
 }

@@ -219,7 +219,7 @@ const namesAndStates = once((list) => list.map((one) => `${one.id}${one.state}${
 
 const withDisks = once((list) => list.filter(({ spec }) => spec.disks.length > 0 && spec.placement?.service === undefined));
 
-/** The instances whose disks are on one machine alone: what is on them is lost with it. Members of a service keep nothing there. */
+/** The instances whose disks are on one machine alone: what is on them is lost with it. Members of a service keep nothing there, or have each other for that. */
 export function uncopiedIn(pool: Pick<Pool, 'instances' | 'machines'>): readonly Instance[] {
   const holders = new Set([...pool.machines.values()].map(({ host }) => host?.id));
   const isCopied = ({ copy }: Instance) => copy?.taken_at !== undefined && holders.has(copy.machine);

@@ -24,7 +24,10 @@ export function foundAt(pool: Pick<Pool, 'machines'>, instance: Instance, machin
   const served = service === undefined ? undefined : servicesOf(pool).find((one) => one.service.id === service)?.service;
   const address = addressOf(machine) ?? machine.name;
   // Its members have no addresses of their own.
-  if (served) return [typed(poolAddressOf(pool) ?? address, served.port, served.is_http ? (served.has_certificate === true ? 'https' : 'http') : undefined)];
+  if (served) {
+    const scheme = served.is_http ? (served.has_certificate === true ? 'https' : 'http') : undefined;
+    return served.port === undefined ? undefined : [typed(poolAddressOf(pool) ?? address, served.port, scheme)];
+  }
   if (audienceOf(spec) === 'lan') return own === undefined ? [] : [own];
   if (openPorts(instance).length === 0) return undefined;
   const user = spec.first_boot ? `${spec.first_boot.user}@` : '';

@@ -69,6 +69,11 @@ export function sleepsAfterS({ sleeps_after_s: after }: Pick<ServiceScale, 'slee
   return after ?? SERVICE_SLEEPS_AFTER_S;
 }
 
+/** Whether a service has no member, as nobody asks for it. */
+export function isAsleep({ scale, members, waiting = 0 }: ServiceState): boolean {
+  return scale.members_min === 0 && members.length === 0 && waiting === 0;
+}
+
 /** How many members there are of a service while it does not sleep, and as many as somebody has set. */
 export function membersSet({ members_min: min, members_max: max }: Pick<ServiceScale, 'members_min' | 'members_max'>): number {
   return min === 0 ? max : min;

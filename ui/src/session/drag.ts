@@ -1,6 +1,7 @@
 import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
-import type { InstanceRequest, Preview, ReserveLost, Template, Verdict } from '../api/generated/contract';
+import type { InstanceRequest, Preview, ReserveLost, StackTemplate, Template, Verdict } from '../api/generated/contract';
+import { askedFor, type Prospect, type Survey } from '../domain/stacks';
 import type { DropTarget } from '../domain/verdict';
 
 /** An instance in the hand, and where it is. */
@@ -9,14 +10,26 @@ export interface Carried {
   readonly from: string;
 }
 
-/** Something lifted off the shelf, or off its machine. */
-export interface Lifted {
+/** One instance, lifted off the shelf or off its machine. */
+export interface LiftedInstance {
+  readonly kind: 'instance';
   readonly template: Template;
   readonly request: InstanceRequest;
   readonly by: 'pointer' | 'keyboard';
   /** Absent where it is a template, and a new instance is to come. */
   readonly carried: Carried | undefined;
 }
+
+/** A stack, lifted off the shelf. */
+export interface LiftedStack {
+  readonly kind: 'stack';
+  readonly template: StackTemplate;
+  readonly by: LiftedInstance['by'];
+  readonly carried?: undefined;
+}
+
+/** What is in the hand. */
+export type Lifted = LiftedInstance | LiftedStack;
 
 /** A drop that the machine has yet to confirm. */
 export interface Landing {
@@ -35,6 +48,8 @@ export interface DragState {
   readonly verdicts: ReadonlyMap<string, Verdict>;
   /** Machines that would use up room that is kept for a failure; empty until that is known. */
   readonly reserve: ReadonlyMap<string, ReserveLost>;
+  /** What the machines say to a stack, in place of all that. */
+  readonly survey: Survey | undefined;
   readonly target: DropTarget;
   readonly landings: readonly Landing[];
 }
@@ -52,6 +67,7 @@ export const AT_REST: Omit<DragState, 'landings'> = {
   preview: undefined,
   verdicts: NO_VERDICTS,
   reserve: NOTHING_LOST,
+  survey: undefined,
   target: OUTSIDE,
 };
 
@@ -64,4 +80,14 @@ export function dragStore(): DragStore {
 export function meantMachine(state: Pick<DragState, 'target' | 'preview'>): string | undefined {
   if (state.target.kind === 'machine') return state.target.id;
   return state.preview?.best ?? undefined;
+}
+
+/** What would come of the stack in the hand where it is now; undefined until that is known. */
+export function meantProspect({ survey, target }: Pick<DragState, 'survey' | 'target'>): Prospect | undefined {
+  return survey?.prospects.get(askedFor(survey, target) ?? '');
+}
+
+/** The memory that the one instance in the hand needs, in MiB. */
+export function memoryInHand({ lifted }: Pick<DragState, 'lifted'>): number {
+  return lifted?.kind === 'instance' ? lifted.request.spec.memory_mib : 0;
 }

@@ -1,10 +1,12 @@
-import type { Template } from '../api/generated/contract';
+import type { StackTemplate, Template } from '../api/generated/contract';
 import { roomOf } from '../domain/pool';
+import { askedFor, type Survey } from '../domain/stacks';
 import { dropOutcome, refusalText, type DropTarget } from '../domain/verdict';
 import type { Platform } from '../platform';
-import { AT_REST, type Carried, type DragStore, type Lifted, WATER, OUTSIDE } from './drag';
+import { AT_REST, type Carried, type DragStore, type Lifted, type LiftedInstance, type LiftedStack, meantProspect, WATER, OUTSIDE } from './drag';
 import { tellRefusal, type Instances } from './instances';
 import type { PoolStore } from './pool';
+import type { Stacks } from './stacks';
 import type { ToastStore } from './toasts';
 import type { Trial } from './trial';
 import { requestOf } from './view';
@@ -12,6 +14,7 @@ import { requestOf } from './view';
 /** Lifting, aiming and dropping, whatever lifts: a pointer, keys or a menu. */
 export interface Dragging {
   readonly lift: (template: Template, by: Lifted['by'], carried?: Carried) => void;
+  readonly liftStack: (template: StackTemplate, by: Lifted['by']) => void;
   readonly aim: (target: DropTarget) => void;
   /** Lets go where it is aimed at. */
   readonly drop: () => Promise<DropResult>;
@@ -36,6 +39,7 @@ interface Needs {
   readonly drag: DragStore;
   readonly toasts: ToastStore;
   readonly instances: Instances;
+  readonly stacks: Pick<Stacks, 'survey' | 'start'>;
   readonly trial: Pick<Trial, 'store' | 'answers'>;
   /** An instance was dropped on a machine. */
   readonly move: (instance: string, machine: string) => void;
@@ -43,25 +47,34 @@ interface Needs {
   readonly nameOf: (machine: string) => string;
 }
 
-export function dragging({ platform, pool, drag, toasts, instances, trial, move, nameOf }: Needs): Dragging {
+export function dragging({ platform, pool, drag, toasts, instances, stacks, trial, move, nameOf }: Needs): Dragging {
   // The answers of the drag under way; a drop that comes before them waits for them.
   let asked: Promise<unknown> = Promise.resolve();
   // The pool that they are about.
   let room: string | undefined;
   let timer: ReturnType<typeof setTimeout> | undefined;
 
-  const lift = (template: Template, by: Lifted['by'], carried?: Carried) => {
-    const request = requestOf(template);
-    const lifted: Lifted = { template, request, by, carried };
-    drag.setState({ ...AT_REST, lifted, target: by === 'keyboard' ? WATER : OUTSIDE });
+  const take = (lifted: Lifted) => {
+    drag.setState({ ...AT_REST, lifted, target: lifted.by === 'keyboard' ? WATER : OUTSIDE });
     asked = ask(lifted).catch((thrown: unknown) => {
       if (drag.getState().lifted === lifted) drag.setState(AT_REST);
       tellRefusal(toasts, thrown);
     });
   };
 
-  const ask = async (lifted: Lifted) => {
+  const ask = (lifted: Lifted) => {
     room = roomOf(pool.getState().pool);
+    return lifted.kind === 'stack' ? askForStack(lifted) : askForInstance(lifted);
+  };
+
+  const askForStack = (lifted: LiftedStack) => {
+    const hear = (survey: Survey) => {
+      if (drag.getState().lifted === lifted) drag.setState({ survey });
+    };
+    return stacks.survey(lifted.template, hear, drag.getState().survey);
+  };
+
+  const askForInstance = async (lifted: LiftedInstance) => {
     const answered = await platform.call('placement_preview', { request: lifted.request, ...(lifted.carried && { moves: true }) });
     if (drag.getState().lifted !== lifted) return;
     const preview = lifted.carried ? trial.answers(answered, lifted.carried.instance) : answered;
@@ -73,10 +86,10 @@ export function dragging({ platform, pool, drag, toasts, instances, trial, move,
   const isOutdated = () => roomOf(pool.getState().pool) !== room;
   /** Others use the pool, too: what is shown of a card that is held for long is true when it is let go. */
   const askAgain = async () => {
-    const { lifted, preview } = drag.getState();
+    const { lifted, preview, survey } = drag.getState();
     try {
       // Before the first answers there is nothing to ask again.
-      if (lifted && preview && isOutdated()) await ask(lifted);
+      if (lifted && (preview ?? survey) && isOutdated()) await ask(lifted);
     } catch {
       // The answers of before stay, and the next change asks again: the machine itself has the last word on a drop.
     }
@@ -93,7 +106,7 @@ export function dragging({ platform, pool, drag, toasts, instances, trial, move,
   });
 
   /** Comes after the verdicts: they are what a drag waits for. */
-  const lookAtReserve = async (lifted: Lifted) => {
+  const lookAtReserve = async (lifted: LiftedInstance) => {
     try {
       const lost = await platform.call('placement_reserve', { request: lifted.request });
       if (drag.getState().lifted !== lifted) return;
@@ -103,6 +116,28 @@ export function dragging({ platform, pool, drag, toasts, instances, trial, move,
     }
   };
 
+  const tellNowhere = () => toasts.getState().show({ kind: 'refused', title: { key: 'drag.nowhere' }, reasons: [{ key: 'drag.nowhere.more' }] });
+
+  const dropStack = async (lifted: LiftedStack, target: DropTarget): Promise<DropResult> => {
+    // Once the answer that counts is there, the others are not waited for.
+    if (!meantProspect(drag.getState())) await asked;
+    const { survey, lifted: held } = drag.getState();
+    if (!survey || held !== lifted) return { kind: 'cancelled' };
+    drag.setState(AT_REST);
+    const machine = askedFor(survey, target);
+    if (machine === undefined) {
+      tellNowhere();
+      return { kind: 'refused' };
+    }
+    if (pool.getState().pool.machines.get(machine)?.link.state !== 'connected') {
+      const values = { machine: nameOf(machine) };
+      toasts.getState().show({ kind: 'refused', title: { key: 'drag.refused', values }, reasons: [{ key: 'refusal.unreachable', values }] });
+      return { kind: 'refused' };
+    }
+    const started = await stacks.start(lifted.template, machine, survey.prospects.get(machine));
+    return started ? { kind: 'started', machine } : { kind: 'refused' };
+  };
+
   const drop = async (): Promise<DropResult> => {
     const { lifted, target } = drag.getState();
     if (!lifted) return { kind: 'cancelled' };
@@ -110,6 +145,7 @@ export function dragging({ platform, pool, drag, toasts, instances, trial, move,
       drag.setState(AT_REST);
       return { kind: 'cancelled' };
     }
+    if (lifted.kind === 'stack') return dropStack(lifted, target);
     await asked;
     const { preview } = drag.getState();
     if (!preview || drag.getState().lifted !== lifted) return { kind: 'cancelled' };
@@ -145,17 +181,14 @@ export function dragging({ platform, pool, drag, toasts, instances, trial, move,
         return { kind: 'refused' };
       }
       case 'nowhere_fits':
-        toasts.getState().show({
-          kind: 'refused',
-          title: { key: 'drag.nowhere' },
-          reasons: [{ key: 'drag.nowhere.more' }],
-        });
+        tellNowhere();
         return { kind: 'refused' };
     }
   };
 
   return {
-    lift,
+    lift: (template, by, carried) => take({ kind: 'instance', template, request: requestOf(template), by, carried }),
+    liftStack: (template, by) => take({ kind: 'stack', template, by }),
     aim: (target) => {
       const held = drag.getState().target;
       const same =

@@ -17,6 +17,7 @@ import { recoveryWatch, type RecoveryStore } from './recovery';
 import { restartWatch } from './restarts';
 import { instanceAt, sendingKeeper, type Sendings } from './sendings';
 import { settingsKeeper, type SettingsKeeper } from './settings';
+import { stackKeeper, type Stacks } from './stacks';
 import { isTemplateFile, openTemplate, templateStore, type TemplateStore } from './templates';
 import { toastStore, type ToastStore } from './toasts';
 import { pointerTrack, type Track } from './track';
@@ -42,6 +43,7 @@ export interface Session {
   /** Whether there is a newer version of the app. */
   readonly versions: Versions;
   readonly instances: Instances;
+  readonly stacks: Stacks;
   readonly dragging: Dragging;
   readonly plans: Plans;
   /** Moves that are tried before they are made. */
@@ -71,18 +73,20 @@ export function startSession(platform: Platform, settings: Settings, first?: Ope
     const machine = feed.store.getState().pool.machines.get(id);
     return machine ? nameOfMachine(machine, i18next.t('machine.this_computer.within')) : id;
   };
+  const trial = trialKeeper({ platform, pool: feed.store, view, toasts });
+  const stacks = stackKeeper({ platform, pool: feed.store, drag, toasts, view, trial });
   const readAll = () => {
     void feed.reread();
     void templates.getState().reread();
+    void stacks.reread();
     // An activity list that cannot be read is an empty one; the pool's own failure says more.
     activity.getState().reread().catch(() => undefined);
   };
-  const trial = trialKeeper({ platform, pool: feed.store, view, toasts });
   const move = (id: string, to: string) => {
     if (trial.store.getState().on) trial.place(id, to);
     else view.getState().openDialog({ kind: 'move', id, to });
   };
-  const lifting = dragging({ platform, pool: feed.store, drag, toasts, instances, trial, move, nameOf });
+  const lifting = dragging({ platform, pool: feed.store, drag, toasts, instances, stacks, trial, move, nameOf });
   const plans = planKeeper({ platform, pool: feed.store, view });
   const recovery = recoveryWatch(platform, feed.store);
   const alerts = alertWatch({ platform, pool: feed.store, nameOf });
@@ -136,6 +140,7 @@ export function startSession(platform: Platform, settings: Settings, first?: Ope
     settings: keeper,
     versions: versionWatch(platform, keeper),
     instances,
+    stacks,
     dragging: lifting,
     plans,
     trial,

@@ -1,6 +1,6 @@
 import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
-import type { ApiError, InstanceAction, InstanceRequest, MachineAddress, MachineOutcome, PowerAction, Template } from '../api/generated/contract';
+import type { ApiError, InstanceAction, InstanceRequest, MachineAddress, MachineOutcome, PowerAction, StackTemplate, Template } from '../api/generated/contract';
 import type { SettingsStore } from './settings';
 
 /** What of a machine can be shown beside its overview. */
@@ -50,6 +50,12 @@ export type OpenDialog =
   | { readonly kind: 'end_service'; readonly id: string }
   /** A service's members are to be something else. */
   | { readonly kind: 'roll_out'; readonly id: string }
+  /** A service whose members keep data is to have one less. */
+  | { readonly kind: 'fewer_members'; readonly id: string }
+  /** A stack is to start. */
+  | { readonly kind: 'start_stack'; readonly template: StackTemplate }
+  /** The passwords, or the end, of the stack in which this service has a role. */
+  | { readonly kind: 'stack_passwords' | 'end_stack'; readonly id: string }
   /** Who hears of problems while no window is open. */
   | { readonly kind: 'notifications' }
   /** Keys to the pool's interface for programs. */

@@ -1,9 +1,10 @@
 import i18next from 'i18next';
 
-import type { AddMachineOutcome, ApiError, PoolPicture } from '../api/generated/contract';
+import type { AddMachineOutcome, ApiError, PoolPicture, StackTemplate } from '../api/generated/contract';
 import { servicesOf } from '../domain/services';
 import { TEMPLATES, TINY } from '../platform/testing/scenes';
 import type { ScriptedPlatform } from '../platform/testing/scripted';
+import { POSTGRESQL, SPARK } from '../platform/testing/stacks';
 import type { Session } from '../session';
 import { AT_REST } from '../session/drag';
 import { foldColumns } from '../session/layout';
@@ -382,6 +383,25 @@ export const VIEWS: Readonly<Record<string, View>> = {
     scene: 'serving',
     open: ({ session }) => dialog(session, { kind: 'roll_out', id: servicesOf(session.pool.getState().pool)[0]?.service.id ?? '' }),
   },
+  'dragging a stack': { scene: 'unstacked', open: ({ session }) => liftStack(session, POSTGRESQL) },
+  'dragging a stack that cannot start': { scene: 'one', open: ({ session }) => liftStack(session, SPARK) },
+  'start a stack': {
+    scene: 'unstacked',
+    open: async ({ session }) => {
+      await dialog(session, { kind: 'start_stack', template: SPARK });
+      await found('dialog li');
+    },
+  },
+  'pool with stacks': { scene: 'stacked', open: () => found('aside h4') },
+  'passwords of a stack': {
+    scene: 'stacked',
+    open: async ({ session }) => {
+      await dialog(session, { kind: 'stack_passwords', id: 'service-postgresql-db' });
+      await found('dialog pre');
+    },
+  },
+  'one member less that keeps data': { scene: 'stacked', open: ({ session }) => dialog(session, { kind: 'fewer_members', id: 'service-postgresql-db' }) },
+  'end of a stack': { scene: 'stacked', open: ({ session }) => dialog(session, { kind: 'end_stack', id: 'service-postgresql-db' }) },
   'pool that looks after its servers': { scene: 'guarded', open: () => found('aside section') },
   'pool in which nobody decides': { scene: 'undecided', open: () => found('aside section') },
   'access for programs': { scene: 'guarded', open: ({ session }) => dialog(session, { kind: 'tokens' }) },
@@ -517,6 +537,11 @@ function pressCalled(label: string): void {
 
 async function lift(session: Session, template: number): Promise<void> {
   session.dragging.lift(TEMPLATES[template] ?? HUGE, 'keyboard');
+  await found('[data-standing]');
+}
+
+async function liftStack(session: Session, template: StackTemplate): Promise<void> {
+  session.dragging.liftStack(template, 'keyboard');
   await found('[data-standing]');
 }
 

@@ -264,7 +264,7 @@ function ActionRow({ machine, instance }: { machine: PoolMachine; instance: Inst
             </Button>
           )}
         </Actions>
-        {instance.spec.placement?.service !== undefined && <p>{words.t('services.member')}</p>}
+        {instance.spec.placement?.service !== undefined && <p>{words.t(instance.spec.placement.keeps_data === true ? 'stacks.keeper' : 'services.member')}</p>}
       </Stack>
     </Section>
   );

@@ -4,8 +4,9 @@ import type { Instance } from '../../api/generated/contract';
 import { ACTIONS, blocked } from '../../domain/actions';
 import { holdsMemory, isMoving, loadOf, phaseOf } from '../../domain/lifecycle';
 import { diskOf } from '../../domain/limits';
-import { knownAs, namedWithNote, nameParts } from '../../domain/naming';
+import { namedWithNote } from '../../domain/naming';
 import { findInstance } from '../../domain/pool';
+import { blockName } from '../../domain/stacks';
 import { layBlocks, layGhosts, type Floating, type PlacedBlock, type Scale } from '../../domain/vessel';
 import { useWords, type Words } from '../../i18n/useWords';
 import { Icon } from '../../primitives/Icon';
@@ -15,6 +16,7 @@ import { tip } from '../../primitives/Tips';
 import { useSession } from '../../session';
 import styles from './Blocks.module.css';
 import { carry } from './carry';
+import { useHeldStack } from './useHeldStack';
 import { usePlanned } from './usePlanned';
 
 interface BlocksProps {
@@ -39,7 +41,13 @@ export const Blocks = memo(function Blocks(props: BlocksProps) {
     () => ({ width: scale.vesselWidth - 2 * inset - 3 - scale.marks, height: height - 2 * inset }),
     [scale, inset, height],
   );
-  const { arriving, departing, stranded, tried } = usePlanned(machine);
+  const { arriving: moving, departing, stranded, tried } = usePlanned(machine);
+  const { members } = useHeldStack(machine);
+  const arriving = useMemo(
+    // Among moves that are tried each outline is a button, and a stack does not start then.
+    () => (tried ? moving : [...moving, ...members.map(({ name, memory_mib: memoryMib }) => ({ id: name, name, memoryMib, afloat: true }))]),
+    [moving, members, tried],
+  );
   const [placed, ghosts] = useMemo(() => {
     const floating = instances.map((instance) => ({
       id: instance.id,
@@ -212,7 +220,7 @@ const Block = memo(function Block(props: BlockProps) {
       {roomForWords && (
         <span className={styles.words}>
           <b>
-            <Name parts={nameParts(knownAs(instance.spec))} />
+            <Name parts={blockName(instance.spec)} />
           </b>
           {roomForTwo && <small>{words.t(`phase.${phase}`)}</small>}
         </span>

@@ -198,9 +198,10 @@ function OpenWater() {
   const session = useSession();
   const words = useWords();
   // What is carried from one machine to another stays where it was.
-  const shown = session.drag(({ lifted, preview }) => lifted !== undefined && !lifted.carried && preview !== undefined);
+  const shown = session.drag(({ lifted, preview, survey }) => lifted !== undefined && !lifted.carried && (preview ?? survey)?.best !== undefined);
+  const isStack = session.drag((state) => state.lifted?.kind === 'stack');
   const aimed = session.drag((state) => state.target.kind === 'water');
-  const none = session.drag((state) => state.preview?.best === null);
+  const none = session.drag((state) => (state.preview ?? state.survey)?.best === null);
   const pill = useRef<HTMLParagraphElement>(null);
   useEffect(() => {
     if (!shown) return;
@@ -215,7 +216,7 @@ function OpenWater() {
   return (
     <div className={styles.open}>
       <p ref={pill} data-aimed={aimed} data-none={none}>
-        {words.t(none ? 'map.water.none' : 'map.water')}
+        {words.t(none ? 'map.water.none' : isStack ? 'stacks.water' : 'map.water')}
       </p>
     </div>
   );

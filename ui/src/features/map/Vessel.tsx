@@ -5,6 +5,7 @@ import { formatChange, formatMib, formatPart } from '../../domain/format';
 import { isAsleep, pressing, standingText, troublesOf } from '../../domain/health';
 import { machineNamer, nameParts, titleOfTemplate } from '../../domain/naming';
 import { NO_INSTANCES } from '../../domain/pool';
+import { briefRefusal, membersOn, membersText } from '../../domain/stacks';
 import { standingOf, verdictText } from '../../domain/verdict';
 import { marks, vesselHeight, waterLevel, type Scale } from '../../domain/vessel';
 import { useWords, type Words } from '../../i18n/useWords';
@@ -12,7 +13,9 @@ import { Icon } from '../../primitives/Icon';
 import { Name } from '../../primitives/Name';
 import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
+import { memoryInHand } from '../../session/drag';
 import { Blocks } from './Blocks';
+import { useHeldStack, type HeldStack } from './useHeldStack';
 import { usePlanned } from './usePlanned';
 import styles from './Vessel.module.css';
 
@@ -33,6 +36,7 @@ export const Vessel = memo(function Vessel({ id, scale, largest }: VesselProps) 
     const verdict = state.verdicts.get(id);
     return verdict && standingOf(verdict, state.preview?.best ?? null);
   });
+  const stack = useHeldStack(id);
   const aimed = session.drag((state) => state.target.kind === 'machine' && state.target.id === id);
   const selected = session.view(({ selection }) => selection.kind === 'machine' && selection.id === id);
   if (!machine) return null;
@@ -47,7 +51,7 @@ export const Vessel = memo(function Vessel({ id, scale, largest }: VesselProps) 
       className={styles.vessel}
       data-machine-id={id}
       data-machine-name={machine.name}
-      data-standing={standing}
+      data-standing={standing ?? stack.standing}
       data-aimed={aimed}
       data-link={machine.link.state}
       data-draining={machine.draining}
@@ -94,7 +98,7 @@ function After({ machine }: { machine: PoolMachine }) {
   const isHome = useIsHome(machine.id);
   const needed = session.drag((state) => {
     const verdict = state.verdicts.get(machine.id);
-    return verdict?.refusals.length === 0 && !isHome ? (state.lifted?.request.spec.memory_mib ?? 0) : 0;
+    return verdict?.refusals.length === 0 && !isHome ? memoryInHand(state) : 0;
   });
   const landing = session.drag((state) =>
     state.landings.reduce((sum, one) => sum + (one.machine === machine.id ? one.memoryMib : 0), 0),
@@ -191,11 +195,12 @@ function Caption({ machine, name, scale }: { machine: PoolMachine; name: string;
   const words = useWords();
   const verdict = session.drag((state) => state.verdicts.get(machine.id));
   const best = session.drag((state) => state.preview?.best ?? null);
-  const needed = session.drag((state) => state.lifted?.request.spec.memory_mib ?? 0);
+  const needed = session.drag(memoryInHand);
+  const stack = useHeldStack(machine.id);
   const isHome = useIsHome(machine.id);
   const { change } = usePlanned(machine.id);
   const free = (machine.usage?.memory_free_mib ?? 0) - change;
-  const more = change + (verdict?.refusals.length === 0 && !isHome ? needed : 0);
+  const more = change + stack.memoryMib + (verdict?.refusals.length === 0 && !isHome ? needed : 0);
   const added = more === 0 || (verdict && verdict.refusals.length > 0) ? undefined : more;
   return (
     <div className={styles.caption}>
@@ -220,12 +225,22 @@ function Caption({ machine, name, scale }: { machine: PoolMachine; name: string;
           words.t('verdict.home')
         ) : verdict ? (
           words.say(verdictText(verdict, best, machineNamer(words).within(machine), Math.max(0, free - needed)))
+        ) : stack.standing ? (
+          stackText(stack, machine, words)
         ) : (
           <LinkWords machine={machine} />
         )}
       </p>
     </div>
   );
+}
+
+/** What a machine gets of the stack in the hand, or why it cannot have it. */
+function stackText({ prospect, members }: HeldStack, machine: PoolMachine, words: Words): string {
+  if (members.length > 0) return words.t('stacks.gets', { names: membersText(members, words) });
+  if (prospect?.kind !== 'fits') return prospect ? words.say(briefRefusal(prospect.error)) : '';
+  // One of several linked machines may get nothing, also where the stack is dropped on it.
+  return words.t(membersOn(prospect.plan, machine.host?.id).length > 0 ? 'stacks.would_do' : 'stacks.gets_none');
 }
 
 /** Nothing while all is as usual: only trouble needs words, and a machine that is left alone. */

@@ -6,6 +6,7 @@ import { diskOf } from '../../domain/limits';
 import { machineNamer, namedWithNote, nameOfMachine, titleOfTemplate } from '../../domain/naming';
 import { travelBlocked } from '../../domain/moves';
 import { matching } from '../../domain/search';
+import { titleOfStack } from '../../domain/stacks';
 import { carryBlocked } from '../../domain/trial';
 import { LANGUAGES } from '../../i18n';
 import { useWords, type Words } from '../../i18n/useWords';
@@ -117,6 +118,16 @@ function templateEntries(session: Session, words: Words): Entry[] {
       run: () => void session.instances.create(requestOf(template), null),
     }),
   );
+  const stacks = session.stacks.store.getState().templates.map(
+    (template): Entry => ({
+      id: `stack-${template.name}`,
+      icon: 'play',
+      kind: words.t('stacks.palette.kind'),
+      text: words.t('stacks.palette', { template: titleOfStack(template) }),
+      also: words.row(words.t('stacks.title'), words.find(`stacks.template.${template.name}.line`)),
+      run: () => session.view.getState().openDialog({ kind: 'start_stack', template }),
+    }),
+  );
   const custom: Entry = {
     id: 'new',
     icon: 'plus',
@@ -139,7 +150,7 @@ function templateEntries(session: Session, words: Words): Entry[] {
     text: words.t('shelf.import'),
     run: () => session.view.getState().openDialog({ kind: 'template_file' }),
   };
-  return [...entries, custom, images, fromFile];
+  return [...entries, ...stacks, custom, images, fromFile];
 }
 
 function machineEntries(session: Session, words: Words): Entry[] {

@@ -1,7 +1,8 @@
 import { useEffect, useRef } from 'react';
 
 import { titleOfTemplate } from '../../domain/naming';
-import { useWords } from '../../i18n/useWords';
+import { sizeText, titleOfStack } from '../../domain/stacks';
+import { useWords, type Words } from '../../i18n/useWords';
 import { TemplateTile } from '../../primitives/TemplateTile';
 import { useSession } from '../../session';
 import type { Lifted } from '../../session/drag';
@@ -21,7 +22,7 @@ function Card({ lifted }: { lifted: Lifted }) {
   const session = useSession();
   const words = useWords();
   const card = useRef<HTMLDivElement>(null);
-  const title = titleOfTemplate(lifted.template, words);
+  const { id, title, facts } = faceOf(lifted, words);
 
   useEffect(() => {
     const put = (x: number, y: number) => {
@@ -41,15 +42,20 @@ function Card({ lifted }: { lifted: Lifted }) {
 
   return (
     <div ref={card} className={styles.card} data-by={lifted.by} aria-hidden="true">
-      <TemplateTile id={lifted.template.id} title={title} />
+      <TemplateTile id={id} title={title} isStack={lifted.kind === 'stack'} />
       <span>
         <b>{title}</b>
-        <small>
-          {words.t('shelf.spec', { vcpus: lifted.request.spec.vcpus, memory: lifted.request.spec.memory_mib })}
-        </small>
+        <small>{facts}</small>
       </span>
     </div>
   );
+}
+
+/** What is written on the card. */
+function faceOf(lifted: Lifted, words: Words): { id: string; title: string; facts: string } {
+  if (lifted.kind === 'stack') return { id: lifted.template.name, title: titleOfStack(lifted.template), facts: words.say(sizeText(lifted.template)) };
+  const { vcpus, memory_mib: memory } = lifted.request.spec;
+  return { id: lifted.template.id, title: titleOfTemplate(lifted.template, words), facts: words.t('shelf.spec', { vcpus, memory }) };
 }
 
 /** Beside the vessel that the arrow keys have reached, which is brought into sight; over the middle of the map for open water. */

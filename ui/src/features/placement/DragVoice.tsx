@@ -2,10 +2,11 @@ import { useEffect } from 'react';
 
 import { formatScore } from '../../domain/format';
 import { machineNamer, titleOfTemplate } from '../../domain/naming';
+import { prospectText, titleOfStack } from '../../domain/stacks';
 import { verdictText } from '../../domain/verdict';
 import { useWords, type Words } from '../../i18n/useWords';
 import { useSession, type Session } from '../../session';
-import type { DragState } from '../../session/drag';
+import { type DragState, meantProspect, memoryInHand } from '../../session/drag';
 
 /** Says what was lifted and how, then every machine's verdict as the arrow keys reach it. */
 export function DragVoice() {
@@ -14,7 +15,16 @@ export function DragVoice() {
   useEffect(
     () =>
       session.drag.subscribe((state, before) => {
-        if (state.lifted?.by !== 'keyboard' || state.preview === undefined) return;
+        if (state.lifted?.by !== 'keyboard') return;
+        if (state.lifted.kind === 'stack') {
+          const said = stackSentence(state, session, words);
+          if (said === undefined || (state.target === before.target && said === stackSentence(before, session, words))) return;
+          const lifted = words.t('drag.lifted', { template: titleOfStack(state.lifted.template) });
+          const first = state.target.kind === 'water' && before.survey?.best === undefined;
+          session.view.getState().announce(first ? words.row(lifted, said) : said);
+          return;
+        }
+        if (state.preview === undefined) return;
         if (state.target === before.target && state.preview === before.preview) return;
         const said = sentence(state, session, words);
         const first = state.preview !== before.preview;
@@ -24,6 +34,18 @@ export function DragVoice() {
     [session, words],
   );
   return null;
+}
+
+/** What letting go of a stack there would do; undefined until that is known. */
+function stackSentence(state: DragState, session: Session, words: Words): string | undefined {
+  const { pool } = session.pool.getState();
+  const prospect = meantProspect(state);
+  const said = prospect && prospectText(pool, prospect, words);
+  const over = state.target.kind === 'machine' ? pool.machines.get(state.target.id) : undefined;
+  if (!over) return state.survey?.best === null ? words.row(words.t('drag.over_water_none'), said) : said;
+  const machine = machineNamer(words).within(over);
+  if (over.link.state !== 'connected') return words.t('refusal.unreachable', { machine });
+  return said && words.t('drag.over', { machine, verdict: said });
 }
 
 function sentence(state: DragState, session: Session, words: Words): string {
@@ -43,7 +65,7 @@ function sentence(state: DragState, session: Session, words: Words): string {
   const verdict = state.verdicts.get(id);
   if (!verdict) return nameOf(id);
   const free = machines.get(id)?.usage?.memory_free_mib ?? 0;
-  const left = Math.max(0, free - (state.lifted?.request.spec.memory_mib ?? 0));
+  const left = Math.max(0, free - memoryInHand(state));
   const text = words.say(verdictText(verdict, best, nameOf(id), left));
   return verdict.refusals.length > 0
     ? words.t('drag.over', { machine: nameOf(id), verdict: text })

@@ -22,7 +22,7 @@ export function WhyPanel() {
   const meant = session.drag(meantMachine);
   const verdict = session.drag((state) => (meant === undefined ? undefined : state.verdicts.get(meant)));
   const machine = session.pool((state) => (meant === undefined ? undefined : state.pool.machines.get(meant)));
-  if (!lifted) return null;
+  if (lifted?.kind !== 'instance') return null;
   const template = titleOfTemplate(lifted.template, words);
   return (
     <section className={styles.panel} aria-label={words.t('why.region')}>

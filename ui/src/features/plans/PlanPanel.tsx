@@ -227,7 +227,7 @@ function Fates({ machine, nameOf }: { machine: string; nameOf: NameOf }) {
       if (comes === 'anew') await session.instances.create({ name_prefix: spec.name, spec }, null);
     }
   };
-  return (['by_itself', 'replaced', 'by_hand', 'anew', 'not'] as const).map((kind) => {
+  return (['by_itself', 'replaced', 'awaited', 'by_hand', 'anew', 'not'] as const).map((kind) => {
     const all = fates.filter(({ comes }) => comes === kind);
     if (all.length === 0) return null;
     return (
@@ -255,6 +255,7 @@ function Fates({ machine, nameOf }: { machine: string; nameOf: NameOf }) {
             </Actions>
           </Stack>
         )}
+        {kind === 'awaited' && <p className={styles.quiet}>{words.t('plan.fate.awaited.line', { machine: nameOf(machine) })}</p>}
         {kind === 'not' && <p className={styles.quiet}>{words.t(isAway(pool, machine) ? 'plan.fate.not.lost' : 'plan.fate.not.line', { machine: nameOf(machine) })}</p>}
       </Section>
     );

@@ -1,10 +1,11 @@
+import { endTexts } from '../../domain/members';
 import { servicesOf } from '../../domain/services';
 import { useWords } from '../../i18n/useWords';
 import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
 import { useOrder } from '../../session/useOrder';
 
-/** The question before a service ends: its members go with it, and nothing brings them back. */
+/** The question before a service ends: its members go with it, and only those that keep data can be brought back. */
 export function EndService({ id }: { id: string }) {
   const session = useSession();
   const words = useWords();
@@ -13,14 +14,14 @@ export function EndService({ id }: { id: string }) {
   const { isBusy, close, order } = useOrder();
   if (!served) return null;
   const { service, machine } = served;
-  const { name, members } = service;
+  const { name, port, keeps_data: keepsData = false } = service;
   const submit = async () => {
     await order(session.platform.call('service_end', { machine: machine.id, service: id }), { key: 'services.ended', values: { name } });
   };
   return (
     <FormDialog
       title={words.t('services.end.ask', { name })}
-      line={words.t('services.end.line', { count: members.length })}
+      line={words.row(...endTexts([service]).map(words.say))}
       closeLabel={words.t('dialog.close')}
       cancel={words.t('dialog.cancel')}
       submit={{ label: words.t('services.end.yes'), why: undefined, isDanger: true }}
@@ -29,7 +30,7 @@ export function EndService({ id }: { id: string }) {
         if (!isBusy) void submit();
       }}
     >
-      <p>{words.t('services.end.more')}</p>
+      <p>{words.t(port === undefined ? 'stacks.end.portless' : keepsData ? 'stacks.end.port' : 'services.end.more')}</p>
     </FormDialog>
   );
 }

@@ -1,6 +1,7 @@
 import { useState } from 'react';
 
 import type { ServiceScale } from '../../api/generated/contract';
+import { canSleep } from '../../domain/members';
 import {
   type Served,
   SERVICE_CPU_PERCENT,
@@ -107,7 +108,7 @@ function Form({ served: { service, machine } }: { served: Served }) {
         inputMode="numeric"
         problem={wrong(max, bounds)}
       />
-      <Check label={words.t('services.sleeps')} checked={sleeps} onCheck={setSleeps} />
+      {canSleep(service) && <Check label={words.t('services.sleeps')} checked={sleeps} onCheck={setSleeps} />}
       {sleeps && (
         <Field
           label={words.t('services.scale.minutes')}

@@ -131,7 +131,9 @@ function sortOut(pool: Pool, ids: readonly string[], action: InstanceAction): { 
     const found = findInstance(pool, id);
     if (!found) continue;
     const { machine, instance } = found;
-    const comesBack = action === 'delete' && instance.spec.placement?.service !== undefined;
+    const { placement } = instance.spec;
+    // To delete a member that keeps data is the only way to have a new one in its place.
+    const comesBack = action === 'delete' && placement?.service !== undefined && placement.keeps_data !== true;
     const reason = comesBack ? ({ key: 'services.member.stays' } as const) : blocked(action, instance, machine.link);
     if (reason) others.push({ instance, reason });
     else able.push({ machine: machine.id, instance });
@@ -146,11 +148,13 @@ function Question({ action, able, leftOut }: { action: InstanceAction; able: rea
   const memory = able.reduce((total, { instance }) => total + instance.spec.memory_mib, 0);
   const diskless = action === 'start' ? [] : able.filter(({ instance }) => diskOf(instance.spec) === 0);
   const lost = action === 'delete' || action === 'reset' ? able.filter(({ machine }) => !machines.get(machine)?.keeps_deleted) : [];
+  const replaced = action === 'delete' ? able.filter(({ instance }) => instance.spec.placement?.keeps_data === true) : [];
   return (
     <>
       {able.length > lost.length && <p>{words.t(`several.${action}.line`, { count: able.length, memory })}</p>}
       {able.length > 1 && <p className={styles.names}>{names(able)}</p>}
       {lost.length > 0 && <Notice tone="no">{words.t('several.delete.lost', { count: lost.length, names: names(lost) })}</Notice>}
+      {replaced.length > 0 && <Notice tone="warn">{words.t('stacks.keeper.replaced', { count: replaced.length, names: names(replaced) })}</Notice>}
       {diskless.length > 0 && (
         <Notice tone="warn">{words.t('several.diskless', { count: diskless.length, names: names(diskless) })}</Notice>
       )}

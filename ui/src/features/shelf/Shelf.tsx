@@ -1,15 +1,17 @@
 import { useId, useState } from 'react';
 
-import type { Preview, Template } from '../../api/generated/contract';
+import type { Preview, StackTemplate, Template } from '../../api/generated/contract';
 import { compare } from '../../domain/explain';
 import { diskOf } from '../../domain/limits';
 import { machineNamer, titleOfTemplate } from '../../domain/naming';
+import { sizeText, titleOfStack } from '../../domain/stacks';
 import { standingOf, verdictText } from '../../domain/verdict';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
 import { Menu, type MenuItem } from '../../primitives/Menu';
 import { TemplateTile } from '../../primitives/TemplateTile';
 import { useSession, type Session } from '../../session';
+import type { Lifted } from '../../session/drag';
 import { tellRefusal } from '../../session/instances';
 import { requestOf } from '../../session/view';
 import styles from './Shelf.module.css';
@@ -26,6 +28,7 @@ export function Shelf() {
   const session = useSession();
   const words = useWords();
   const { templates, state } = session.templates();
+  const stacks = session.stacks.store((kept) => kept.templates);
   const folded = session.settings.store(({ settings }) => settings.shelf_folded);
   const [menu, setMenu] = useState<OpenMenu | undefined>(undefined);
 
@@ -45,7 +48,7 @@ export function Shelf() {
       <ul className={styles.cards}>
         {templates.map((template) => (
           <li key={template.id}>
-            <Card template={template} onMenu={(element) => void openMenu(template, element)} />
+            <InstanceCard template={template} onMenu={(element) => void openMenu(template, element)} />
           </li>
         ))}
       </ul>
@@ -65,33 +68,83 @@ export function Shelf() {
       <Button icon="disk" kind="quiet" onClick={() => session.view.getState().openDialog({ kind: 'images', source: '' })}>
         {words.t('images.open')}
       </Button>
+      {stacks.length > 0 && (
+        <>
+          <h3 className={styles.title}>{words.t('stacks.title')}</h3>
+          <ul className={styles.cards}>
+            {stacks.map((template) => (
+              <li key={template.name}>
+                <StackCard template={template} />
+              </li>
+            ))}
+          </ul>
+        </>
+      )}
       {menu && <StartMenu menu={menu} onClose={() => setMenu(undefined)} />}
     </nav>
   );
 }
 
-function Card({ template, onMenu }: { template: Template; onMenu: (element: HTMLElement) => void }) {
+function InstanceCard({ template, onMenu }: { template: Template; onMenu: (element: HTMLElement) => void }) {
   const session = useSession();
   const words = useWords();
-  const lifted = session.drag((state) => state.lifted?.template.id === template.id);
-  const handlers = useLift(template, onMenu);
-  const specId = useId();
-  const title = titleOfTemplate(template, words);
-  const line = words.find(`template.${template.id}.line`);
   const disk = diskOf(template.spec);
-  const said = words.t(disk > 0 ? 'shelf.spec_disk' : 'shelf.spec', {
-    vcpus: template.spec.vcpus,
-    memory: template.spec.memory_mib,
-    disk,
-  });
+  return (
+    <Card
+      id={template.id}
+      title={titleOfTemplate(template, words)}
+      facts={words.t(disk > 0 ? 'shelf.spec_disk' : 'shelf.spec', { vcpus: template.spec.vcpus, memory: template.spec.memory_mib, disk })}
+      line={words.find(`template.${template.id}.line`)}
+      isLifted={(lifted) => lifted.kind === 'instance' && lifted.template.id === template.id}
+      onLift={(by) => session.dragging.lift(template, by)}
+      onMenu={onMenu}
+    />
+  );
+}
+
+function StackCard({ template }: { template: StackTemplate }) {
+  const session = useSession();
+  const words = useWords();
+  return (
+    <Card
+      id={template.name}
+      title={titleOfStack(template)}
+      facts={words.say(sizeText(template))}
+      line={words.find(`stacks.template.${template.name}.line`)}
+      isStack
+      isLifted={(lifted) => lifted.kind === 'stack' && lifted.template.name === template.name}
+      onLift={(by) => session.dragging.liftStack(template, by)}
+      onMenu={() => session.view.getState().openDialog({ kind: 'start_stack', template })}
+    />
+  );
+}
+
+interface CardProps {
+  id: string;
+  title: string;
+  /** Its size, in parts with a dot between them. */
+  facts: string;
+  line: string | undefined;
+  isStack?: boolean;
+  /** Whether what is in the hand is this card. */
+  isLifted: (lifted: Lifted) => boolean;
+  onLift: (by: Lifted['by']) => void;
+  onMenu: (element: HTMLElement) => void;
+}
+
+function Card({ id, title, facts, line, isStack = false, isLifted, onLift, onMenu }: CardProps) {
+  const session = useSession();
+  const lifted = session.drag((state) => state.lifted !== undefined && isLifted(state.lifted));
+  const handlers = useLift(isLifted, onLift, onMenu);
+  const specId = useId();
   // A line ends between two facts, and not between a number and its unit.
-  const spec = said.split(' · ').map((fact) => fact.replaceAll(' ', '\u00a0')).join(' · ');
+  const spec = facts.split(' · ').map((fact) => fact.replaceAll(' ', '\u00a0')).join(' · ');
   return (
     <button
       type="button"
       className={styles.card}
       data-lifted={lifted}
-      data-template-id={template.id}
+      data-template-id={id}
       aria-label={title}
       aria-describedby={`${specId} shelf-how`}
       aria-pressed={lifted}
@@ -105,7 +158,7 @@ function Card({ template, onMenu }: { template: Template; onMenu: (element: HTML
         if (event.detail === 0 && !session.drag.getState().lifted) onMenu(event.currentTarget);
       }}
     >
-      <TemplateTile id={template.id} title={title} />
+      <TemplateTile id={id} title={title} isStack={isStack} />
       <span className={styles.words}>
         <b>{title}</b>
         <small id={specId}>{spec}</small>

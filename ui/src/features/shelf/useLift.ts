@@ -1,10 +1,9 @@
 import { useEffect, useRef, type KeyboardEvent, type PointerEvent } from 'react';
 
-import type { Template } from '../../api/generated/contract';
 import type { DropTarget } from '../../domain/verdict';
 import { useWords } from '../../i18n/useWords';
 import { useSession } from '../../session';
-import { AT_REST, WATER } from '../../session/drag';
+import { AT_REST, type Lifted, WATER } from '../../session/drag';
 
 /** How far a press must move before it is a drag and not a click, in CSS pixels. */
 const LIFT_AFTER_PX = 4;
@@ -27,14 +26,15 @@ export interface LiftHandlers {
   readonly onBlur: () => void;
 }
 
-/** Lifts a template: a press that moves drags it, Enter or Space picks it up for the arrow keys. */
-export function useLift(template: Template, onPress: (element: HTMLElement) => void): LiftHandlers {
+/** Lifts a card, by `lift`: a press that moves drags it, Enter or Space picks it up for the arrow keys. */
+export function useLift(isLifted: (lifted: Lifted) => boolean, lift: (by: Lifted['by']) => void, onPress: (element: HTMLElement) => void): LiftHandlers {
   const session = useSession();
   const words = useWords();
   const press = useRef<Press | undefined>(undefined);
 
   const cancel = () => {
-    if (session.drag.getState().lifted?.template.id !== template.id) return;
+    const { lifted } = session.drag.getState();
+    if (!lifted || !isLifted(lifted)) return;
     session.dragging.cancel();
     session.view.getState().announce(words.t('drag.cancelled'));
   };
@@ -68,7 +68,7 @@ export function useLift(template: Template, onPress: (element: HTMLElement) => v
     if (lifted === undefined) {
       if (event.key !== 'Enter' && event.key !== ' ') return;
       event.preventDefault();
-      session.dragging.lift(template, 'keyboard');
+      lift('keyboard');
       return;
     }
     if (lifted.by !== 'keyboard') return;
@@ -95,7 +95,7 @@ export function useLift(template: Template, onPress: (element: HTMLElement) => v
       if (!held.lifted) {
         if (Math.hypot(event.clientX - held.x, event.clientY - held.y) < LIFT_AFTER_PX) return;
         held.lifted = true;
-        session.dragging.lift(template, 'pointer');
+        lift('pointer');
       }
       session.track.move(event.clientX, event.clientY);
     },

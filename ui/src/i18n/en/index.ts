@@ -19,6 +19,7 @@ import { placement } from './placement';
 import { plans } from './plans';
 import { services } from './services';
 import { snapshots } from './snapshots';
+import { stacks } from './stacks';
 import { start } from './start';
 import { window } from './window';
 
@@ -43,6 +44,7 @@ export const en = {
   ...moves,
   ...failover,
   ...services,
+  ...stacks,
   ...backups,
   ...audit,
   ...health,

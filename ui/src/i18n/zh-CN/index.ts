@@ -20,6 +20,7 @@ import { placement } from './placement';
 import { plans } from './plans';
 import { services } from './services';
 import { snapshots } from './snapshots';
+import { stacks } from './stacks';
 import { start } from './start';
 import { window } from './window';
 
@@ -41,6 +42,7 @@ export const zhCN: Catalogue = {
   ...moves,
   ...failover,
   ...services,
+  ...stacks,
   ...backups,
   ...audit,
   ...health,

@@ -27,6 +27,7 @@ import type {
   Storage,
   Template,
 } from '../../api/generated/contract';
+import { memberOf, POSTGRESQL, serviceOf, SPARK, withServices } from './stacks';
 
 /** Pools for tests and for pictures. Everything here is made up, and none of it is in the product's bundle. */
 
@@ -615,6 +616,8 @@ export const SCENES: Readonly<Record<string, () => PoolPicture>> = {
     return { ...picture, machines: picture.machines.map((machine) => (machine.name === 'borea' ? { ...machine, plans: [plan] } : machine)) };
   },
   rack,
+  unstacked,
+  stacked,
   storages,
   classroom,
   seven: sevenMachines,
@@ -680,6 +683,49 @@ function rack(): PoolPicture {
       { number: 7, machine: 4, name: 'cam', mib: 2 * GIB, cpu: 40, snapshots: [] },
     ],
   );
+}
+
+/** Three linked machines with room for a stack, one alone that is too small for one, and this computer, whose instances have no addresses. */
+function unstacked(): PoolPicture {
+  const linkedWith = [{ machine: idOf(900_002), name: 'atlas', state: 'up' } as const];
+  const picture = pictureOf(
+    [
+      { ...HERE, gib: 7 },
+      { number: 2, name: 'atlas', gib: 15, linkedWith },
+      { number: 3, name: 'borea', gib: 15, linkedWith },
+      { number: 4, name: 'castor', gib: 11, linkedWith },
+      { number: 5, name: 'loft', gib: 3, linkedWith: [] },
+    ],
+    [
+      { number: 1, machine: 2, name: 'files', mib: 4 * GIB },
+      { number: 2, machine: 3, name: 'wiki', mib: 2 * GIB },
+    ],
+  );
+  const machines = picture.machines.map((machine, at) => ({ ...machine, host: machine.host && { ...machine.host, addresses: [`192.168.1.${String(10 + at)}`] } }));
+  return { ...picture, machines };
+}
+
+/** The same with a PostgreSQL that is up, and a Spark whose last workers are still on their way. */
+function stacked(): PoolPicture {
+  const { machines, instances, version } = unstacked();
+  const homes = { etcd: [2, 3, 4], db: [3, 2], master: [4], worker: [2, 3, 4] } as Readonly<Record<string, readonly number[]>>;
+  const placed = [...instances];
+  const roles = [POSTGRESQL, SPARK].flatMap((template) =>
+    template.roles.map((role): ServiceState => {
+      const on = homes[role.name] ?? [];
+      const service = serviceOf(template.name, role, on.length);
+      const members = on.map((machine, at) => {
+        const name = `${service.name}-${String(at + 1)}`;
+        const answers = role.name !== 'worker' || at === 0;
+        const instance = memberOf(service, instanceOf({ number: placed.length + 1, machine, name, mib: role.memory_mib, progress: answers || at === 1 ? 'ready' : 'booting' }));
+        placed.push({ machine: idOf(machine), instance: answers || at > 1 ? instance : { ...instance, first_boot: { has_ended: false, errors: [] } } });
+        return { instance: instance.id, name, machine: idOf(900_000 + machine), answers, ...(role.primary_path !== undefined && { is_primary: at === 0 }) };
+      });
+      return { ...service, members, ...(service.role && { role: { ...service.role, waits_for: [] } }) };
+    }),
+  );
+  const told = machines.flatMap((machine) => (machine.host?.links ? withServices([machine], () => roles) : machine));
+  return { version, machines: told.map((machine) => withPromises(machine, placed)), instances: placed };
 }
 
 /** A machine with a large disk and a NAS that does not answer; a server with a disk there, and one whose first boot went wrong. */

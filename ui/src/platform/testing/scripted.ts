@@ -24,6 +24,7 @@ import type {
   Preview,
   Refusal,
   Settings,
+  StackPlan,
   Template,
   Verdict,
   WindowEvent,
@@ -42,6 +43,7 @@ import { batchPreviewOf } from './batch';
 import { disksOf, planOf, recoveryOf, reserveOf } from './plans';
 import { idOf, instanceOf, machineOf, storageOf, TEMPLATES, withPromises } from './scenes';
 import { afterAction, withOutcome } from './snapshots';
+import { circleOf, membersOfStack, secretsOf, serviceOf, STACK_TEMPLATES, stackPlanOf, withServices } from './stacks';
 
 /** Light, and in English. */
 export const IN_ENGLISH: Settings = { ...DEFAULT_SETTINGS, theme: 'light', language: 'en' };
@@ -337,6 +339,16 @@ export class ScriptedPlatform implements Platform {
       case 'token_revoke':
         this.tokens = this.tokens.filter(({ id }) => id !== command.args.id);
         return null;
+      case 'stack_templates':
+        return STACK_TEMPLATES;
+      case 'stack_plan':
+        return this.planStack(command.args);
+      case 'stack_start':
+        return this.startStack(command.args);
+      case 'stack_secrets':
+        return secretsOf(command.args.stack);
+      case 'stack_end':
+        return this.endStack(command.args);
       case 'upkeep_set':
       case 'failover_begin':
       case 'failover_end':
@@ -411,6 +423,25 @@ export class ScriptedPlatform implements Platform {
       case 'machine_reconnect':
         return null;
     }
+  }
+
+  private planStack({ machine, template }: CommandArgs<'stack_plan'>): StackPlan {
+    const plan = stackPlanOf(this.picture, machine, template);
+    if ('code' in plan) throw this.refuse(plan);
+    return plan;
+  }
+
+  private startStack({ machine, template }: CommandArgs<'stack_start'>): StackPlan {
+    const plan = this.planStack({ machine, template });
+    const roles = template.roles.map((role) => serviceOf(plan.name, role, plan.members.filter((member) => member.role === role.name).length));
+    this.change({ machines: withServices(circleOf(this.picture, machine), (services) => [...services, ...roles]) });
+    return plan;
+  }
+
+  private endStack({ machine, stack }: CommandArgs<'stack_end'>): null {
+    this.change({ removed: membersOfStack(this.picture.instances, stack) });
+    this.change({ machines: withServices(circleOf(this.picture, machine), (services) => services.filter(({ role }) => role?.stack !== stack)) });
+    return null;
   }
 
   private makeToken({ token }: CommandArgs<'token_create'>): CreatedToken {

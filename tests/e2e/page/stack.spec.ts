@@ -1,0 +1,42 @@
+import { expect, test, type Page } from '@playwright/test';
+
+import { bringPage, openScene } from '../support/views.ts';
+
+test.beforeEach(async ({ page, context }) => {
+  await bringPage(context);
+  await openScene(page, 'unstacked');
+});
+
+const card = (page: Page) => page.getByRole('navigation', { name: 'Templates' }).getByRole('button', { name: 'PostgreSQL' });
+const machine = (page: Page, name: string) => page.locator(`[data-machine-name="${name}"]`);
+
+async function holdOver(page: Page, name: string): Promise<void> {
+  await card(page).hover();
+  await page.mouse.down();
+  const box = await machine(page, name).boundingBox();
+  if (!box) throw new Error(`${name} is not on the map`);
+  await page.mouse.move(box.x + box.width / 2, box.y + box.height / 3, { steps: 4 });
+}
+
+test('one drag starts a stack, which is then in sight', async ({ page }) => {
+  await holdOver(page, 'atlas');
+  await expect(machine(page, 'borea')).toContainText('gets etcd-1 and db-1');
+  await page.mouse.up();
+  await expect(page.getByText('The stack postgresql starts, with 5 instances.')).toBeVisible();
+  await expect(page.getByRole('group', { name: 'postgresql' })).toBeInViewport({ ratio: 1 });
+});
+
+test('over a machine that cannot have it no other gets members, and Escape puts it back', async ({ page }) => {
+  await holdOver(page, 'workbench');
+  await expect(page.getByRole('region', { name: 'Why' })).toContainText('millpond-agent');
+  await expect(machine(page, 'borea')).not.toContainText('gets');
+  await page.keyboard.press('Escape');
+  await page.mouse.up();
+  await expect(page.locator('[data-standing]')).toHaveCount(0);
+  await expect(page.getByRole('group', { name: 'postgresql' })).toHaveCount(0);
+});
+
+test('a press that does not move shows the plan', async ({ page }) => {
+  await card(page).click();
+  await expect(page.getByRole('dialog', { name: 'Start PostgreSQL?' })).toContainText('etcd-1 and db-1');
+});

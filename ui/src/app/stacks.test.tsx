@@ -1,0 +1,278 @@
+import { act, screen, waitFor, within } from '@testing-library/react';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+
+import type { ApiError, ServiceState } from '../api/generated/contract';
+import { startWords } from '../i18n';
+import { idOf } from '../platform/testing/scenes';
+import type { Script, ScriptedPlatform } from '../platform/testing/scripted';
+import { withServices } from '../platform/testing/stacks';
+import type { Session } from '../session';
+import { openScene } from '../testing/openScene';
+
+const [ATLAS, BOREA, LOFT] = [idOf(2), idOf(3), idOf(5)];
+
+let session: Session;
+let platform: ScriptedPlatform;
+
+beforeEach(() => startWords('en'));
+afterEach(() => session.end());
+
+function open(scene: string, script: Partial<Script> = {}) {
+  const opened = openScene(scene, script);
+  ({ session, platform } = opened);
+  return opened.user;
+}
+
+const asked = (name: string) => platform.asked.filter((command) => command.name === name).map(({ args }) => args);
+const vessel = (name: string) => document.querySelector(`[data-machine-name="${name}"]`);
+const why = () => screen.getByRole('region', { name: 'Why' });
+const card = async (name: string) => within(await screen.findByRole('group', { name }));
+const role = async (stack: string, name: string) => (await card(stack)).getByRole('listitem', { name });
+const rows = (of: HTMLElement) => within(of).getAllByRole('listitem').map((row) => [...row.children].map((cell) => cell.textContent).join(', '));
+
+/** Has the machines tell something else of a service. */
+async function tell(name: string, change: (service: ServiceState) => ServiceState) {
+  await card('postgresql');
+  const machines = [...session.pool.getState().pool.machines.values()];
+  act(() => platform.change({ machines: withServices(machines, (all) => all.map((one) => (one.name === name ? change(one) : one))) }));
+}
+
+async function lift(scene: string, title: string, script: Partial<Script> = {}) {
+  const user = open(scene, script);
+  (await screen.findByRole('button', { name: title })).focus();
+  await waitFor(() => expect(session.pool.getState().read).toBe(true));
+  await user.keyboard('{Enter}');
+  await waitFor(() => expect(document.querySelector('[data-standing]')).not.toBeNull());
+  return user;
+}
+
+describe('a stack in the hand', () => {
+  it('shows which machine gets which members, and why others cannot have it', async () => {
+    await lift('unstacked', 'PostgreSQL');
+    expect(vessel('borea')).toHaveTextContent('gets etcd-1 and db-1');
+    expect(vessel('castor')).toHaveTextContent('gets etcd-3');
+    expect(vessel('loft')).toHaveTextContent('no room for postgresql-db-2');
+    expect(vessel('workbench')).toHaveTextContent('instances have no addresses here');
+    expect(why()).toHaveTextContent('The stack will be called postgresql.');
+    expect(session.view.getState().announced.text).toMatch(/^PostgreSQL picked up\..* borea gets etcd-1 and db-1\./);
+  });
+
+  it('counts the members of a role that takes what room there is', async () => {
+    await lift('unstacked', 'Spark');
+    expect(vessel('borea')).toHaveTextContent('gets master-1 and 4 × worker');
+  });
+
+  it('is planned once for all linked machines, and once for each other one', async () => {
+    await lift('unstacked', 'PostgreSQL');
+    expect(asked('stack_plan')).toMatchObject([{ machine: ATLAS }, { machine: LOFT }, { machine: idOf(1) }]);
+  });
+
+  it('starts on the linked machines from open water, shows the pool’s panel, and can be undone', async () => {
+    const user = await lift('unstacked', 'PostgreSQL');
+    act(() => session.view.getState().select({ kind: 'machine', id: LOFT }));
+    await user.keyboard('{Enter}');
+    expect(await screen.findByText('The stack postgresql starts, with 5 instances.')).toBeVisible();
+    expect(asked('stack_start')).toMatchObject([{ machine: ATLAS, template: { name: 'postgresql' } }]);
+    expect(await role('postgresql', 'db')).toHaveTextContent('waits for etcd');
+    await user.click(screen.getByRole('button', { name: 'Undo' }));
+    await waitFor(() => expect(screen.queryByRole('group', { name: 'postgresql' })).toBeNull());
+    expect(asked('stack_end')).toEqual([{ machine: ATLAS, stack: 'postgresql' }]);
+  });
+
+  it('is asked of the machine that it is dropped on, and a second one has another name', async () => {
+    const user = await lift('stacked', 'PostgreSQL');
+    await user.keyboard('{ArrowRight}{ArrowRight}{ArrowRight}{Enter}');
+    expect(await screen.findByText(/^The stack postgresql2 starts/)).toBeVisible();
+    expect(asked('stack_start')).toMatchObject([{ machine: BOREA }]);
+  });
+
+  it('is put back by Escape', async () => {
+    const user = await lift('unstacked', 'Spark');
+    await user.keyboard('{Escape}');
+    expect(document.querySelector('[data-standing]')).toBeNull();
+    expect(asked('stack_start')).toEqual([]);
+  });
+
+  it('says what this computer lacks for it, and starts nothing there', async () => {
+    const user = await lift('one', 'PostgreSQL');
+    expect(why()).toHaveTextContent('Install the package millpond-agent');
+    await user.keyboard('{Enter}');
+    expect(await screen.findByRole('alert')).toHaveTextContent(/^This computer: Instances have no addresses of their own there/);
+    expect(asked('stack_start')).toEqual([]);
+  });
+
+  it('names the member that finds no room, with the numbers', async () => {
+    const user = await lift('unstacked', 'PostgreSQL');
+    await user.keyboard('{ArrowLeft}');
+    expect(why()).toHaveTextContent('There is no room for postgresql-db-2: it needs 1 GiB of memory, and 512 MiB would be left for it.');
+  });
+
+  it('is planned again when the pool’s room changes', async () => {
+    await lift('unstacked', 'PostgreSQL');
+    const loft = session.pool.getState().pool.machines.get(LOFT);
+    if (!loft?.usage) throw new Error('there is no loft');
+    const roomy = { ...loft, usage: { ...loft.usage, memory_free_mib: 8192 } };
+    act(() => platform.change({ machines: [roomy] }));
+    await waitFor(() => expect(vessel('loft')).toHaveTextContent('would do, too'));
+  });
+
+  it('is not asked of a machine that does not answer', async () => {
+    const user = await lift('troubled', 'PostgreSQL');
+    await user.keyboard('{ArrowLeft}{Enter}');
+    expect(await screen.findByRole('alert')).toHaveTextContent('dione cannot be reached');
+    expect([...asked('stack_plan'), ...asked('stack_start')]).not.toContainEqual(expect.objectContaining({ machine: idOf(3) }));
+  });
+
+  it('does not start while “What if…” is on', async () => {
+    const user = await lift('unstacked', 'PostgreSQL');
+    act(() => session.trial.turn(true));
+    await user.keyboard('{Enter}');
+    expect(await screen.findByRole('alert')).toHaveTextContent('Turn it off to start a stack.');
+    expect(asked('stack_start')).toEqual([]);
+  });
+
+  it('says why where the machine refuses after all', async () => {
+    const taken: ApiError = { code: 'name_taken', message: 'taken', details: { name: 'postgresql-db' } };
+    const user = await lift('unstacked', 'PostgreSQL', { refuse: ({ name }) => (name === 'stack_start' ? taken : undefined) });
+    await user.keyboard('{Enter}');
+    expect(await screen.findByRole('alert')).toHaveTextContent('The stack needs the name postgresql-db');
+    expect(session.drag.getState().landings).toEqual([]);
+  });
+});
+
+describe('without a drag', () => {
+  it('its card shows the plan, for the machines that somebody chooses', async () => {
+    const user = open('unstacked');
+    await user.pointer({ keys: '[MouseRight]', target: await screen.findByRole('button', { name: 'Spark' }) });
+    const dialog = within(await screen.findByRole('dialog', { name: 'Start Spark?' }));
+    expect(await dialog.findByText('room for 12')).toBeVisible();
+    await user.selectOptions(dialog.getByLabelText('Where'), 'This computer');
+    expect(dialog.getByRole('button', { name: 'Start it' })).toHaveAttribute('aria-disabled', 'true');
+    await user.selectOptions(dialog.getByLabelText('Where'), 'loft');
+    expect(dialog.getByText(/^All members are on one machine/)).toBeVisible();
+    await user.click(dialog.getByRole('button', { name: 'Start it' }));
+    await waitFor(() => expect(screen.queryByRole('dialog')).toBeNull());
+    expect(asked('stack_start')).toMatchObject([{ machine: LOFT, template: { name: 'spark' } }]);
+  });
+
+  it('the palette finds it by what it is', async () => {
+    const user = open('unstacked');
+    await screen.findByRole('button', { name: 'PostgreSQL' });
+    await user.keyboard('{Control>}k{/Control}');
+    await user.type(await screen.findByRole('combobox'), 'database{Enter}');
+    expect(await screen.findByRole('dialog', { name: 'Start PostgreSQL?' })).toBeVisible();
+  });
+});
+
+describe('a stack in the pool’s panel', () => {
+  it('has its roles in order, with the primary and the way to connect', async () => {
+    open('stacked');
+    const [etcd, db] = [await role('postgresql', 'etcd'), await role('postgresql', 'db')];
+    expect(etcd.nextElementSibling).toBe(db);
+    expect(etcd).toHaveTextContent('3 of 3 answer');
+    expect(etcd).not.toHaveTextContent('port');
+    expect(rows(db)).toEqual(['db-1, borea, primary', 'db-2, atlas, stands by']);
+    expect(db).toHaveTextContent('psql -U postgres -h 192.168.1.11');
+  });
+
+  it('tells members that are on their way from those that do not answer, and opens a role’s page', async () => {
+    const user = open('stacked');
+    expect(rows(await role('spark', 'worker'))).toEqual(['worker-1, atlas, answers', 'worker-2, borea, installing', 'worker-3, castor, starting']);
+    await user.click(within(await role('spark', 'master')).getByRole('button', { name: 'Open the page' }));
+    expect(platform.pages).toEqual(['http://192.168.1.11:8080/']);
+  });
+
+  it('fetches its passwords only when somebody asks', async () => {
+    const user = open('stacked');
+    expect((await card('spark')).queryByRole('button', { name: 'Passwords…' })).toBeNull();
+    expect(asked('stack_secrets')).toEqual([]);
+    await user.click((await card('postgresql')).getByRole('button', { name: 'Passwords…' }));
+    expect(await screen.findByRole('group', { name: 'For the user postgres' })).toHaveTextContent('k7mpx3rq9tdw4hzn8bvc2fjsCopy');
+  });
+
+  it('changes the number of a role that no other comes after; one that keeps data goes after a question', async () => {
+    const user = open('stacked');
+    expect(within(await role('postgresql', 'etcd')).queryByRole('button', { name: 'One more' })).toBeNull();
+    await user.click(within(await role('spark', 'worker')).getByRole('button', { name: 'One less' }));
+    expect(asked('service_scale')).toMatchObject([{ service: 'service-spark-worker', scale: { members_min: 2, members_max: 2 } }]);
+    await tell('postgresql-db', (db) => ({ ...db, members: db.members.map((member, at) => ({ ...member, is_primary: at === 1 })) }));
+    await user.click(within(await role('postgresql', 'db')).getByRole('button', { name: 'One less…' }));
+    const dialog = within(await screen.findByRole('dialog', { name: 'Remove postgresql-db-2?' }));
+    expect(await dialog.findByText(/^It is the primary now/)).toBeVisible();
+    await user.click(dialog.getByRole('button', { name: 'Remove it' }));
+    expect(asked('service_scale')[1]).toMatchObject({ service: 'service-postgresql-db', scale: { members_min: 1, members_max: 1 } });
+  });
+
+  it('ends after a question that says which members can be brought back', async () => {
+    const user = open('stacked');
+    await user.click((await card('spark')).getByRole('button', { name: 'End…' }));
+    const dialog = await screen.findByRole('dialog', { name: 'End the stack spark?' });
+    expect(dialog).toHaveTextContent(/1 member that keeps data is deleted\. For 7 days .* 3 other members cannot be brought back\./);
+    await user.click(within(dialog).getByRole('button', { name: 'End it' }));
+    expect(await screen.findByText('The stack spark ends. Its members go.')).toBeVisible();
+    expect(asked('stack_end')).toEqual([{ machine: ATLAS, stack: 'spark' }]);
+  });
+
+  it('warns while no member is the primary', async () => {
+    open('stacked');
+    await tell('postgresql-db', (db) => ({ ...db, members: db.members.map((member) => ({ ...member, is_primary: false })) }));
+    expect(await screen.findByText(/^No member is the primary now/)).toBeVisible();
+  });
+
+  it.each<[ApiError['code'], ApiError['details'], RegExp, RegExp]>([
+    ['wrong_state', { why: 'member_at_rest' }, /^db-2 does not run\. Start it/, /^db-2 没有运行/],
+    ['wrong_state', { why: 'first_boot' }, /^db-2 does not answer: its first boot went wrong/, /^db-2 没有应答/],
+    ['may_run_elsewhere', { machine: idOf(900_003) }, /^db-2 may be on borea, which does not answer/, /^db-2 可能在没有应答的 borea 上/],
+    ['name_taken', {}, /it has to be called db-2/, /它必须叫 db-2/],
+  ])('says what is wrong with a member, in both languages: %s %o', async (code, details, english, chinese) => {
+    open('stacked');
+    await tell('postgresql-db', (db) => ({ ...db, problem: { code, message: '', details: { ...details, name: 'db-2' } } }));
+    expect(await screen.findByText(english)).toBeVisible();
+    await act(() => session.settings.choose({ language: 'zh-CN' }));
+    expect(await screen.findByText(chinese)).toBeVisible();
+  });
+});
+
+describe('members that keep data', () => {
+  /** The same service, outside any stack. */
+  async function alone(name: string) {
+    await tell(name, (service) => {
+      const plain = { ...service, members: service.members.map((member) => ({ ...member, outdated: true })) };
+      delete plain.role;
+      return plain;
+    });
+    const entry = (await screen.findByText(name, { selector: 'li > b' })).closest('li');
+    if (!entry) throw new Error('there is no service');
+    const offered = within(entry).getAllByRole('button').map(({ textContent }) => textContent);
+    return { entry, offered: offered.filter((label) => !label.startsWith(name)) };
+  }
+
+  it('neither sleep nor follow their work, and stay when they are outdated', async () => {
+    const user = open('stacked');
+    const { entry, offered } = await alone('postgresql-db');
+    expect(offered).toEqual(['One more', 'One less…', 'Certificate…', 'End the service…']);
+    expect(entry).toHaveTextContent('they stay until somebody deletes them');
+    await user.click(within(entry).getByRole('button', { name: 'End the service…' }));
+    const dialog = await screen.findByRole('dialog');
+    expect(dialog).toHaveTextContent('For 7 days they can be brought back');
+    expect(dialog).not.toHaveTextContent('keep nothing');
+  });
+
+  it('of a service without a port have nothing said of ports or certificates', async () => {
+    open('stacked');
+    const { entry, offered } = await alone('postgresql-etcd');
+    expect(offered).toEqual(['One more', 'One less…', 'End the service…']);
+    expect(entry).not.toHaveTextContent('port');
+  });
+
+  it('can be deleted, to have a new one in their place', async () => {
+    const user = open('stacked');
+    await user.click(within(await role('postgresql', 'db')).getByRole('button', { name: 'db-2' }));
+    expect(await screen.findByText(/nothing takes its place until somebody deletes it/)).toBeVisible();
+    await user.click(screen.getByRole('button', { name: /^Delete/ }));
+    const dialog = await screen.findByRole('dialog');
+    expect(dialog).toHaveTextContent('starts a new one with an empty disk in its place');
+    await user.click(within(dialog).getByRole('button', { name: 'Delete it' }));
+    await waitFor(() => expect(asked('instance_act')).toMatchObject([{ action: 'delete' }]));
+  });
+});

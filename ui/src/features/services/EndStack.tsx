@@ -1,0 +1,37 @@
+import { endTexts } from '../../domain/members';
+import { stackWith } from '../../domain/stacks';
+import { useWords } from '../../i18n/useWords';
+import { FormDialog } from '../../primitives/FormDialog';
+import { Notice } from '../../primitives/Panel';
+import { useSession } from '../../session';
+import { useOrder } from '../../session/useOrder';
+
+/** The question before the stack ends in which a service has a role: what goes with it, and what can be brought back. */
+export function EndStack({ id }: { id: string }) {
+  const session = useSession();
+  const words = useWords();
+  const pool = session.pool((state) => state.pool);
+  const stack = stackWith(pool, id);
+  const { isBusy, close, order } = useOrder();
+  if (!stack) return null;
+  const { name, roles } = stack;
+  const services = roles.map(({ service }) => service);
+  const isKept = services.some(({ keeps_data: keepsData, members }) => keepsData === true && members.length > 0);
+  const submit = () => order(session.platform.call('stack_end', { machine: roles[0].machine.id, stack: name }), { key: 'stacks.ended', values: { name } });
+  return (
+    <FormDialog
+      title={words.t('stacks.end.ask', { name })}
+      line={words.t('stacks.end.line')}
+      closeLabel={words.t('dialog.close')}
+      cancel={words.t('dialog.cancel')}
+      submit={{ label: words.t('services.end.yes'), why: undefined, isDanger: true }}
+      onClose={close}
+      onSubmit={() => {
+        if (!isBusy) void submit();
+      }}
+    >
+      <p>{words.row(...endTexts(services).map(words.say))}</p>
+      {isKept && roles.some(({ role }) => role.has_secrets) && <Notice tone="warn">{words.t('stacks.end.passwords')}</Notice>}
+    </FormDialog>
+  );
+}

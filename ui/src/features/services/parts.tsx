@@ -1,0 +1,133 @@
+import type { ReactNode } from 'react';
+
+import type { ServiceMember, ServiceScale } from '../../api/generated/contract';
+import { poolAddressOf } from '../../domain/address';
+import { errorWords } from '../../domain/errors';
+import { formatList } from '../../domain/format';
+import { lacksPrimary, type MemberStanding, standingOfMember, troubleText } from '../../domain/members';
+import { machineOfHost } from '../../domain/moves';
+import { addressOf, machineNamer, namesText } from '../../domain/naming';
+import { askedOf, isAsleep, machinesOf, membersSet, SERVICE_MEMBERS, type Served } from '../../domain/services';
+import { loginOf, shortName } from '../../domain/stacks';
+import { useWords } from '../../i18n/useWords';
+import { Button } from '../../primitives/Button';
+import { Commands } from '../../primitives/Commands';
+import { Actions, Notice } from '../../primitives/Panel';
+import { useSession, type Session } from '../../session';
+import { tellRefusal } from '../../session/instances';
+import styles from './Services.module.css';
+
+/** Has a service's number of members be found in another way. */
+export function rescale({ platform, toasts }: Session, { service, machine }: Served, to: Partial<ServiceScale>): void {
+  platform
+    .call('service_scale', { machine: machine.id, service: service.id, scale: { ...service.scale, ...to } })
+    .catch((thrown: unknown) => tellRefusal(toasts, thrown));
+}
+
+/** A service's members: where each is, and what it does. */
+export function Members({ served: { service } }: { served: Served }) {
+  const session = useSession();
+  const words = useWords();
+  const pool = session.pool((state) => state.pool);
+  const said = (member: ServiceMember, standing: MemberStanding) => {
+    if (standing === 'silent') return words.t('services.member.silent');
+    const asked = standing === 'answers' && !service.role ? askedOf(pool, service.id, member.instance) : undefined;
+    return asked === undefined ? words.t(`stacks.member.${standing}`) : words.t('services.member.load', { count: asked });
+  };
+  return (
+    <ul className={styles.members}>
+      {service.members.map((member) => {
+        const on = machineOfHost(pool, member.machine);
+        const standing = standingOfMember(pool, member);
+        return (
+          <li key={member.instance} data-standing={standing}>
+            <button type="button" onClick={() => session.view.getState().select({ kind: 'instance', id: member.instance, tab: 'overview' })}>
+              {service.role ? shortName(service.role.stack, member.name) : member.name}
+            </button>
+            <span>{on && machineNamer(words).within(on)}</span>
+            <span>{said(member, standing)}</span>
+          </li>
+        );
+      })}
+    </ul>
+  );
+}
+
+/** Where a service is found, and `internet` where it is there; nothing for one without a port. */
+export function Reach({ served: { service }, internet }: { served: Served; internet: ReactNode }) {
+  const session = useSession();
+  const words = useWords();
+  const pool = session.pool((state) => state.pool);
+  const { id, port, members, role } = service;
+  if (port === undefined) return null;
+  const addresses = machinesOf(pool, id).map((one) => addressOf(one) ?? 'localhost');
+  const shared = poolAddressOf(pool);
+  const first = shared ?? addresses[0];
+  const login = role && loginOf(role);
+  const at = (address: string) => `${address}:${String(port)}`;
+  const where = () => {
+    if (!role) return words.t('services.at', { port, addresses: formatList(addresses.map(at), words.locale) });
+    return shared === undefined ? words.t('stacks.at.each', { port, addresses: namesText(addresses, words) }) : words.t('stacks.at', { address: at(shared) });
+  };
+  const visit = (address: string) =>
+    void session.platform
+      .openPage(`${service.has_certificate === true ? 'https' : 'http'}://${at(address)}/`)
+      .catch((thrown: unknown) => tellRefusal(session.toasts, thrown));
+  return (
+    <>
+      <p>{where()}</p>
+      {login && first !== undefined && (
+        <Commands label={words.t('stacks.connect')} text={login.command(first, port)} copy={[words.t('commands.copy'), words.t('commands.copied')]} />
+      )}
+      {service.is_http && (members.some(({ answers }) => answers) || isAsleep(service)) && first !== undefined && (
+        <Actions>
+          <Button icon="arrow" onClick={() => visit(first)}>
+            {words.t('services.visit')}
+          </Button>
+        </Actions>
+      )}
+      {service.has_certificate === true && <p>{words.t('services.secure')}</p>}
+      {internet}
+    </>
+  );
+}
+
+/** What is not as it should be about a service. */
+export function Troubles({ served: { service, machine } }: { served: Served }) {
+  const words = useWords();
+  const pool = useSession().pool((state) => state.pool);
+  const { members, problem } = service;
+  const outdated = members.filter((member) => member.outdated === true).length;
+  return (
+    <>
+      {outdated > 0 && (
+        <p>{service.keeps_data === true ? words.t('stacks.outdated', { count: outdated }) : words.t('services.rolling', { outdated, count: members.length })}</p>
+      )}
+      {lacksPrimary(service) && <Notice tone="warn">{words.t('stacks.no_primary')}</Notice>}
+      {service.went_back && <Notice tone="warn">{words.t('services.went_back', { why: errorWords(service.went_back, words).cause })}</Notice>}
+      {problem && <Notice tone="warn">{troubleText(pool, problem, machineNamer(words).within(machine), words)}</Notice>}
+    </>
+  );
+}
+
+/** One member more, or one less. One that keeps data does not go without a question. */
+export function Resize({ served }: { served: Served }) {
+  const session = useSession();
+  const words = useWords();
+  const { id, scale, role, keeps_data: keepsData = false } = served.service;
+  const count = membersSet(scale);
+  const resize = (to: number) => rescale(session, served, { members_min: scale.members_min === 0 ? 0 : to, members_max: to });
+  return (
+    <>
+      <Button why={count >= SERVICE_MEMBERS.max ? words.t('services.most') : undefined} onClick={() => resize(count + 1)}>
+        {words.t('services.more')}
+      </Button>
+      <Button
+        why={count <= SERVICE_MEMBERS.min ? words.t(role ? 'stacks.least' : 'services.least') : undefined}
+        onClick={() => (keepsData ? session.view.getState().openDialog({ kind: 'fewer_members', id }) : resize(count - 1))}
+      >
+        {words.t(keepsData ? 'stacks.fewer' : 'services.fewer')}
+      </Button>
+    </>
+  );
+}

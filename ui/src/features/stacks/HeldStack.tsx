@@ -1,0 +1,41 @@
+import { machineNamer } from '../../domain/naming';
+import { titleOfStack } from '../../domain/stacks';
+import { useWords } from '../../i18n/useWords';
+import { useSession } from '../../session';
+import { meantProspect } from '../../session/drag';
+import { Answer } from './Answer';
+import styles from './HeldStack.module.css';
+
+/** While a stack is in the hand: what letting go of it there would do, or why nothing. */
+export function HeldStack() {
+  const session = useSession();
+  const words = useWords();
+  const lifted = session.drag((state) => state.lifted);
+  const prospect = session.drag(meantProspect);
+  const isHopeless = session.drag((state) => state.survey?.best === null);
+  const over = session.drag(({ target }) => (target.kind === 'machine' ? target.id : undefined));
+  const machine = session.pool((state) => (over === undefined ? undefined : state.pool.machines.get(over)));
+  const firstId = session.drag((state) => state.survey?.first);
+  const first = session.pool((state) => (firstId === undefined ? undefined : state.pool.machines.get(firstId)));
+  if (lifted?.kind !== 'stack') return null;
+  const template = titleOfStack(lifted.template);
+  const name = machine && machineNamer(words).within(machine);
+  const isAway = machine !== undefined && machine.link.state !== 'connected';
+  const heading = () => {
+    if (prospect?.kind === 'fits') return [words.t('stacks.held', { template }), words.t('stacks.plan.name', { name: prospect.plan.name })];
+    if (name !== undefined && isAway) return [words.t('why.title_not', { machine: name }), words.t('refusal.unreachable', { machine: name })];
+    if (name !== undefined && prospect) return [words.t('why.title_not', { machine: name }), words.t('stacks.held.for', { template })];
+    if (!isHopeless) return [template, words.t('drag.asking')];
+    return [words.t('why.title_none'), first ? words.t('stacks.held.none', { template, machine: machineNamer(words).within(first) }) : words.t('stacks.start.nobody')];
+  };
+  const [title, line] = heading();
+  return (
+    <section className={styles.panel} aria-label={words.t('why.region')}>
+      <header>
+        <h2>{title}</h2>
+        <p>{line}</p>
+      </header>
+      {prospect && <Answer template={lifted.template} prospect={prospect} isHeld />}
+    </section>
+  );
+}

@@ -1,0 +1,119 @@
+import type {
+  ApiError,
+  Instance,
+  PlacedInstance,
+  PlannedMember,
+  PoolMachine,
+  PoolPicture,
+  Role,
+  RoleTemplate,
+  ServiceState,
+  StackPlan,
+  StackTemplate,
+} from '../../api/generated/contract';
+
+const ROLE = { image: 'debian-13', vcpus: 2, disk_mib: 10_240, script: '' } as const;
+
+export const POSTGRESQL: StackTemplate = {
+  version: 1,
+  name: 'postgresql',
+  title: 'PostgreSQL',
+  roles: [
+    { ...ROLE, name: 'etcd', members: 3, vcpus: 1, memory_mib: 512, disk_mib: 4096, keeps_data: true, member_port: 2379 },
+    {
+      ...ROLE,
+      name: 'db',
+      members: 2,
+      after: ['etcd'],
+      memory_mib: 1024,
+      keeps_data: true,
+      port: 5432,
+      member_port: 5432,
+      primary_path: '/primary',
+      secrets: ['password', 'replication'],
+    },
+  ],
+};
+
+export const SPARK: StackTemplate = {
+  version: 1,
+  name: 'spark',
+  title: 'Spark',
+  roles: [
+    { ...ROLE, name: 'master', members: 1, memory_mib: 1024, keeps_data: true, port: 8080, member_port: 8080, check_path: '/' },
+    { ...ROLE, name: 'worker', members: 1, members_if_room: 12, after: ['master'], memory_mib: 2048, member_port: 8081 },
+  ],
+};
+
+export const STACK_TEMPLATES: readonly StackTemplate[] = [POSTGRESQL, SPARK];
+
+/** The machines that hear of what one is asked. */
+export function circleOf(picture: PoolPicture, machine: string): readonly PoolMachine[] {
+  const isLinked = picture.machines.some(({ id, host }) => id === machine && host?.links);
+  return picture.machines.filter(({ id, host, link }) => link.state === 'connected' && (isLinked ? host?.links : id === machine));
+}
+
+/** The rules of `host-runner/src/services/stacks`, as far as a picture needs them: members of a role apart, then where most memory is free. */
+export function stackPlanOf(picture: PoolPicture, machine: string, template: StackTemplate): StackPlan | ApiError {
+  const circle = circleOf(picture, machine);
+  if (circle[0]?.host?.network !== 'pool') return { code: 'no_network', message: 'instances have no addresses on this machine', details: { why: 'stack' } };
+  const taken = new Set(circle.flatMap(({ host }) => host?.services ?? []).map(({ role }) => role?.stack));
+  let name = template.name;
+  for (let number = 2; taken.has(name); number += 1) name = `${template.name}${String(number)}`;
+  const rooms = circle.map(({ host, usage }) => ({ host: host?.id ?? '', free: usage?.memory_free_mib ?? 0 }));
+  const members: PlannedMember[] = [];
+  for (const { name: role, members: needed, members_if_room: most = 0, memory_mib } of template.roles) {
+    const siblings = (host: string) => members.filter((one) => one.role === role && one.machine === host).length;
+    for (let number = 1; number <= Math.max(needed, most); number += 1) {
+      const member = `${name}-${role}-${String(number)}`;
+      const [room] = rooms.filter(({ free }) => free >= memory_mib).sort((one, other) => siblings(one.host) - siblings(other.host) || other.free - one.free);
+      if (room) {
+        room.free -= memory_mib;
+        members.push({ role, name: member, memory_mib, machine: room.host });
+      } else if (number <= needed) {
+        const details = { name: member, needed_mib: memory_mib, free_mib: Math.max(...rooms.map(({ free }) => free)) };
+        return { code: 'insufficient_memory', message: `no machine can take ${member}`, details };
+      }
+    }
+  }
+  return { name, is_unchanged: false, members, ends: [] };
+}
+
+/** A role's service without a member, so that it waits for those before it. */
+export function serviceOf(stack: string, role: RoleTemplate, count = role.members): ServiceState {
+  const { name, after = [], port, keeps_data = false } = role;
+  return {
+    id: `service-${stack}-${name}`,
+    name: `${stack}-${name}`,
+    ...(port !== undefined && { port }),
+    keeps_data,
+    role: { stack, name, after, waits_for: after, has_secrets: role.secrets !== undefined },
+    is_http: role.check_path !== undefined,
+    scale: { members_min: count, members_max: count },
+    members: [],
+  };
+}
+
+/** An instance as a member of a service. */
+export function memberOf({ id, name, role, keeps_data = false }: ServiceState, instance: Instance): Instance {
+  const placement = { group: role?.stack ?? name, affinities: [], priority: 0, mobility: 'live' as const, hint: null, pin: null, service: id, keeps_data };
+  return { ...instance, spec: { ...instance.spec, disks: [{ size_mib: 10_240 }], placement } };
+}
+
+/** Machines that tell of other services than before. */
+export function withServices(machines: readonly PoolMachine[], change: (services: ServiceState[]) => ServiceState[]): PoolMachine[] {
+  return machines.map((machine) => ({ ...machine, host: machine.host && { ...machine.host, services: change(machine.host.services ?? []) } }));
+}
+
+/** The ids of a stack's members. */
+export function membersOfStack(instances: readonly PlacedInstance[], stack: string): string[] {
+  return instances.filter(({ instance }) => instance.spec.placement?.service?.startsWith(`service-${stack}-`)).map(({ instance }) => instance.id);
+}
+
+/** The roles of a stack of PostgreSQL, with their passwords. */
+export function secretsOf(stack: string): Role[] {
+  return [
+    { stack, name: 'etcd', after: [], secrets: {}, template_digest: '' },
+    { stack, name: 'db', after: ['etcd'], secrets: { password: 'k7mpx3rq9tdw4hzn8bvc2fjs', replication: 'w2gd8nq5xt3kr7mzp9hc4vbe' }, template_digest: '' },
+  ];
+}

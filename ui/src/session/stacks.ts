@@ -1,0 +1,126 @@
+import { create, type StoreApi, type UseBoundStore } from 'zustand';
+
+import type { StackPlan, StackTemplate } from '../api/generated/contract';
+import { machineOfHost } from '../domain/moves';
+import { circlesOf, type Prospect, refusalOfStack, type Survey, surveyOf } from '../domain/stacks';
+import { uuidV7 } from '../domain/uuid';
+import { CommandRefused, type Platform } from '../platform';
+import type { DragStore, Landing } from './drag';
+import { tellRefusal } from './instances';
+import type { PoolStore } from './pool';
+import type { ToastStore } from './toasts';
+import type { Trial } from './trial';
+import type { ViewStore } from './view';
+
+export interface StacksState {
+  /** The templates that are ready for use. */
+  readonly templates: readonly StackTemplate[];
+  /** The name of the stack that was started here last, until it has been brought into sight. */
+  readonly fresh: string | undefined;
+}
+
+/** New stacks; drags and the dialog both end here. */
+export interface Stacks {
+  readonly store: UseBoundStore<StoreApi<StacksState>>;
+  readonly reread: () => Promise<void>;
+  /** Asks the pool what would come of a template. `hear` is told with each answer; those from `before` count until there are new ones. */
+  readonly survey: (template: StackTemplate, hear: (survey: Survey) => void, before?: Survey) => Promise<void>;
+  /** Starts one by way of a machine, unless that has said no; false when it was refused, which has then been said. */
+  readonly start: (template: StackTemplate, machine: string, prospect: Prospect | undefined) => Promise<boolean>;
+}
+
+/** How long a start can be taken back with one press. */
+const REGRET_MS = 15_000;
+
+interface Needs {
+  readonly platform: Pick<Platform, 'call'>;
+  readonly pool: PoolStore;
+  readonly drag: DragStore;
+  readonly toasts: ToastStore;
+  readonly view: ViewStore;
+  readonly trial: Pick<Trial, 'store'>;
+}
+
+export function stackKeeper({ platform, pool, drag, toasts, view, trial }: Needs): Stacks {
+  const store = create<StacksState>(() => ({ templates: [], fresh: undefined }));
+  const { show, dismiss } = toasts.getState();
+
+  const prospectOf = async (asked: Promise<StackPlan>): Promise<Prospect> => {
+    try {
+      return { kind: 'fits', plan: await asked };
+    } catch (thrown) {
+      if (!(thrown instanceof CommandRefused)) throw thrown;
+      return { kind: 'refused', error: refusalOfStack(thrown.error), requestId: thrown.requestId };
+    }
+  };
+
+  const undo = async (machine: string, name: string) => {
+    try {
+      await platform.call('stack_end', { machine, stack: name });
+      show({ kind: 'said', message: { key: 'stacks.ended', values: { name } } });
+    } catch (thrown) {
+      tellRefusal(toasts, thrown);
+    }
+  };
+
+  /** The water stays hatched where the members are to go, until the machine has said yes or no. */
+  const land = async (template: StackTemplate, machine: string, plan: StackPlan | undefined) => {
+    const landings = (plan?.members ?? []).map(
+      ({ name, memory_mib: memoryMib, machine: host }): Landing => ({ id: uuidV7(), machine: machineOfHost(pool.getState().pool, host)?.id ?? '', name, memoryMib }),
+    );
+    drag.setState((state) => ({ landings: [...state.landings, ...landings] }));
+    try {
+      return await prospectOf(platform.call('stack_start', { machine, template }));
+    } finally {
+      drag.setState((state) => ({ landings: state.landings.filter((one) => !landings.includes(one)) }));
+    }
+  };
+
+  return {
+    store,
+    reread: async () => {
+      try {
+        store.setState({ templates: await platform.call('stack_templates', {}) });
+      } catch {
+        // They come from where the shelf's other templates do, and the shelf says when those cannot be read.
+      }
+    },
+    survey: async (template, hear, before) => {
+      const circles = circlesOf(pool.getState().pool);
+      const answering = new Set(circles.flat().map(({ id }) => id));
+      const prospects = new Map([...(before?.prospects ?? [])].filter(([id]) => answering.has(id)));
+      const tell = () => hear(surveyOf(circles, new Map(prospects)));
+      tell();
+      await Promise.all(
+        circles.map(async (circle) => {
+          const prospect = await prospectOf(platform.call('stack_plan', { machine: circle[0].id, template }));
+          for (const { id } of circle) prospects.set(id, prospect);
+          tell();
+        }),
+      );
+    },
+    start: async (template, machine, prospect) => {
+      if (trial.store.getState().on) {
+        show({ kind: 'refused', title: { key: 'trial.no_start' }, reasons: [{ key: 'stacks.no_start' }] });
+        return false;
+      }
+      const outcome = prospect?.kind === 'refused' ? prospect : await land(template, machine, prospect?.plan);
+      if (outcome.kind === 'refused') {
+        show({ kind: 'error', error: outcome.error, machine: pool.getState().pool.machines.get(machine)?.name ?? null, requestId: outcome.requestId });
+        return false;
+      }
+      const { name, members } = outcome.plan;
+      const run = () => {
+        dismiss(toast);
+        void undo(machine, name);
+      };
+      const toast = show(
+        { kind: 'said', message: { key: 'stacks.begun', values: { name, count: members.length } } },
+        { ms: REGRET_MS, act: { label: { key: 'stacks.undo' }, run } },
+      );
+      store.setState({ fresh: name });
+      view.getState().follow({ kind: 'pool' });
+      return true;
+    },
+  };
+}
