@@ -220,10 +220,11 @@ impl Controller {
                 () = cancel.cancelled() => return,
                 () = self.look() => {}
             }
+            let has_work = self.list().iter().any(|plan| is_open(plan) || has_moving(plan));
             tokio::select! {
                 () = cancel.cancelled() => return,
                 () = self.wake.notified() => {}
-                () = tokio::time::sleep(LOOK) => {}
+                () = tokio::time::sleep(LOOK), if has_work => {}
             }
         }
     }

@@ -43,15 +43,17 @@ pub struct HostProbeSettings {
 }
 
 /// Looks at this machine.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub struct HostProbe {
     settings: HostProbeSettings,
+    pool: pool::PoolFile,
 }
 
 impl HostProbe {
     /// A probe that will look where `settings` say. Reads nothing yet.
     pub fn new(settings: HostProbeSettings) -> Self {
-        Self { settings }
+        let pool = pool::PoolFile::new(&settings.state_dir);
+        Self { settings, pool }
     }
 
     /// Everything about this machine; makes and keeps the host id at the first call.
@@ -148,7 +150,7 @@ impl HostProbe {
     /// # Errors
     /// It cannot be read, or made.
     pub fn pool(&self, known: &HostFacts) -> Result<PoolIdentity, HostError> {
-        pool::identity(&self.settings.state_dir, known.id, &known.hostname)
+        self.pool.identity(known.id, &known.hostname)
     }
 
     /// Keeps it.
@@ -156,11 +158,11 @@ impl HostProbe {
     /// # Errors
     /// It cannot be written down.
     pub fn set_pool(&self, pool: &PoolIdentity) -> Result<(), HostError> {
-        pool::write(&self.settings.state_dir, pool)
+        self.pool.write(pool)
     }
 
     fn place(&self, id: Uuid, hostname: &str) -> Option<PoolPlace> {
-        match pool::identity(&self.settings.state_dir, id, hostname) {
+        match self.pool.identity(id, hostname) {
             Ok(identity) => pool::place(&identity, id),
             Err(error) => {
                 tracing::debug!(%error, "the machine does not know its pool");

@@ -2,7 +2,9 @@
 
 use std::fs;
 use std::io::{self, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 use api::membership::Joining;
 use api::{ApiError, ErrorCode, PoolIdentity, PoolPlace, Timestamp};
@@ -20,8 +22,47 @@ const ROUTES: &str = "/proc/net/route";
 /// Second bytes of 10.0.0.0/8 that are in use in many places: home networks, Docker's swarm, Kubernetes, k3s.
 const COMMON: [u8; 10] = [0, 1, 2, 10, 42, 43, 88, 96, 100, 244];
 
-/// What is known, and made where there is nothing yet.
-pub(super) fn identity(state_dir: &Path, machine: Uuid, hostname: &str) -> Result<PoolIdentity, HostError> {
+/// The file, and what it held when it was read last: several parts of the agent ask for that each second.
+#[derive(Debug)]
+pub(super) struct PoolFile {
+    state_dir: PathBuf,
+    read: Mutex<Option<(Stamp, PoolIdentity)>>,
+}
+
+/// What tells a file from the same one after a change: its inode, its length, and when it was changed.
+type Stamp = (u64, u64, i64, i64);
+
+impl PoolFile {
+    /// That in this state folder.
+    pub(super) fn new(state_dir: &Path) -> Self {
+        Self {
+            state_dir: state_dir.to_owned(),
+            read: Mutex::default(),
+        }
+    }
+
+    /// What is known, and made where there is nothing yet. People may have removed or replaced the file.
+    pub(super) fn identity(&self, machine: Uuid, hostname: &str) -> Result<PoolIdentity, HostError> {
+        let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        let file = fs::metadata(path(&self.state_dir)).ok();
+        let stamp = file.map(|file| (file.ino(), file.len(), file.ctime(), file.ctime_nsec()));
+        if let Some((_, pool)) = read.as_ref().filter(|(known, _)| Some(*known) == stamp) {
+            return Ok(pool.clone());
+        }
+        let pool = identity(&self.state_dir, machine, hostname)?;
+        *read = stamp.map(|stamp| (stamp, pool.clone()));
+        Ok(pool)
+    }
+
+    /// Keeps what is known from now on.
+    pub(super) fn write(&self, pool: &PoolIdentity) -> Result<(), HostError> {
+        let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        *read = None;
+        write(&self.state_dir, pool)
+    }
+}
+
+fn identity(state_dir: &Path, machine: Uuid, hostname: &str) -> Result<PoolIdentity, HostError> {
     match read_text(&path(state_dir)) {
         Ok(text) => serde_json::from_str(&text).map_err(|_| HostError::Unreadable {
             path: path(state_dir),
@@ -95,7 +136,7 @@ pub(super) fn take(
     Ok(told.clone())
 }
 
-pub(super) fn write(state_dir: &Path, pool: &PoolIdentity) -> Result<(), HostError> {
+fn write(state_dir: &Path, pool: &PoolIdentity) -> Result<(), HostError> {
     let written = || {
         let mut staged = tempfile::NamedTempFile::new_in(state_dir)?;
         serde_json::to_writer_pretty(&mut staged, pool)?;
@@ -175,6 +216,22 @@ mod tests {
         eth0\t00000000\t0102000A\t0003\t0\t0\t0\t00000000\t0\t0\t0\n\
         tun0\t00004D0A\t00000000\t0001\t0\t0\t0\t0000FFFF\t0\t0\t0\n\
         tun0\t00054E0A\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0\n";
+
+    #[test]
+    fn what_was_read_is_not_told_again_once_the_file_is_another() {
+        let (folder, machine) = (tempfile::tempdir().unwrap(), Uuid::now_v7());
+        let file = PoolFile::new(folder.path());
+        let known = || file.identity(machine, "atlas").unwrap();
+        let first = known();
+        assert_eq!(known(), first);
+        let written = alone(machine, "atlas");
+        file.write(&written).unwrap();
+        assert_eq!(known(), written);
+        write(folder.path(), &first).unwrap();
+        assert_eq!(known(), first, "somebody has put the earlier one back");
+        fs::remove_file(path(folder.path())).unwrap();
+        assert_ne!(known().id, first.id);
+    }
 
     #[test]
     fn addresses_that_lead_elsewhere_are_left_alone() {

@@ -1,11 +1,13 @@
 //! Other programs' packet filters, as nftables shows them, and as the kernel's older filter is listed: which of them drop what guests send.
 
 use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
 
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::address::PORTS;
+use super::generation::generation;
 use super::{NetworkError, command};
 
 /// Where Docker leaves room for others' rules.
@@ -40,14 +42,27 @@ impl ClosedFilter {
     }
 }
 
+/// Those that nftables has shown last, with the generation of the kernel's filter then: asking it again takes a program for each table.
+static SHOWN: Mutex<Option<(u32, Vec<ClosedFilter>)>> = Mutex::new(None);
+
 /// All of them on this machine.
 pub async fn closed() -> Result<Vec<ClosedFilter>, NetworkError> {
-    Ok(tables().await?.iter().flat_map(Table::closed).collect())
+    let shown = || SHOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    let now = generation();
+    let known = shown().clone().filter(|(then, _)| Some(*then) == now);
+    let mut closed = match known {
+        Some((_, closed)) => closed,
+        None => nft_tables().await?.iter().flat_map(Table::closed).collect(),
+    };
+    *shown() = now.map(|now| (now, closed.clone()));
+    closed.extend(older_tables().await.iter().flat_map(Table::closed));
+    Ok(closed)
 }
 
 /// The programs that have rules for guests in Docker's room.
 pub async fn opened() -> Result<Vec<&'static str>, NetworkError> {
-    let tables = tables().await?;
+    let mut tables = nft_tables().await?;
+    tables.extend(older_tables().await);
     let has_ours = |table: &&Table| {
         let mut rules = table.rules.iter();
         rules.any(|rule| rule.chain == DOCKERS_ROOM && rule.names_ports)
@@ -59,7 +74,7 @@ pub async fn opened() -> Result<Vec<&'static str>, NetworkError> {
         .collect())
 }
 
-async fn tables() -> Result<Vec<Table>, NetworkError> {
+async fn nft_tables() -> Result<Vec<Table>, NetworkError> {
     let mut tables = Vec::new();
     for (family, name) in names(&command::run("nft", &["-j", "list", "tables"], "").await?)? {
         // The others never see a packet between two networks.
@@ -68,13 +83,18 @@ async fn tables() -> Result<Vec<Table>, NetworkError> {
             tables.push(Table::of_nft(format!("{family} {name}"), &listed)?);
         }
     }
+    Ok(tables)
+}
+
+async fn older_tables() -> Vec<Table> {
+    let mut tables = Vec::new();
     for (names, table, program) in OLDER_TABLES {
         let has_older = std::fs::read_to_string(names).is_ok_and(|names| names.contains("filter"));
         if has_older && let Ok(rules) = command::run(program, &["-S"], "").await {
             tables.push(Table::of_iptables(table, program, &rules));
         }
     }
-    Ok(tables)
+    tables
 }
 
 /// A table, whichever program has listed it.

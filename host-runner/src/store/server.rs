@@ -34,7 +34,11 @@ const DATA: &str = "data";
 /// With whom it began, in its own folder: it asks that once, and is told the same for ever, as anything else would have it start anew.
 const BEGAN: &str = "began";
 /// What it is told by its environment: a version that knows one of these no more passes it over, where it would refuse an argument.
-const SETTINGS: [(&str, &str); 4] = [
+const SETTINGS: [(&str, &str); 6] = [
+    // It has next to nothing to do, and spends a third of its time on waking up: threads that look for work, and a look at what is to be written
+    // ten times a second. What it has agreed to is in its log at once all the same.
+    ("GOMAXPROCS", "1"),
+    ("ETCD_BACKEND_BATCH_INTERVAL", "2s"),
     // Else a machine that comes back unseats a healthy leader. Usual from 3.5 on.
     ("ETCD_PRE_VOTE", "true"),
     ("ETCD_LOGGER", "zap"),
