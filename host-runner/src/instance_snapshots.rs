@@ -123,6 +123,7 @@ impl Instances {
         let sealed = taken(&held, snapshot)?.to_vec();
         let mut spec = held.spec;
         spec.name = body.name;
+        spec.placement.leave_service();
         for port in &mut spec.ports {
             port.host = None;
         }

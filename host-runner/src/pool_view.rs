@@ -123,6 +123,7 @@ pub fn inventory(snapshots: &[Snapshot], willing: impl Fn(&Snapshot) -> bool) ->
             } else {
                 MachineState::Ready
             },
+            site: site(said).map(str::to_owned),
             ..seen
         }
     });
@@ -137,6 +138,10 @@ pub fn inventory(snapshots: &[Snapshot], willing: impl Fn(&Snapshot) -> bool) ->
         machines: machines.collect(),
         instances: instances.collect(),
     }
+}
+
+fn site(said: &Snapshot) -> Option<&str> {
+    said.host.pool.as_ref()?.site.as_deref()
 }
 
 fn hosts(snapshots: &[Snapshot]) -> BTreeMap<Uuid, Uuid> {
@@ -195,6 +200,22 @@ impl<'a> Placer<'a> {
                 })
             }
         }
+    }
+
+    /// How many of these instances are at each site that the pool has.
+    pub fn count_by_site(&self, instances: &[Uuid]) -> BTreeMap<&'a str, usize> {
+        let machine_of = |id: &Uuid| {
+            let machine = self.pool.instance(self.pool.instance_of_id(*id)?).machine?;
+            Some(self.pool.machine(machine).id)
+        };
+        let mut counts = BTreeMap::new();
+        for said in self.snapshots {
+            if let Some(site) = site(said) {
+                let there = instances.iter().filter(|id| machine_of(id) == Some(said.host.id));
+                *counts.entry(site).or_default() += there.count();
+            }
+        }
+        counts
     }
 
     /// Counts an instance as being on a machine from here on.

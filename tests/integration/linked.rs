@@ -65,3 +65,24 @@ pub fn answers(scene: &Scene, address: &str) -> bool {
     let ping = scene.there("busybox", &["ping", "-c", "1", "-W", "2", address]);
     ping.contains(" 0% packet loss")
 }
+
+/// Says where linked machines stand, and waits until each knows it of all.
+pub async fn stand_at(sites: &[(&Scene, &str)]) {
+    for (scene, site) in sites {
+        let pool = scene.client.pool(&scene.context).await.expect("a pool");
+        let mut member = pool.member(scene.facts().await.id).expect("in it").clone();
+        (member.site, member.generation) = (Some((*site).to_owned()), member.generation + 1);
+        let taken = scene
+            .client
+            .join_pool(&scene.context, pool.changed(member))
+            .await;
+        taken.expect("taken");
+    }
+    for (scene, _) in sites {
+        let known = wait_until_async("the machine knows where all stand", FOUND, async || {
+            let pool = scene.client.pool(&scene.context).await.ok()?;
+            pool.present().all(|member| member.site.is_some()).then_some(())
+        });
+        known.await.expect("it does");
+    }
+}

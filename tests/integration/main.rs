@@ -35,6 +35,7 @@ mod ssh_keys;
 mod ssh_link;
 mod ssh_login;
 mod ssh_questions;
+mod stacks;
 mod stack_scripts;
 mod systemd_machine;
 mod whole_pool;

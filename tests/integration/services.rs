@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use api::{
-    InstanceSpec, Mib, ServiceChangeReason, ServiceMember, ServiceScale, ServiceSpec, ServiceState,
-    SetService, SetUpkeep, StopInstance,
+    InstanceSpec, Mib, ServiceChangeReason, ServiceMember, ServiceScale, ServiceSites, ServiceSpec,
+    ServiceState, SetService, SetUpkeep, StopInstance,
 };
 use support::{run, wait_until_async};
 use uuid::Uuid;
 
-use crate::linked::{link, until_it_hears};
+use crate::linked::{link, stand_at, until_it_hears};
 use crate::pool_scene::{BOOT_DEADLINE, SOON, Scene};
 
 const PORT: u16 = 8080;
@@ -99,6 +99,8 @@ async fn members_share_their_work_on_two_machines_and_one_that_is_lost_is_replac
     stays.await.expect("they do");
     assert_eq!(answers(&atlas).len(), 2, "others get the other one, too");
 
+    each_site_is_answered_by_its_own(&atlas, &borea, id).await;
+
     // One that is stopped is no member any more, and never missed.
     let lost = until([&borea, &atlas], id, "they answer", all_answer(2)).await;
     let here = borea.facts().await.id;
@@ -142,6 +144,35 @@ async fn members_share_their_work_on_two_machines_and_one_that_is_lost_is_replac
     });
     gone.await
         .unwrap_or_else(|err| panic!("{err}\n{}", atlas.agent.log()));
+}
+
+/// The two machines come to stand at two sites, and the nearer member is to have the work.
+async fn each_site_is_answered_by_its_own(atlas: &Scene, borea: &Scene, id: Uuid) {
+    stand_at(&[(atlas, "office"), (borea, "cellar")]).await;
+    let mut near = web(3, scale(2), "tiny-linux", Mib(128));
+    near.spec.sites = ServiceSites {
+        spread: true,
+        nearest_first: true,
+    };
+    let set = atlas.client.set_service(&atlas.context, id, &near).await;
+    set.expect("it changes");
+    for [scene, other] in [[atlas, borea], [borea, atlas]] {
+        let (seen, here) = (
+            until([scene, other], id, "both answer", all_answer(2)).await,
+            scene.facts().await.id,
+        );
+        let own = seen.members.iter().find(|member| member.machine == here);
+        let own = format!("<h1>{}</h1>", own.expect("one is here").name);
+        let is_near = wait_until_async("the nearer one has all the work", SOON, async || {
+            answers(scene)
+                .iter()
+                .all(|page| page.contains(&own))
+                .then_some(())
+        });
+        is_near
+            .await
+            .unwrap_or_else(|err| panic!("{err}\n{}", scene.agent.log()));
+    }
 }
 
 /// Has the pool keep an address, and cuts the machine off that has it.

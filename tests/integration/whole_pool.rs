@@ -17,7 +17,7 @@ use crate::linked::{FOUND, link, until_it_hears};
 use crate::pool_scene::{BOOT_DEADLINE, SOON, Scene};
 
 /// What a machine's interface answers: the status and the body.
-fn ask(scene: &Scene, token: Option<&str>, method: &str, path: &str, body: &str) -> (u16, String) {
+pub fn ask(scene: &Scene, token: Option<&str>, method: &str, path: &str, body: &str) -> (u16, String) {
     let mut curl = Command::new("curl");
     curl.args([
         "-s",
@@ -41,7 +41,8 @@ fn ask(scene: &Scene, token: Option<&str>, method: &str, path: &str, body: &str)
     (status.parse().expect("a number"), body.to_owned())
 }
 
-async fn token(scene: &Scene, rights: &[TokenRight], groups: &[&str]) -> CreatedToken {
+/// A token for these groups; for all where there are none.
+pub async fn token(scene: &Scene, rights: &[TokenRight], groups: &[&str]) -> CreatedToken {
     let asked = CreateToken {
         name: "nightly tests".to_owned(),
         rights: rights.to_vec(),

@@ -152,6 +152,12 @@ fn check_asking(spec: &ServiceSpec) -> Result<(), ServiceError> {
             "a service that sleeps has a port, and neither check_port nor primary_path",
         );
     }
+    if spec.sites.nearest_first && (spec.scale.members_min == 0 || spec.primary_path.is_some()) {
+        return unfit(
+            "sites",
+            "nearest_first is for a service that does not sleep, and has no primary",
+        );
+    }
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! The ports of this machine, and who is behind each: what the balancer is to serve.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
@@ -85,6 +85,8 @@ pub struct Server {
     pub place: SocketAddr,
     /// Where it is asked whether it answers.
     pub asked_at: SocketAddr,
+    /// Whether it gets work only while none answers that is nearer.
+    pub is_far: bool,
 }
 
 impl Server {
@@ -94,6 +96,7 @@ impl Server {
             id,
             place,
             asked_at: place,
+            is_far: false,
         }
     }
 }
@@ -109,8 +112,8 @@ impl Backend {
         }
     }
 
-    /// That of a service, with those of all `members` that are its own and have started.
-    pub fn of_service(Service { id, spec, .. }: &Service, members: &[Known]) -> Self {
+    /// That of a service, with those of all `members` that are its own and have started. `far` are the machines at other sites.
+    pub fn of_service(Service { id, spec, .. }: &Service, members: &[Known], far: &BTreeSet<Uuid>) -> Self {
         let place = |known: &Known, port: u16| match known.address {
             Some(address) => Some(SocketAddr::new(address, port)),
             None => Some(SocketAddr::from((
@@ -123,6 +126,7 @@ impl Backend {
                 id: known.instance,
                 place: place(known, spec.member_port)?,
                 asked_at: place(known, spec.check_port.unwrap_or(spec.member_port))?,
+                is_far: spec.sites.nearest_first && far.contains(&known.machine),
             })
         };
         let own = members.iter().filter(|known| known.service == *id);

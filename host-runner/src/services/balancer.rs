@@ -376,8 +376,15 @@ fn tell_backend(text: &mut String, backend: &Backend) {
     if backend.primary_path.is_some() && !backend.is_http {
         text.push_str("  timeout server 24h\n  option srvtcpka\n");
     }
+    if members.iter().any(|member| member.is_far) {
+        // Else the first of them would have all the work.
+        text.push_str("  option allbackups\n");
+    }
     for member in members {
         text.push_str(&server(member));
+        if member.is_far {
+            text.push_str(" backup");
+        }
         if backend.is_sticky && backend.is_http {
             let _ = write!(text, " cookie {}", member.id);
         }

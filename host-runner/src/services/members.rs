@@ -395,10 +395,17 @@ impl Services {
         now: Duration,
     ) -> Result<(), ApiError> {
         let siblings: Vec<Uuid> = siblings.iter().map(|member| member.id).collect();
-        let (id, mut spec) = (Uuid::now_v7(), member_spec(service, name, &siblings));
+        let (id, mut spec) = (Uuid::now_v7(), member_spec(service, name));
         tell(&mut spec, service, &self.list());
         let willing = |said: &Snapshot| !minded.refused.contains_key(&said.host.id);
-        let machine = place(&mut Placer::new(snapshots, willing)?, id, &spec, "another member")?;
+        let mut placer = Placer::new(snapshots, willing)?;
+        let machine = place(
+            &mut placer,
+            &service.spec,
+            (id, &mut spec),
+            &siblings,
+            "another member",
+        )?;
         let member = CreateInstance {
             generation: 1,
             spec,

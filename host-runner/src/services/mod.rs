@@ -47,6 +47,8 @@ use crate::service_book::{ServiceBook, ServiceError, check};
 
 /// How often it is looked who answers.
 const LOOK: Duration = Duration::from_secs(1);
+/// How often it is looked whether the machine has become a door, or the pool has got an address, while there is nothing to serve.
+const LOOK_AT_REST: Duration = Duration::from_secs(3);
 
 /// The services of the pool, as this machine serves them.
 #[derive(Debug)]
@@ -228,10 +230,12 @@ impl Services {
                 () = cancel.cancelled() => return,
                 () = self.look(&mut quiet, &mut counts, born) => {}
             }
+            let facts = self.facts.now();
+            let rests = facts.services.is_empty() && facts.door.is_none() && facts.pool_address.is_none();
             tokio::select! {
                 () = cancel.cancelled() => return,
                 _ = changes.changed() => {}
-                () = tokio::time::sleep(LOOK) => {}
+                () = tokio::time::sleep(if rests { LOOK_AT_REST } else { LOOK }) => {}
             }
         }
     }
@@ -246,10 +250,10 @@ impl Services {
             self.facts.show_services(Vec::new());
             return;
         }
-        let members = self.members().await;
+        let (members, far) = (self.members().await, self.at_other_sites());
         let backends = services
             .iter()
-            .map(|service| Backend::of_service(service, &members));
+            .map(|service| Backend::of_service(service, &members, &far));
         let mut backends = self.admit(backends.collect()).await;
         self.find_primaries(&mut backends).await;
         backends.extend(doors.iter().cloned());
@@ -379,6 +383,16 @@ impl Services {
         for backend in backends {
             backend.primary = primaries.get(&backend.id).copied();
         }
+    }
+
+    /// The machines that stand elsewhere than this one. Those of which nobody has said where they stand are at one site.
+    fn at_other_sites(&self) -> BTreeSet<Uuid> {
+        let (facts, Ok(pool)) = (self.facts.now(), self.facts.pool()) else {
+            return BTreeSet::new();
+        };
+        let here = facts.pool.as_ref().and_then(|place| place.site.as_ref());
+        let elsewhere = pool.present().filter(|other| other.site.as_ref() != here);
+        elsewhere.map(|other| other.machine).collect()
     }
 
     /// All members, on this machine and on others.

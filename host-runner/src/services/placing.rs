@@ -1,5 +1,7 @@
 //! What a service's next member is, and where it goes. Pure.
 
+use std::collections::BTreeMap;
+
 use api::{
     Affinity, AffinityKind, AffinityTarget, ApiError, InstanceSpec, Placement, PortRequest, Service,
     ServiceSpec,
@@ -8,8 +10,8 @@ use uuid::Uuid;
 
 use crate::pool_view::Placer;
 
-/// A member as its service says, and far from the others, who are its `siblings`.
-pub fn member_spec(service: &Service, name: String, siblings: &[Uuid]) -> InstanceSpec {
+/// A member as its service says.
+pub fn member_spec(service: &Service, name: String) -> InstanceSpec {
     let spec = &service.spec;
     let mut member = spec.member.clone();
     // What somebody has noted about a server that it was made from is not about its members.
@@ -18,7 +20,6 @@ pub fn member_spec(service: &Service, name: String, siblings: &[Uuid]) -> Instan
     (placement.service, placement.revision) = (Some(service.id), service.revision);
     placement.keeps_data = spec.keeps_data;
     placement.group = Some(group_of(spec).to_owned());
-    placement.affinities = apart(spec, siblings);
     for guest in [spec.member_port].into_iter().chain(spec.check_port) {
         if !member.ports.iter().any(|port| port.guest == guest) {
             member.ports.push(PortRequest {
@@ -39,36 +40,192 @@ fn group_of(spec: &ServiceSpec) -> &str {
     spec.role.as_ref().map_or(&spec.name, |role| &role.stack)
 }
 
-fn apart(spec: &ServiceSpec, siblings: &[Uuid]) -> Vec<Affinity> {
-    let from = |target| Affinity {
+fn away_from(target: AffinityTarget) -> Affinity {
+    Affinity {
         kind: AffinityKind::Apart,
         target,
         hard: false,
-    };
-    if spec.role.is_none() {
-        let name = spec.name.clone();
-        return vec![from(AffinityTarget::Group { name })];
     }
-    // Its group has other roles, too, of which it may well be near.
-    let named = siblings.iter().zip(0..Placement::AFFINITIES.max);
-    named
-        .map(|(id, _)| from(AffinityTarget::Instance { id: *id }))
-        .collect()
 }
 
-/// Finds a member its machine. `what` people call it in a refusal.
+/// The wish to have a machine without another member.
+fn apart(spec: &ServiceSpec, siblings: &[Uuid]) -> Vec<Affinity> {
+    if spec.role.is_none() {
+        let name = spec.name.clone();
+        return vec![away_from(AffinityTarget::Group { name })];
+    }
+    // Its group has other roles, too, of which it may well be near.
+    let named = siblings.iter().map(|id| AffinityTarget::Instance { id: *id });
+    named.map(away_from).collect()
+}
+
+/// The wish to be at a site with the fewest members.
+fn spread(counts: &BTreeMap<&str, usize>) -> Vec<Affinity> {
+    let fewest = counts.values().min();
+    let fuller = counts.iter().filter(|(_, count)| Some(*count) > fewest);
+    let named = fuller.map(|(name, _)| AffinityTarget::Site {
+        name: (*name).to_owned(),
+    });
+    named.map(away_from).collect()
+}
+
+/// Finds a member its machine, and has it wish to stay far from the others, its `siblings`. `what` people call it in a refusal.
+///
+/// The planner weighs a wish against how even the pool is, which is not what keeps a service alive. So here each is a rule as long as a machine with room
+/// keeps it: first the member's own wishes, then its site, then a machine without the others.
 ///
 /// # Errors
 /// No machine can take it.
-pub fn place(placer: &mut Placer<'_>, id: Uuid, member: &InstanceSpec, what: &str) -> Result<Uuid, ApiError> {
-    // First where no other member is: what is even about a pool is not what keeps a service alive.
-    let mut alone = member.clone();
-    for affinity in &mut alone.placement.affinities {
-        affinity.hard = true;
+pub fn place(
+    placer: &mut Placer<'_>,
+    service: &ServiceSpec,
+    (id, member): (Uuid, &mut InstanceSpec),
+    siblings: &[Uuid],
+    what: &str,
+) -> Result<Uuid, ApiError> {
+    let own = member.placement.affinities.clone();
+    let most = usize::try_from(Placement::AFFINITIES.max).unwrap_or_default();
+    let mut apart = apart(service, siblings);
+    apart.truncate(most.saturating_sub(own.len()));
+    member.placement.affinities.extend(apart.iter().cloned());
+    let sites = if service.sites.spread {
+        spread(&placer.count_by_site(siblings))
+    } else {
+        Vec::new()
+    };
+    let (mut machine, mut ruled) = (placer.choose(member, what)?, member.clone());
+    for wishes in [own, sites, apart] {
+        let mut stricter = ruled.clone();
+        let rules = wishes.into_iter().map(|wish| Affinity { hard: true, ..wish });
+        stricter.placement.affinities.extend(rules);
+        if let Ok(better) = placer.choose(&stricter, what) {
+            (machine, ruled) = (better, stricter);
+        }
     }
-    let machine = placer
-        .choose(&alone, what)
-        .or_else(|_| placer.choose(member, what))?;
     placer.seat(id, member, machine);
     Ok(machine)
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use api::{EventCursor, HostFacts, HostUsage, Mib, PoolPlace, ServiceScale, Snapshot};
+
+    use super::*;
+    use crate::admission::tests::facts;
+
+    /// An empty machine at a site, with so much memory for guests.
+    pub fn machine(site: &str, memory_mib: u32) -> Snapshot {
+        let (memory, disk) = (Mib(memory_mib), Mib(1_000_000));
+        let place = PoolPlace {
+            id: Uuid::nil(),
+            name: String::new(),
+            revision: String::new(),
+            number: 1,
+            site: Some(site.to_owned()),
+            doors: Vec::new(),
+            upkeep: None,
+            asleep: Vec::new(),
+        };
+        Snapshot {
+            host: HostFacts {
+                threads: 16,
+                memory_total_mib: memory,
+                memory_offered_mib: memory,
+                instance_overhead_mib: Mib::ZERO,
+                pool: Some(place),
+                ..facts()
+            },
+            usage: HostUsage {
+                sampled_at: crate::ledger::now(),
+                cpu_percent: 0.0,
+                memory_used_mib: Mib::ZERO,
+                memory_promised_mib: Mib::ZERO,
+                memory_free_mib: memory,
+                disk_total_mib: disk,
+                disk_promised_mib: Mib::ZERO,
+                disk_free_mib: disk,
+                disk_available_mib: Some(disk),
+                storages: Vec::new(),
+                uptime_s: 1,
+            },
+            images: Vec::new(),
+            catalogue: Vec::new(),
+            makes: vec!["debian-13".to_owned()],
+            downloads: Vec::new(),
+            plans: Vec::new(),
+            instances: Vec::new(),
+            cursor: EventCursor {
+                epoch: 0,
+                sequence: 0,
+            },
+        }
+    }
+
+    /// How many of so many members of 1 GiB each machine gets.
+    fn placed(
+        pool: &[Snapshot],
+        count: u32,
+        change: impl FnOnce(&mut ServiceSpec),
+    ) -> Result<Vec<usize>, ApiError> {
+        let example = InstanceSpec::new("web", "debian-13", 1, Mib(1024));
+        let mut spec = ServiceSpec::new("web", example, 80, ServiceScale::of(count, count));
+        change(&mut spec);
+        let service = Service::new(Uuid::now_v7(), 1, spec);
+        let (mut placer, mut siblings, mut machines) = (Placer::new(pool, |_| true)?, Vec::new(), Vec::new());
+        for number in 1..=count {
+            let (id, mut member) = (
+                Uuid::now_v7(),
+                member_spec(&service, service.spec.member_name(number)),
+            );
+            machines.push(place(
+                &mut placer,
+                &service.spec,
+                (id, &mut member),
+                &siblings,
+                "it",
+            )?);
+            siblings.push(id);
+        }
+        let count = |said: &Snapshot| machines.iter().filter(|id| **id == said.host.id).count();
+        Ok(pool.iter().map(count).collect())
+    }
+
+    #[test]
+    fn each_machine_has_one_member_before_any_has_two_however_large_it_is() {
+        let pool = [
+            machine("office", 64_000),
+            machine("office", 2_000),
+            machine("office", 2_000),
+        ];
+        assert_eq!(placed(&pool, 3, |_| {}).unwrap(), [1, 1, 1]);
+        assert_eq!(placed(&pool, 5, |_| {}).unwrap(), [3, 1, 1]);
+    }
+
+    #[test]
+    fn members_that_spread_over_sites_are_as_many_at_each_as_far_as_there_is_room() {
+        let pool = [
+            machine("office", 8_000),
+            machine("office", 8_000),
+            machine("office", 8_000),
+            machine("cellar", 2_100),
+        ];
+        let in_cellar = |count| placed(&pool, count, |spec| spec.sites.spread = true).unwrap()[3];
+        assert_eq!([2, 4, 6].map(in_cellar), [1, 2, 2]);
+    }
+
+    #[test]
+    fn a_site_that_members_avoid_gets_only_those_that_have_no_room_elsewhere_and_none_where_that_is_a_rule() {
+        let pool = [machine("office", 2_100), machine("rented", 64_000)];
+        let avoid = |hard| {
+            move |spec: &mut ServiceSpec| {
+                let wish = away_from(AffinityTarget::Site {
+                    name: "rented".to_owned(),
+                });
+                spec.member.placement.affinities = vec![Affinity { hard, ..wish }];
+            }
+        };
+        assert_eq!(placed(&pool, 2, avoid(false)).unwrap(), [2, 0]);
+        assert_eq!(placed(&pool, 3, avoid(false)).unwrap(), [2, 1]);
+        assert!(placed(&pool, 3, avoid(true)).is_err());
+    }
 }

@@ -80,7 +80,8 @@ pub use pool::{
 pub use service::{
     BUSY_HOURS_MAX, BusyHours, SERVICE_CPU_PERCENT, SERVICE_MEMBERS, SERVICE_REQUESTS_PER_S,
     SERVICE_SLEEPS_AFTER_S, SERVICE_SLEEPS_AFTER_S_DEFAULT, SERVICES_MAX, Service, ServiceChange,
-    ServiceChangeReason, ServiceMember, ServiceRevision, ServiceScale, ServiceSpec, ServiceState, SetService,
+    ServiceChangeReason, ServiceMember, ServiceRevision, ServiceScale, ServiceSites, ServiceSpec,
+    ServiceState, SetService,
 };
 pub use stack::{
     PlannedMember, ROLE_SECRETS_MAX, Role, RoleState, RoleTemplate, STACK_ROLES_MAX, STACK_TEMPLATE_VERSION,

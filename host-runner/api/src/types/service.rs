@@ -64,6 +64,11 @@ pub struct ServiceSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub certificate: Option<String>,
+    /// What it makes of the sites at which machines stand.
+    #[serde(default, skip_serializing_if = "ServiceSites::is_indifferent")]
+    #[ts(as = "Option<ServiceSites>", optional)]
+    #[schema(required = false)]
+    pub sites: ServiceSites,
     /// How many members there are.
     pub scale: ServiceScale,
     /// When there are more members than that.
@@ -71,7 +76,7 @@ pub struct ServiceSpec {
     #[ts(as = "Option<Vec<BusyHours>>", optional)]
     #[schema(required = false)]
     pub hours: Vec<BusyHours>,
-    /// What each member is. Its name and its group are the service's.
+    /// What each member is. Its name and its group are the service's; its affinities count before that members are apart, soft ones as long as there is room.
     pub member: InstanceSpec,
 }
 
@@ -89,6 +94,7 @@ impl ServiceSpec {
             role: None,
             sticky: false,
             certificate: None,
+            sites: ServiceSites::default(),
             scale,
             hours: Vec::new(),
             member,
@@ -103,6 +109,24 @@ impl ServiceSpec {
     /// What its member with this number is called, from 1.
     pub fn member_name(&self, number: u32) -> String {
         format!("{}-{number}", self.name)
+    }
+}
+
+/// What a service makes of the sites at which machines stand.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+#[serde(default)]
+pub struct ServiceSites {
+    /// Whether each new member goes to a site with the fewest, as far as there is room.
+    pub spread: bool,
+    /// Whether each machine gives work to members at other sites only while none at its own answers.
+    pub nearest_first: bool,
+}
+
+impl ServiceSites {
+    /// Whether all sites are the same to it.
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde hands it so")]
+    fn is_indifferent(&self) -> bool {
+        *self == Self::default()
     }
 }
 

@@ -162,8 +162,8 @@ fn find_room(
             };
             for number in numbers {
                 let (id, name) = (Uuid::now_v7(), service.spec.member_name(number));
-                let member = member_spec(service, name.clone(), siblings);
-                let machine = match place(&mut placer, id, &member, &name) {
+                let mut member = member_spec(service, name.clone());
+                let machine = match place(&mut placer, &service.spec, (id, &mut member), siblings, &name) {
                     Ok(machine) => machine,
                     Err(refusal) if is_needed => {
                         return Err(ServiceError::no_room(refusal.with("name", name)));
@@ -182,4 +182,60 @@ fn find_room(
         }
     }
     Ok(placed.into_iter().flat_map(|(_, members)| members).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use api::{ErrorCode, Mib, StackTemplate};
+
+    use super::template::tests::{ready, services};
+    use super::*;
+    use crate::services::placing::tests::machine;
+
+    /// The members that would be made, and how many each role is set to.
+    fn room(
+        template: &StackTemplate,
+        pool: &[Snapshot],
+    ) -> Result<(Vec<PlannedMember>, Vec<u32>), ServiceError> {
+        let mut new: Vec<_> = template.roles.iter().zip(services("shop", template)).collect();
+        let members = find_room(&mut new, pool)?;
+        let counts = new.iter().map(|(_, service)| service.spec.scale.members_min);
+        Ok((members, counts.collect()))
+    }
+
+    /// Three of 512 MiB, and after them two of 1 GiB.
+    fn template() -> StackTemplate {
+        let mut template = ready("postgresql");
+        (template.roles[0].memory_mib, template.roles[1].memory_mib) = (Mib(512), Mib(1024));
+        template
+    }
+
+    #[test]
+    fn no_two_members_of_a_role_share_a_machine_where_there_are_enough() {
+        let pool = [64_000, 4_000, 4_000].map(|memory| machine("office", memory));
+        let (members, counts) = room(&template(), &pool).unwrap();
+        let places: BTreeSet<_> = members.iter().map(|one| (&one.role, one.machine)).collect();
+        assert_eq!((places.len(), counts), (5, vec![3, 2]));
+    }
+
+    #[test]
+    fn a_role_that_takes_what_room_there_is_leaves_the_later_ones_theirs() {
+        let mut template = template();
+        template.roles[0].members_if_room = Some(50);
+        let (members, counts) = room(&template, &[machine("office", 5_200)]).unwrap();
+        assert_eq!(counts, [6, 2]);
+        assert_eq!([&members[5].name, &members[6].name], ["shop-etcd-6", "shop-db-1"]);
+    }
+
+    #[test]
+    fn a_stack_without_room_for_its_last_member_is_refused_with_the_numbers() {
+        let refusal = room(&template(), &[machine("office", 3_000)])
+            .unwrap_err()
+            .to_api();
+        assert_eq!(refusal.code, ErrorCode::InsufficientMemory);
+        assert!(
+            refusal.message.starts_with("no machine can take shop-db-2"),
+            "{refusal}"
+        );
+    }
 }

@@ -83,7 +83,7 @@ mod tests {
     use crate::services::state::state;
 
     fn told(service: &Service, all: &[Service]) -> Vec<String> {
-        let mut member = member_spec(service, service.spec.member_name(1), &[]);
+        let mut member = member_spec(service, service.spec.member_name(1));
         tell(&mut member, service, all);
         let script = member.first_boot.unwrap().user_data.unwrap();
         let lines = script

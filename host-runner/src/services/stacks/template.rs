@@ -98,6 +98,7 @@ pub fn spec(
         primary_path: role.primary_path.clone(),
         keeps_data: role.keeps_data,
         certificate: held.and_then(|held| held.certificate.clone()),
+        sites: held.map(|held| held.sites).unwrap_or_default(),
         role: Some(Role {
             stack: stack.to_owned(),
             name: role.name.clone(),
