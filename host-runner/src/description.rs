@@ -89,6 +89,16 @@ impl Description {
         self.intent.as_ref().is_some_and(|intent| intent.ran)
     }
 
+    /// The instance as it was when it was deleted to have `anew` in its place; `None` where it was deleted otherwise.
+    pub fn reset_to(self, anew: Uuid) -> Option<Record> {
+        let before = Self {
+            deleted_at: None,
+            ..self
+        }
+        .into_record();
+        before.filter(|before| before.intent.reset_to == Some(anew))
+    }
+
     /// How many power-ons were asked for.
     pub fn run(&self) -> u32 {
         self.intent.as_ref().map_or(0, |intent| intent.run)

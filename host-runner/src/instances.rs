@@ -95,10 +95,7 @@ impl Instances {
         caller: Login,
         beginnings: Option<(Uuid, Vec<Beginning>)>,
     ) -> Result<(Creation, Instance), InstanceError> {
-        // Whoever made it, and in whatever way, means one instance by it; these two mean none.
-        if id.is_nil() || id.is_max() {
-            return Err(InstanceError::BadId { given: id });
-        }
+        check_id(id)?;
         spec_rules::check_create(&body)?;
         let inputs = self.starts.inputs(&body.spec).await?;
         let added = self
@@ -140,7 +137,7 @@ impl Instances {
         Ok((creation, record.to_api()))
     }
 
-    fn stage_files(
+    pub(crate) fn stage_files(
         &self,
         id: Uuid,
         disks: NewDisks,
@@ -174,13 +171,7 @@ impl Instances {
         records: &Records,
         inputs: &AdmissionInputs,
     ) -> Result<Record, InstanceError> {
-        let generation = body.generation;
-        if self.registry.set_aside().iter().any(|row| row.uuid() == Some(id)) {
-            return Err(InstanceError::SetAside { id, generation });
-        }
-        if let Some(path) = self.files.stray(id) {
-            return Err(InstanceError::Stray { path, generation });
-        }
+        self.id_is_unused(id, body.generation)?;
         inputs.takes_new(&body.spec.name)?;
         inputs.has_storages_of(&body.spec)?;
         self.name_is_free(id, &body.spec.name, records)?;
@@ -189,11 +180,33 @@ impl Instances {
         } else {
             could_start(id, &body.spec, records, inputs)?;
         }
+        Ok(self.new_record(id, body, caller, records))
+    }
+
+    /// Whether nothing is left of another instance of an id that the ledger does not have.
+    pub(crate) fn id_is_unused(&self, id: Uuid, generation: u32) -> Result<(), InstanceError> {
+        if self.registry.set_aside().iter().any(|row| row.uuid() == Some(id)) {
+            return Err(InstanceError::SetAside { id, generation });
+        }
+        if let Some(path) = self.files.stray(id) {
+            return Err(InstanceError::Stray { path, generation });
+        }
+        Ok(())
+    }
+
+    /// An instance that has nothing yet but what it is meant to be.
+    pub(crate) fn new_record(
+        &self,
+        id: Uuid,
+        body: &CreateInstance,
+        caller: Login,
+        records: &Records,
+    ) -> Record {
         let mut intent = Intent::at_rest();
         if body.start {
             intent.power_on();
         }
-        Ok(Record {
+        Record {
             id,
             generation: body.generation,
             spec: body.spec.clone(),
@@ -211,7 +224,7 @@ impl Instances {
             hardware: BTreeMap::new(),
             snapshots: Vec::new(),
             live: Live::default(),
-        })
+        }
     }
 
     /// An address that no network card of this machine has.
@@ -402,14 +415,7 @@ impl Instances {
             if held.is_handed_over() && !held.intent.deleting {
                 return Err(InstanceError::Moves);
             }
-            let mut record = held.clone();
-            record.intent.deleting = true;
-            record.intent.ran |= held.intent.wanted_running;
-            record.intent.wanted_running = false;
-            record.status = Status {
-                state: RunState::Deleting,
-                failure: None,
-            };
+            let record = deleting(held);
             Ok((record != *held).then_some(record))
         })
         .await
@@ -594,6 +600,14 @@ impl Instances {
     }
 }
 
+/// Whoever made an id, and in whatever way, means one instance by it; two of them mean none.
+pub(crate) fn check_id(id: Uuid) -> Result<(), InstanceError> {
+    if id.is_nil() || id.is_max() {
+        return Err(InstanceError::BadId { given: id });
+    }
+    Ok(())
+}
+
 /// Snapshots, of which those go that were taken to be sent to another machine.
 fn without_sent(snapshots: &[HeldSnapshot]) -> Vec<HeldSnapshot> {
     let going = |held: &HeldSnapshot| HeldSnapshot {
@@ -617,6 +631,19 @@ fn keeps_disks(held: &InstanceSpec, spec: &InstanceSpec) -> bool {
         asked.size_mib >= held.size_mib && asked.storage == held.storage
     };
     held.disks.len() <= spec.disks.len() && pairs.all(keeps)
+}
+
+/// An instance whose removal is asked for.
+pub(crate) fn deleting(held: &Record) -> Record {
+    let mut record = held.clone();
+    record.intent.deleting = true;
+    record.intent.ran |= held.intent.wanted_running;
+    record.intent.wanted_running = false;
+    record.status = Status {
+        state: RunState::Deleting,
+        failure: None,
+    };
+    record
 }
 
 /// Asks for a power-on of an instance that may start.

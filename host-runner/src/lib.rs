@@ -31,6 +31,7 @@ mod http1;
 pub mod images;
 pub mod instance_error;
 pub mod instance_files;
+pub mod instance_reset;
 pub mod instance_snapshots;
 pub mod instance_storages;
 pub mod instances;

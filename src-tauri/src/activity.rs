@@ -28,7 +28,10 @@ pub fn observe(before: Option<&Instance>, after: &Instance) -> Vec<Observed> {
     let mut tell = |kind| observed.push(Observed::of(kind, after));
     let was = before.map(|instance| instance.state);
     if before.is_none() {
-        tell(ActivityKind::InstanceCreated);
+        tell(match after.reset_of {
+            Some(_) => ActivityKind::InstanceReset,
+            None => ActivityKind::InstanceCreated,
+        });
     }
     let started_before = before.and_then(|instance| instance.started_at);
     let is_other_run = after.started_at.is_some() && after.started_at != started_before;
@@ -78,15 +81,15 @@ pub fn observe_moved(now: &Instance) -> Observed {
     Observed::of(kind, now)
 }
 
-/// An instance is gone.
-pub fn observe_deleted(last: &Instance) -> Observed {
+/// An instance is gone. Of a reset the one in its place tells.
+pub fn observe_deleted(last: &Instance) -> Option<Observed> {
     let is_member = last.spec.placement.service.is_some();
     let kind = if is_member {
         ActivityKind::MemberLeft
     } else {
         ActivityKind::InstanceDeleted
     };
-    Observed::of(kind, last)
+    last.reset_to.is_none().then(|| Observed::of(kind, last))
 }
 
 impl Observed {
@@ -118,9 +121,15 @@ mod tests {
             "spec": {"name": "web-1", "image": "tiny-linux", "vcpus": 1, "memory_mib": 128},
         });
         let mut instance: Instance = serde_json::from_value(instance).expect("an instance");
-        assert_eq!(observe_deleted(&instance).kind, ActivityKind::InstanceDeleted);
+        assert_eq!(
+            observe_deleted(&instance).expect("told").kind,
+            ActivityKind::InstanceDeleted
+        );
         instance.spec.placement.service = Some(Uuid::from_u128(2));
-        assert_eq!(observe_deleted(&instance).kind, ActivityKind::MemberLeft);
+        assert_eq!(
+            observe_deleted(&instance).expect("told").kind,
+            ActivityKind::MemberLeft
+        );
     }
 
     #[test]

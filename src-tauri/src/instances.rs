@@ -275,12 +275,7 @@ async fn put(app: &App, context: &RequestContext, creation: &Creation) -> Result
     }
 }
 
-/// How long a new instance is waited for until it has its disks, and how often it is asked.
-const MADE_WITHIN: std::time::Duration = std::time::Duration::from_secs(120);
-const LOOK: std::time::Duration = std::time::Duration::from_millis(300);
-
-/// Deletes an instance and creates another one like it, on the same machine. What was published keeps its port, so that people find it, and a
-/// second copy is kept as before.
+/// Has a new instance take the place of one, on the same machine.
 async fn reset(
     app: &App,
     context: &RequestContext,
@@ -289,48 +284,34 @@ async fn reset(
 ) -> Result<Instance, AppError> {
     let client = app.machines().client(machine)?;
     let failed = |err| app.agent_error(machine, err);
-    let held = app.pool().read(|picture| picture.instance(instance).cloned());
-    let before = held.ok_or(AppError::UnknownInstance { id: instance })?.instance;
-    let mut spec = before.spec.clone();
-    // A newer agent gives them to the next of the name by itself. A number that is fixed would keep the instance from machines where that is taken.
-    let is_older = app
-        .pool()
-        .read(|picture| picture.machine(machine).is_some_and(|known| !known.keeps_deleted));
-    for port in spec.ports.iter_mut().filter(|_| is_older) {
-        let published = before
-            .ports
-            .iter()
-            .find(|published| published.guest == port.guest);
-        port.host = port.host.or(published.map(|published| published.host));
-    }
-    client.delete(context, instance).await.map_err(failed)?;
-    deleted::until_gone(app, instance).await;
     let id = Uuid::now_v7();
     app.recorder().expect(id, context.request_id());
-    let create = CreateInstance {
+    let anew = if client.keeps_deleted() {
+        client.reset(context, instance, id).await
+    } else {
+        // An older agent knows no reset, and has no addresses to keep.
+        let held = app.pool().read(|picture| picture.instance(instance).cloned());
+        let before = held.ok_or(AppError::UnknownInstance { id: instance })?.instance;
+        client.delete(context, instance).await.map_err(failed)?;
+        deleted::until_gone(app, instance).await;
+        client.create(context, id, &at_its_ports(before)).await
+    };
+    let anew = anew.map_err(failed)?;
+    app.show_created(machine, &anew).await;
+    Ok(anew)
+}
+
+/// Asks for an instance like this one, at the ports where people find it now.
+fn at_its_ports(Instance { mut spec, ports, .. }: Instance) -> CreateInstance {
+    for port in &mut spec.ports {
+        let published = ports.iter().find(|published| published.guest == port.guest);
+        port.host = port.host.or(published.map(|published| published.host));
+    }
+    CreateInstance {
         generation: 1,
         spec,
         start: true,
-    };
-    let created = client.create(context, id, &create).await.map_err(failed)?;
-    app.show_created(machine, &created).await;
-    if let Some(copy) = before.copy {
-        let keep = api::KeepCopy {
-            machine: copy.machine,
-            every_minutes: copy.every_minutes,
-            failover: copy.failover,
-        };
-        let has_disks = async {
-            let is_made = |seen: Instance| seen.state != api::RunState::Creating;
-            while !client.instance(context, id).await.is_ok_and(is_made) {
-                tokio::time::sleep(LOOK).await;
-            }
-        };
-        // One that has none by then refuses the copy, and says why.
-        let _late = tokio::time::timeout(MADE_WITHIN, has_disks).await;
-        return client.keep_copy(context, id, &keep).await.map_err(failed);
     }
-    Ok(created)
 }
 
 /// Does something to an instance; answers the instance as it is then, or nothing after a delete.

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use api::client::ClientError;
 use api::{
-    BackupPlace, Backups, DiskSpec, ErrorCode, FoundBackup, InstanceSpec, KeepBackups, Mib, RecoveryKey,
-    RestoreBackup, Timestamp,
+    BackupChoice, BackupPlace, Backups, DiskSpec, ErrorCode, FoundBackup, InstanceSpec, KeepBackups, Mib,
+    RecoveryKey, RestoreBackup, Timestamp,
 };
 use rustix::process::Signal;
 use support::{Place, wait_until_async};
@@ -166,6 +166,32 @@ async fn until_it_makes_way(scene: &Scene, server: Uuid) {
     });
     let leaves = leaves.await;
     leaves.unwrap_or_else(|err| panic!("{err}\n{}", scene.agent.log()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chosen_server_is_still_backed_up_after_a_reset() {
+    let (scene, shelf) = (Scene::new(), tempfile::tempdir().expect("a folder"));
+    let with_disk = |spec: &mut InstanceSpec| spec.disks = vec![DiskSpec::new(Mib(64))];
+    let (server, anew) = (scene.create_as("web-1", with_disk).await, Uuid::now_v7());
+    let key = (scene.client.recovery_key(&scene.context).await).expect("a key");
+    let keep = KeepBackups {
+        only: Some(BackupChoice {
+            instances: vec![server],
+            groups: Vec::new(),
+        }),
+        ..daily(shelf.path(), &key)
+    };
+    scene
+        .client
+        .keep_backups(&scene.context, &keep)
+        .await
+        .expect("kept");
+    scene
+        .client
+        .reset(&scene.context, server, anew)
+        .await
+        .expect("reset");
+    until_taken(&scene, anew, None).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

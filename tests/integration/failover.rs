@@ -123,16 +123,8 @@ async fn a_server_whose_machine_is_cut_off_ends_there_and_is_found_elsewhere_at_
         .ports[0]
         .pool;
     // It is reset, and keeps that.
-    borea
-        .client
-        .delete(&borea.context, first_wiki)
-        .await
-        .expect("it goes");
-    let gone = wait_until_async("it is gone", FOUND, async || {
-        borea.client.instance(&borea.context, first_wiki).await.err()
-    });
-    gone.await.expect("it is");
-    borea.create_for("wiki", None, true).await;
+    let reset = borea.client.reset(&borea.context, first_wiki, Uuid::now_v7());
+    reset.await.expect("it begins anew");
     let bookmarks = [("web-1", 80), ("wiki", wiki.expect("a port"))];
     until_opened(&office, &bookmarks).await;
     let address = atlas.until_ready(server).await.address;

@@ -324,6 +324,33 @@ async fn a_server_whose_machine_is_lost_starts_again_from_its_copy_and_is_never_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_server_that_is_reset_has_its_address_its_port_and_a_second_copy_as_before() {
+    let (atlas, borea) = two_machines().await;
+    let has_started = |seen: &Instance| seen.started_at.is_some();
+    // It leaves an address that would be given out first.
+    let early = atlas.create("early", None).await;
+    until(&atlas, early, "it starts", has_started).await;
+    let with_disk = |spec: &mut InstanceSpec| spec.disks = vec![DiskSpec::new(Mib(64))];
+    let server = atlas.create_as("web-1", with_disk).await;
+    let before = until(&atlas, server, "it starts", has_started).await;
+    atlas.client.delete(&atlas.context, early).await.expect("it goes");
+    keep_copy(&atlas, &borea, server).await;
+
+    let anew = Uuid::now_v7();
+    atlas
+        .client
+        .reset(&atlas.context, server, anew)
+        .await
+        .expect("reset");
+    let is_whole = |seen: &Instance| {
+        assert_eq!(seen.copy.as_ref().expect("a copy is kept").problem, None);
+        has_started(seen) && is_copied(seen)
+    };
+    let after = until(&atlas, anew, "it runs, and is copied", is_whole).await;
+    assert_eq!((after.address, after.ports), (before.address, before.ports));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_server_comes_back_with_the_second_copy_that_was_kept_of_it() {
     let (atlas, borea, server, _) = two_machines_and_a_server().await;
     keep_copy(&atlas, &borea, server).await;

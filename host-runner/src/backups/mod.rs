@@ -261,6 +261,18 @@ impl Backups {
         Ok(())
     }
 
+    /// Has the instance `anew` among the chosen ones in the place of `before`, where that is.
+    pub fn choose_as(&self, before: Uuid, anew: Uuid) {
+        if held(&self.settings).keep.is_none() {
+            return;
+        }
+        self.noted(|settings| {
+            let only = settings.keep.as_mut().and_then(|keep| keep.only.as_mut());
+            let chosen = only.into_iter().flat_map(|only| &mut only.instances);
+            chosen.filter(|id| **id == before).for_each(|id| *id = anew);
+        });
+    }
+
     /// A new recovery key, which is not kept here.
     pub fn new_key() -> RecoveryKey {
         key::make()

@@ -35,7 +35,7 @@ use std::time::{Duration, Instant};
 use api::client::{Client, RequestContext};
 use api::{
     ApiError, COPY_MINUTES_MAX, CopyLacks, CopyOffer, ErrorCode, Instance, InstanceHere, InstanceMove,
-    KeepCopy, MoveStep, PowerAction, Recovered, StartCopy, StopInstance, Timestamp,
+    KeepCopy, MoveStep, PowerAction, Recovered, RunState, StartCopy, StopInstance, Timestamp,
 };
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -416,13 +416,17 @@ impl Copies {
             self.carry(record.id).await;
         } else if let Some(machine) = record.asks_first(&self.held.boot_id) {
             self.ask(record, machine).await;
-        } else if let Some(order) = copy.filter(|order| self.is_due(record.id, order)) {
+        } else if let Some(order) = copy.filter(|order| self.is_due(record, order)) {
             self.copy(record, order.keep).await;
         }
     }
 
-    fn is_due(&self, id: Uuid, order: &CopyOrder) -> bool {
-        if let Some((_, last)) = self.failed().get(&id) {
+    fn is_due(&self, record: &Record, order: &CopyOrder) -> bool {
+        if record.status.state == RunState::Creating {
+            // It has no disks yet.
+            return false;
+        }
+        if let Some((_, last)) = self.failed().get(&record.id) {
             return last.elapsed() >= AGAIN;
         }
         let pause_ms = i64::from(order.keep.every_minutes) * 60_000;

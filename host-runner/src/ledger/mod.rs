@@ -20,8 +20,8 @@ use sqlx::{ConnectOptions as _, Connection as _};
 use uuid::Uuid;
 
 pub use record::{
-    Abilities, Arrival, CopyOrder, HeldSnapshot, Intent, Launch, Live, Login, Moving, Record, Status,
-    Successor, now,
+    Abilities, Arrival, CopyOrder, HeldSnapshot, Intent, Launch, Live, Login, Moving, Predecessor, Record,
+    Status, Successor, now,
 };
 pub use row::BadRow;
 

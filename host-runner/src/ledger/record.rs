@@ -71,6 +71,21 @@ pub struct Intent {
     /// Whether it was meant to run when it was deleted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ran: bool,
+    /// The instance that takes its place, where it is deleted because it is reset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reset_to: Option<Uuid>,
+    /// The instance whose place it has taken, where a reset has made it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reset_of: Option<Predecessor>,
+}
+
+/// An instance that was reset, as the one in its place knows it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Predecessor {
+    /// Its id.
+    pub id: Uuid,
+    /// The address that it had of the pool's.
+    pub address: Option<Ipv4Addr>,
 }
 
 /// A running guest that comes from another machine.
@@ -162,6 +177,8 @@ impl Intent {
             recovered: None,
             left_of: None,
             ran: false,
+            reset_to: None,
+            reset_of: None,
         }
     }
 
@@ -358,6 +375,14 @@ impl Record {
         self.launch.as_ref().is_some_and(|launch| !launch.ended)
     }
 
+    /// Its address of the pool's; until its first start, that of the instance whose place it has taken.
+    pub fn address(&self) -> Option<Ipv4Addr> {
+        match &self.launch {
+            Some(launch) => launch.address,
+            None => self.intent.reset_of?.address,
+        }
+    }
+
     /// The memory that is promised to it: all of it while it is meant to run and may, or while its guest may be alive, else none. One that was shut down to
     /// move has its place until another machine has it: it may have to come back.
     pub fn memory_promised(&self) -> Mib {
@@ -477,6 +502,8 @@ impl Record {
             moving,
             recovered: self.intent.recovered,
             left_of: self.intent.left_of.clone(),
+            reset_to: self.intent.reset_to,
+            reset_of: self.intent.reset_of.map(|before| before.id),
             snapshots: (self.snapshots.iter())
                 .filter(|snapshot| !snapshot.deleting && !snapshot.is_for_copy)
                 .map(|snapshot| snapshot.shown.clone())

@@ -273,19 +273,21 @@ impl PoolNetwork {
         }
         let has_ipv6 = has_ipv6() && others::lets_ipv6_through().await;
         let mut promised = self.promised();
+        if let Some(before) = record.intent.reset_of {
+            promised.remove(&before.id);
+        }
         let is_free = |address: &Ipv4Addr| {
             let mut given = promised.iter();
             !others.contains(address)
                 && !given.any(|(id, given)| *id != record.id && given == address)
                 && !port::has_guest(*address)
         };
-        let before = record.launch.as_ref().and_then(|launch| launch.address);
         // Who has come from another machine keeps that one's.
         let keeps = |address: Ipv4Addr| {
             let has_come = record.intent.moves > 0 || record.intent.arrival.is_some();
             range.has(address) || (has_come && range.is_of_pool(address))
         };
-        let address = before
+        let address = (record.address())
             .filter(|address| keeps(*address) && is_free(address))
             .or_else(|| range.addresses().find(is_free))?;
         promised.insert(record.id, address);
@@ -523,7 +525,5 @@ pub fn port_of(address: Ipv4Addr) -> String {
 
 fn addresses_of_others(id: Uuid, records: &Records) -> BTreeSet<Ipv4Addr> {
     let others = records.values().filter(|other| other.id != id);
-    others
-        .filter_map(|other| other.launch.as_ref()?.address)
-        .collect()
+    others.filter_map(Record::address).collect()
 }

@@ -122,6 +122,7 @@ fn action(method: &Method, route: &str) -> Option<AuditAction> {
         ("POST", "instances/{id}/start") => AuditAction::InstanceStart,
         ("POST", "instances/{id}/stop") => AuditAction::InstanceStop,
         ("POST", "instances/{id}/restart") => AuditAction::InstanceRestart,
+        ("POST", "instances/{id}/reset") => AuditAction::InstanceReset,
         ("GET", "instances/{id}/console") => AuditAction::ConsoleOpen,
         ("GET", "instances/{id}/screen") => AuditAction::ScreenOpen,
         ("GET", "instances/{id}/console-login") => AuditAction::ConsoleLogin,

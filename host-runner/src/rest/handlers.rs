@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::{
     ApiError, ChangeHost, ConsoleLogin, CreateInstance, DeletedInstance, ErrorCode, HostFacts, HostUsage,
-    Image, Instance, JoinPool, PoolIdentity, RestoreInstance, Snapshot, StopInstance,
+    Image, Instance, JoinPool, PoolIdentity, ResetInstance, RestoreInstance, Snapshot, StopInstance,
 };
 use axum::Extension;
 use axum::extract::State;
@@ -281,6 +281,33 @@ pub async fn create(
 )]
 pub async fn delete(State(api): State<Api>, InstanceId(id): InstanceId) -> Accepted {
     let work = |instances: Arc<Instances>| async move { instances.delete(id).await };
+    Ok((StatusCode::ACCEPTED, Answer(Box::pin(owned(&api, work)).await?)))
+}
+
+/// Deletes an instance, and starts a new one of its image in its place: with its name, addresses, ports, second copy and backups. Safe to repeat.
+#[utoipa::path(
+    post, path = "/v1/instances/{id}/reset",
+    params(("id" = uuid::Uuid, Path, description = "The instance's id")),
+    request_body = ResetInstance,
+    responses(
+        (status = 202, body = Instance, description = "The new one"),
+        (status = 404, body = ApiError),
+        (status = 409, body = ApiError, description = "The new one could not start, or the first is on its way out"),
+        (status = 412, body = ApiError, description = "Another instance has the new id"),
+    )
+)]
+pub async fn reset(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    InstanceId(id): InstanceId,
+    JsonBody(anew): JsonBody<ResetInstance>,
+) -> Accepted {
+    let (login, backups) = (caller.login().await, Arc::clone(&api.backups));
+    let work = |instances: Arc<Instances>| async move {
+        let instance = Box::pin(instances.reset(id, anew.id, login)).await?;
+        backups.choose_as(id, anew.id);
+        Ok(instance)
+    };
     Ok((StatusCode::ACCEPTED, Answer(Box::pin(owned(&api, work)).await?)))
 }
 

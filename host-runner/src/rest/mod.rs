@@ -182,6 +182,7 @@ fn endpoints() -> OpenApiRouter<Api> {
         .routes(routes!(handlers::start))
         .routes(routes!(handlers::stop))
         .routes(routes!(handlers::restart))
+        .routes(routes!(handlers::reset))
         .routes(routes!(console::open))
         .routes(routes!(screen::open))
         .routes(routes!(events::stream))

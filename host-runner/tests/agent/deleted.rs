@@ -1,10 +1,13 @@
 //! What was deleted can be brought back.
 
-use api::{ApiError, DeletedInstance, DiskSpec, ErrorCode, Instance, Mib, RunState};
+use api::{ApiError, DeletedInstance, DiskSpec, ErrorCode, Instance, LanNetwork, Mib, NetworkSpec, RunState};
+use host_runner::description::Description;
+use host_runner::mac_address::MacAddress;
 use hyper::{Method, StatusCode};
+use serde_json::json;
 use uuid::Uuid;
 
-use crate::support::{Agent, Options, tiny};
+use crate::support::{Agent, Answer, Options, SOON, eventually, tiny};
 
 const DELETED: &str = "/v1/deleted-instances";
 
@@ -78,4 +81,68 @@ async fn a_deleted_instance_is_kept_and_comes_back_with_its_disk_under_a_name_th
     assert_eq!(refused.code, ErrorCode::InstanceNotFound);
     delete(&agent, other).await;
     agent.assert_nothing_is_left().await;
+}
+
+async fn reset(agent: &Agent, id: Uuid, anew: Uuid) -> Answer {
+    agent.post(id, "reset", &json!({ "id": anew }).to_string()).await
+}
+
+fn macs(agent: &Agent, id: Uuid) -> Vec<MacAddress> {
+    let folder = agent.state_dir().join(format!("instances/{id}"));
+    Description::read(&folder).unwrap().macs
+}
+
+#[tokio::test]
+async fn a_reset_keeps_the_card_that_a_router_knows_and_what_was_on_the_disk_can_be_brought_back() {
+    let agent = Agent::start(Options::with_tiny()).await;
+    let (id, anew) = (Uuid::now_v7(), Uuid::now_v7());
+    let mut body = tiny("shop");
+    (body.start, body.spec.disks) = (false, vec![DiskSpec::new(Mib(4))]);
+    body.spec.networks.push(NetworkSpec {
+        lan: Some(LanNetwork::default()),
+        ..NetworkSpec::default()
+    });
+    agent
+        .create(id, &body)
+        .await
+        .expect::<Instance>(StatusCode::CREATED);
+    agent.until_state(id, RunState::Stopped).await;
+    let had = macs(&agent, id);
+    // A machine that takes nothing new still has those that it has.
+    let draining = agent
+        .call(Method::PATCH, "/v1/host", r#"{"draining": true}"#)
+        .await;
+    assert_eq!(draining.status, StatusCode::OK);
+
+    for _repeated in 0..2 {
+        let made: Instance = reset(&agent, id, anew).await.expect(StatusCode::ACCEPTED);
+        assert_eq!((made.id, made.reset_of, &made.spec), (anew, Some(id), &body.spec));
+    }
+    // This agent has no network for such a card.
+    agent.until_state(anew, RunState::Failed).await;
+    assert_eq!(macs(&agent, anew)[1], had[1]);
+
+    let restore = format!("{DELETED}/{id}/restore");
+    let back = agent.call(Method::POST, &restore, r#"{"name":"shop-2"}"#).await;
+    assert_eq!(back.expect::<Instance>(StatusCode::ACCEPTED).reset_to, None);
+    let now = eventually("it has another card there", SOON, async || {
+        Some(macs(&agent, id)).filter(|now| now[1] != had[1])
+    });
+    assert_eq!(now.await[0], had[0], "its system is set up for the first");
+}
+
+#[tokio::test]
+async fn a_reset_that_is_refused_deletes_nothing() {
+    let mut agent = Agent::start(Options::with_tiny()).await;
+    let (id, other) = (make(&agent, "shop").await, make(&agent, "wiki").await);
+    assert_eq!(
+        reset(&agent, id, other).await.status,
+        StatusCode::PRECONDITION_FAILED
+    );
+    agent.sigterm().await;
+    agent.offer_memory(64);
+    agent.launch().await;
+    let refused = reset(&agent, id, Uuid::now_v7()).await;
+    refused.refused(StatusCode::CONFLICT, ErrorCode::InsufficientMemory);
+    assert_eq!(agent.instance(id).await.state, RunState::Stopped);
 }

@@ -175,6 +175,8 @@ pub enum ActivityKind {
     InstanceStopped,
     /// An instance failed.
     InstanceFailed,
+    /// An instance has begun anew with its image.
+    InstanceReset,
     /// An instance was deleted.
     InstanceDeleted,
     /// A member of a service has gone, as that does not need it or has another in its place.

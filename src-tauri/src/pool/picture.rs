@@ -526,11 +526,17 @@ impl LivePicture {
 
         let mut observed = Vec::new();
         let kept: BTreeSet<Uuid> = snapshot.instances.iter().map(|instance| instance.id).collect();
+        let reset: BTreeSet<Uuid> = snapshot
+            .instances
+            .iter()
+            .filter_map(|anew| anew.reset_of)
+            .collect();
         for gone in self.instances_of(id) {
             if !kept.contains(&gone)
                 && let Some(placed) = self.drop_instance(gone)
+                && !reset.contains(&gone)
             {
-                observed.push(observe_deleted(&placed.instance));
+                observed.extend(observe_deleted(&placed.instance));
             }
         }
         for instance in snapshot.instances {
@@ -557,7 +563,7 @@ impl LivePicture {
                 let ours = self.is_on(gone, id);
                 let dropped = if ours { self.drop_instance(gone) } else { None };
                 dropped
-                    .map(|placed| observe_deleted(&placed.instance))
+                    .and_then(|placed| observe_deleted(&placed.instance))
                     .into_iter()
                     .collect()
             }

@@ -592,6 +592,8 @@ pub fn new_instance(id: Uuid, create: CreateInstance) -> Instance {
         moving: None,
         recovered: None,
         left_of: None,
+        reset_to: None,
+        reset_of: None,
         lan_address: None,
         usage: None,
         copied_percent: None,

@@ -7,7 +7,7 @@ use api::{
     CreateInstance, Event, EventBody, EventCursor, InstanceSpec, InstanceUsage, Mib, RunState, Snapshot,
     Timestamp,
 };
-use millpond::contract::{Link, PoolChange, PoolMachine, PoolPicture, WindowEvent};
+use millpond::contract::{ActivityKind, Link, PoolChange, PoolMachine, PoolPicture, WindowEvent};
 use millpond::pool::{EVENTS_WAITING_MAX, LivePicture, MEASURED_PER_PUSH, Pool, Subscription};
 use proptest::prelude::*;
 use uuid::Uuid;
@@ -387,4 +387,37 @@ async fn a_window_that_is_too_slow_is_told_to_read_again_and_goes_on_from_there(
         panic!("the change that came after")
     };
     assert_eq!(change.from, read.version);
+}
+
+#[test]
+fn a_reset_is_told_as_one_whether_it_was_watched_or_missed() {
+    let (id, first) = (Uuid::from_u128(1), instance(10, RunState::Stopped));
+    let anew = api::Instance {
+        reset_of: Some(first.id),
+        ..instance(11, RunState::Creating)
+    };
+    let going = api::Instance {
+        reset_to: Some(anew.id),
+        state: RunState::Deleting,
+        ..first.clone()
+    };
+    let with = |instance: &api::Instance| snapshot(1, vec![instance.clone()]);
+    for is_watched in [true, false] {
+        let mut picture = LivePicture::default();
+        picture.add_machine(machine(1));
+        let seen = picture.apply_snapshot(id, with(&first), connected(), now());
+        let mut observed = seen.expect("shown");
+        if is_watched {
+            let changed = EventBody::InstanceChanged {
+                instance: going.clone(),
+            };
+            for body in [changed, EventBody::InstanceDeleted { id: first.id }] {
+                observed.extend(picture.apply_event(id, event(body), now()));
+            }
+        }
+        let seen = picture.apply_snapshot(id, with(&anew), connected(), now());
+        observed.extend(seen.expect("shown"));
+        let told: Vec<_> = observed.iter().map(|one| (one.kind, one.instance_id)).collect();
+        assert_eq!(told, [(ActivityKind::InstanceReset, anew.id)]);
+    }
 }

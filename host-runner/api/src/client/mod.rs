@@ -70,8 +70,8 @@ use http::{Call, Http};
 
 use crate::{
     API_VERSION, CONSOLE_PROTOCOL, ChangeHost, ConsoleLogin, CreateInstance, DeletedInstance, DownloadImage,
-    ErrorCode, EventCursor, FilePiece, HostFacts, HostUsage, Image, ImageDownload, Instance, RestoreInstance,
-    SCREEN_PROTOCOL, Snapshot, StopInstance, contract_1,
+    ErrorCode, EventCursor, FilePiece, HostFacts, HostUsage, Image, ImageDownload, Instance, ResetInstance,
+    RestoreInstance, SCREEN_PROTOCOL, Snapshot, StopInstance, contract_1,
 };
 
 /// How long a call may take, from the wait for a connection to the last byte of the answer.
@@ -324,6 +324,25 @@ impl Client {
         let path = format!("/v1/instances/{id}");
         let call = send("delete an instance", Method::DELETE, path, None::<&()>)?;
         self.http.call(context, call).await.map(drop)
+    }
+
+    /// Has a new instance `anew` take the place of one, and answers that: `POST /v1/instances/{id}/reset`. For agents that
+    /// [keep deleted instances](Self::keeps_deleted).
+    ///
+    /// # Errors
+    /// Refused as a start is, where the new one could not start; then nothing has changed.
+    pub async fn reset(
+        &self,
+        context: &RequestContext,
+        id: Uuid,
+        anew: Uuid,
+    ) -> Result<Instance, ClientError> {
+        let (path, body) = (format!("/v1/instances/{id}/reset"), ResetInstance { id: anew });
+        self.json(
+            context,
+            send("reset an instance", Method::POST, path, Some(&body))?,
+        )
+        .await
     }
 
     /// Whether the agent keeps deleted instances for a while: from contract 2 on. False before its first answer.

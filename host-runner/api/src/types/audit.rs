@@ -16,6 +16,8 @@ pub enum AuditAction {
     InstanceStop,
     /// One was restarted.
     InstanceRestart,
+    /// One was reset.
+    InstanceReset,
     /// One was deleted.
     InstanceDelete,
     /// Somebody has opened a console.

@@ -641,11 +641,26 @@ pub struct Instance {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub left_of: Option<String>,
+    /// The instance that takes its place, where it is deleted because it is reset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub reset_to: Option<Uuid>,
+    /// The instance whose place it has taken, where a reset has made it on this machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub reset_of: Option<Uuid>,
     /// Moments that its disks can go back to, the first taken first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[ts(as = "Option<Vec<DiskSnapshot>>", optional)]
     #[schema(required = false)]
     pub snapshots: Vec<DiskSnapshot>,
+}
+
+/// Body of `POST /v1/instances/{id}/reset`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ResetInstance {
+    /// The id of the instance that takes its place, a UUID that the caller makes; the same one asks for the same reset.
+    pub id: Uuid,
 }
 
 /// A deleted instance that can be brought back.

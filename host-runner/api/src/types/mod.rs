@@ -59,7 +59,7 @@ pub use instance::{
     Autostart, ConsoleLogin, CreateInstance, DeletedInstance, DiskLimit, DiskSpec, EngineChoice,
     EngineRequest, Failure, FirstBoot, FirstBootProgress, GUEST_STATUS_CHARS_MAX, Instance, InstanceSpec,
     InstanceUsage, LanNetwork, NOTE_CHARS_MAX, NetworkLimit, NetworkSpec, PortRequest, Progress,
-    PublishedPort, RestoreInstance, RunState, StopInstance, StopMode,
+    PublishedPort, ResetInstance, RestoreInstance, RunState, StopInstance, StopMode,
 };
 pub use link::{
     HostLinks, LinkHost, LinkedMachine, Neighbour, Neighbours, NeighboursQuery, PeerState, PoolPort,

@@ -45,7 +45,7 @@ request_id: string | null, };
 /**
  * What an entry of the activity list is about.
  */
-export type ActivityKind = "machine_added" | "machine_removed" | "machine_connected" | "machine_unreachable" | "instance_created" | "instance_started" | "instance_ready" | "instance_stopped" | "instance_failed" | "instance_deleted" | "member_left" | "instance_moved" | "instance_recovered" | "snapshot_taken" | "command_refused";
+export type ActivityKind = "machine_added" | "machine_removed" | "machine_connected" | "machine_unreachable" | "instance_created" | "instance_started" | "instance_ready" | "instance_stopped" | "instance_failed" | "instance_reset" | "instance_deleted" | "member_left" | "instance_moved" | "instance_recovered" | "snapshot_taken" | "command_refused";
 
 /**
  * A page of the activity list.
@@ -211,7 +211,7 @@ details: { [key in string]: DetailValue }, };
 /**
  * What somebody has asked a machine for.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "host_change" | "door_open" | "door_close" | "host_power" | "host_link" | "host_unlink" | "notifications_set" | "notifications_test" | "notifications_read" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "service_set" | "service_scale" | "service_end" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "host_change" | "door_open" | "door_close" | "host_power" | "host_link" | "host_unlink" | "notifications_set" | "notifications_test" | "notifications_read" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "service_set" | "service_scale" | "service_end" | "unknown";
 
 /**
  * One line of a machine's audit log: who has asked for what.
@@ -2383,6 +2383,14 @@ recovered?: Recovered,
  * The name of the instance whose disks these were, where that has started again elsewhere and this is what was left of it here.
  */
 left_of?: string, 
+/**
+ * The instance that takes its place, where it is deleted because it is reset.
+ */
+reset_to?: string, 
+/**
+ * The instance whose place it has taken, where a reset has made it on this machine.
+ */
+reset_of?: string, 
 /**
  * Moments that its disks can go back to, the first taken first.
  */

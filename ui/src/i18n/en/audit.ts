@@ -10,6 +10,7 @@ export const audit = {
   'audit.instance_start': 'started {{subject}}',
   'audit.instance_stop': 'stopped {{subject}}',
   'audit.instance_restart': 'restarted {{subject}}',
+  'audit.instance_reset': 'reset {{subject}}',
   'audit.instance_delete': 'deleted {{subject}}',
   'audit.console_open': 'opened the console of {{subject}}',
   'audit.screen_open': 'opened the screen of {{subject}}',

@@ -101,7 +101,7 @@ export const instances = {
   'action.force_stop': 'Force stop',
   'action.restart': 'Restart',
   'action.reset': 'Reset',
-  'action.reset.title': 'Back to the start, as new; its name and ports stay',
+  'action.reset.title': 'Back to the start, as new; its name, addresses and ports stay',
   'action.delete': 'Delete',
   'action.start.title': 'Switch it on',
   'action.stop.title': 'Shut it down; after a minute it is switched off',

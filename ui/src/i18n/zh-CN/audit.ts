@@ -13,6 +13,7 @@ export const audit: InWords<typeof english> = {
   'audit.instance_start': '启动了 {{subject}}',
   'audit.instance_stop': '停止了 {{subject}}',
   'audit.instance_restart': '重启了 {{subject}}',
+  'audit.instance_reset': '重置了 {{subject}}',
   'audit.instance_delete': '删除了 {{subject}}',
   'audit.console_open': '打开了 {{subject}} 的控制台',
   'audit.screen_open': '打开了 {{subject}} 的屏幕',

@@ -104,7 +104,7 @@ export const instances: InWords<typeof english> = {
   'action.force_stop': '强制停止',
   'action.restart': '重启',
   'action.reset': '重置',
-  'action.reset.title': '恢复到初始状态：换新磁盘，名称和端口不变',
+  'action.reset.title': '恢复到初始状态：换新磁盘，名称、地址和端口不变',
   'action.delete': '删除',
   'action.start.title': '开机',
   'action.stop.title': '正常关机；一分钟后仍未关机则强制关闭',

@@ -44,7 +44,7 @@ export const list: InWords<typeof english> = {
   'several.reset.title_one': '重置 1 个实例？',
   'several.reset.title_other': '重置 {{count}} 个实例？',
   'several.reset.title_named': '重置{{machine}}上的 {{name}}？',
-  'several.reset.line': '实例会以全新的磁盘重新启动，名称和端口不变。现有内容（包括快照）在“最近删除”中保留 7 天。',
+  'several.reset.line': '实例会以全新的磁盘重新启动，名称、地址和端口不变。现有内容（包括快照）在“最近删除”中保留 7 天。',
   'several.reset.yes': '重置 {{count}} 个',
   'several.reset.done_one': '1 个实例已重新开始。',
   'several.reset.done_other': '{{count}} 个实例已重新开始。',

@@ -1,0 +1,129 @@
+//! A reset: an instance is deleted, and a new one of its image has all that people know it by.
+//!
+//! They are two, with an id each, as the first can be brought back beside the second.
+
+use std::time::Duration;
+
+use api::{CreateInstance, Instance};
+use uuid::Uuid;
+
+use crate::instances::{InstanceError, Instances, check_id, deleting, wrong_state};
+use crate::ledger::{CopyOrder, Login, Predecessor, Record};
+use crate::registry::{Addition, Records};
+use crate::starts::may_start;
+
+/// How long the first one may take to go: less than a request may take.
+const GONE_WITHIN: Duration = Duration::from_secs(20);
+/// How often it is looked whether it has.
+const LOOK: Duration = Duration::from_millis(50);
+
+impl Instances {
+    /// Has the new instance `anew` take the place of one, for `caller`. Where that could not start, nothing changes. Repeated, it goes on where it was.
+    ///
+    /// Must not be cancelled, as [`create`](Self::create).
+    pub async fn reset(&self, id: Uuid, anew: Uuid, caller: Login) -> Result<Instance, InstanceError> {
+        check_id(anew)?;
+        if let Some(there) = self.registry.get(anew).await {
+            return Ok(in_place_of(id, &there)?.to_api());
+        }
+        self.id_is_unused(anew, 1)?;
+        let before = match self.registry.get(id).await {
+            Some(held) => self.make_way(held, anew).await?,
+            None => (self.deleted.get(id))
+                .and_then(|kept| kept.reset_to(anew))
+                .ok_or(InstanceError::NotFound { id })?,
+        };
+        let inputs = self.starts.inputs(&before.spec).await?;
+        let added = self.registry.add(
+            |records| {
+                if let Some(there) = records.get(&anew) {
+                    return Ok(Addition::Keep(in_place_of(id, there)?.clone()));
+                }
+                self.name_is_free(anew, &before.spec.name, records)?;
+                let mut record = self.successor(&before, anew, caller, records);
+                // Somebody may have been promised its memory in between. It is too late to say no.
+                record.live.waits = may_start(anew, &record.spec, records, &inputs).is_err();
+                Ok(Addition::New(record))
+            },
+            |record| self.stage_files(anew, inputs.new_disks(&record.spec)),
+            |_| self.files.unstage(anew),
+        );
+        let (record, _) = added.await?;
+        tracing::info!(instance = %anew, before = %id, name = record.spec.name, "reset");
+        self.reconciler.wake(anew);
+        Ok(record.to_api())
+    }
+
+    /// Deletes an instance whose like could start here, and returns it as it was last.
+    async fn make_way(&self, mut last: Record, anew: Uuid) -> Result<Record, InstanceError> {
+        let id = last.id;
+        let inputs = self.starts.inputs(&last.spec).await?;
+        let asked = self.intend(id, |held, records| {
+            last.clone_from(held);
+            if held.intent.reset_to == Some(anew) {
+                return Ok(None);
+            }
+            if held.intent.deleting || held.intent.superseded.is_some() {
+                return Err(wrong_state(held, "reset"));
+            }
+            if held.is_handed_over() {
+                return Err(InstanceError::Moves);
+            }
+            may_start(id, &held.spec, records, &inputs)?;
+            let mut record = deleting(held);
+            record.intent.reset_to = Some(anew);
+            Ok(Some(record))
+        });
+        asked.await?;
+        let gone = async {
+            while let Some(held) = self.registry.get(id).await {
+                last = held;
+                tokio::time::sleep(LOOK).await;
+            }
+        };
+        match tokio::time::timeout(GONE_WITHIN, gone).await {
+            Ok(()) => Ok(last),
+            Err(_) => Err(wrong_state(&last, "reset")),
+        }
+    }
+
+    fn successor(&self, before: &Record, anew: Uuid, caller: Login, records: &Records) -> Record {
+        let body = CreateInstance {
+            generation: 1,
+            spec: before.spec.clone(),
+            start: true,
+        };
+        let mut record = self.new_record(anew, &body, caller, records);
+        // A router gives its addresses by the card. The pool's need no such thing, so that card stays with the system that is set up for it, which may be
+        // brought back.
+        let cards = record
+            .macs
+            .iter_mut()
+            .zip(&before.macs)
+            .zip(&before.spec.networks);
+        for ((mac, had), network) in cards {
+            if network.lan.is_some() && !records.values().any(|other| other.macs.contains(had)) {
+                *mac = *had;
+            }
+        }
+        record.intent.reset_of = Some(Predecessor {
+            id: before.id,
+            address: before.address(),
+        });
+        // Who has moved keeps an address that another machine gave out.
+        record.intent.moves = before.intent.moves;
+        record.intent.copy = (before.intent.copy.as_ref()).map(|copy| CopyOrder::new(copy.keep));
+        record
+    }
+}
+
+/// An instance that is there, where it is the one in the place of `id`.
+fn in_place_of(id: Uuid, there: &Record) -> Result<&Record, InstanceError> {
+    if there.intent.reset_of.is_some_and(|before| before.id == id) {
+        return Ok(there);
+    }
+    Err(InstanceError::NotNew {
+        name: there.spec.name.clone(),
+        generation: there.generation,
+    })
+}
