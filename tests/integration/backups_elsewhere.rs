@@ -11,7 +11,9 @@ use support::{AgentOptions, AgentProcess, Place, wait_until_async};
 use uuid::Uuid;
 
 use crate::backups::{bring_back, daily, named, until_taken};
+use crate::failover::cables;
 use crate::linked::{link, until_it_hears};
+use crate::moves::two_machines_and_a_server;
 use crate::person::Person;
 use crate::pool_scene::{BOOT_DEADLINE, Scene, read, write};
 
@@ -70,6 +72,41 @@ async fn another_machine_keeps_backups_and_whoever_has_the_recovery_key_brings_t
         panic!("{refused:#?}")
     };
     assert_eq!(error.code, ErrorCode::BackupFailed);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_of_a_lost_machine_comes_back_as_itself_and_that_machine_gives_way() {
+    let (atlas, borea, server, address) = two_machines_and_a_server().await;
+    let shelf = tempfile::tempdir().expect("a folder");
+    let key = (atlas.client.recovery_key(&atlas.context).await).expect("a key");
+    let keep = daily(shelf.path(), &key);
+    atlas
+        .client
+        .keep_backups(&atlas.context, &keep)
+        .await
+        .expect("kept");
+    until_taken(&atlas, server, None).await;
+
+    cables(&atlas, "down");
+    let place = BackupPlace {
+        folder: Some(keep.folder),
+        machine: None,
+        key: Some(key.private),
+    };
+    let found = borea.client.find_backups(&borea.context, &place).await;
+    let brought = bring_back(&borea, &found.expect("found")[0], &place, None).await;
+    brought.expect("brought back");
+    let back = borea.until_ready(server).await;
+    assert_eq!(back.spec.name, "web-1");
+    assert_eq!(back.address.expect("an address").to_string(), address);
+
+    cables(&atlas, "up");
+    let left = wait_until_async("the first one gives way", BOOT_DEADLINE, async || {
+        let here = atlas.client.instances(&atlas.context).await.ok()?;
+        here.into_iter().find(|one| one.left_of.is_some())
+    });
+    let left = left.await;
+    left.unwrap_or_else(|err| panic!("{err}\n{}", atlas.agent.log()));
 }
 
 /// A computer with its own agent, and somebody with the app.

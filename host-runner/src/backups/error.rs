@@ -58,7 +58,8 @@ pub enum BackupError {
     Nothing,
     /// It is another machine's.
     #[error(
-        "this machine holds the second copy of this instance: bring it back where it runs, or as a new one"
+        "this machine holds the second copy of this instance: bring it back where it runs, or as a new one; where its machine is lost, start it from \
+         that copy first"
     )]
     RunsElsewhere,
     /// One at a time.

@@ -2,6 +2,7 @@ import { act, fireEvent, screen, waitFor, within } from '@testing-library/react'
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import { startWords } from '../i18n';
+import { idOf, SCENES } from '../platform/testing/scenes';
 import type { Session } from '../session';
 import { openScene } from '../testing/openScene';
 
@@ -77,6 +78,31 @@ it('brings a server back as another one, from the moment that was chosen', async
   const restores = () => platform.asked.map(({ args }) => args).filter((args) => JSON.stringify(args).includes('"restore"'));
   await waitFor(() => expect(restores()).toHaveLength(1));
   expect(restores()[0]).toMatchObject({ action: { order: { backup: 'c0ffee29', new_name: 'files-restored' } } });
+});
+
+it.each([
+  ['is lost', 2, true],
+  ['answers', 3, false],
+])('offers an instance as itself on another machine only where its own is silent: it %s', async (_how, on, isOffered) => {
+  const scene = SCENES['copied']?.() ?? { version: 1, machines: [], instances: [] };
+  const instances = scene.instances.map((placed) =>
+    placed.instance.spec.name === 'files' ? { machine: idOf(on), instance: { ...placed.instance, id: idOf(901) } } : placed,
+  );
+  const { user, platform, session: opened } = openScene('copied', { picture: { ...scene, instances } });
+  session = opened;
+  await user.click(await screen.findByRole('button', { name: /^This computer: / }));
+  await user.click(await screen.findByRole('button', { name: 'Backups…' }));
+  await user.click(await screen.findByRole('button', { name: 'Bring a server back…' }));
+  await screen.findByLabelText('As it was');
+  expect(screen.queryByLabelText('Comes back as') !== null).toBe(isOffered);
+  if (isOffered) {
+    await user.selectOptions(screen.getByLabelText('Comes back as'), 'Itself, with its name and address');
+    expect(screen.getByText(/^Only if atlas is off\./)).toBeVisible();
+  }
+  await user.click(screen.getByRole('button', { name: 'Bring it back' }));
+  const order = () => platform.asked.map(({ args }) => JSON.stringify(args)).find((args) => args.includes('"restore"'));
+  await waitFor(() => expect(order()).toBeDefined());
+  expect(order()?.includes('new_name')).toBe(!isOffered);
 });
 
 it('backs up chosen servers alone', async () => {

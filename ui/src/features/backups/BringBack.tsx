@@ -91,8 +91,15 @@ export function BringBack({ machine, standing, hasOwn, onDone, onBack }: BringBa
   const backup = chosen?.backups.find((one) => one.backup === moment) ?? chosen?.backups[0];
   const there = backup && findInstance(pool, backup.instance);
   const name = typed ?? (chosen ? `${chosen.name.slice(0, NAME_KEPT)}-restored` : '');
-  const isAway = there !== undefined && there.machine.id !== machine.id;
-  const comesAs = isAway ? 'new' : as;
+  const other = there?.machine.id === machine.id ? undefined : there?.machine;
+  // A machine that does not answer shows what it had, and may be lost with it.
+  const runsElsewhere = other?.link.state === 'connected';
+  const comesAs = runsElsewhere ? 'new' : as;
+  const asItself = other
+    ? words.t('backups.restore.same.silent', { machine: machineNamer(words).within(other) })
+    : there
+      ? words.t('backups.restore.same.runs', { name: there.instance.spec.name })
+      : words.t('backups.restore.same.lost');
   const why =
     isLooking || standing.isBusy
       ? words.t('backups.busy')
@@ -196,7 +203,7 @@ export function BringBack({ machine, standing, hasOwn, onDone, onBack }: BringBa
             }))}
             onValue={setMoment}
           />
-          {!isAway && (
+          {!runsElsewhere && (
             <Choice
               label={words.t('backups.restore.as')}
               value={as}
@@ -204,11 +211,7 @@ export function BringBack({ machine, standing, hasOwn, onDone, onBack }: BringBa
                 { value: 'new', label: words.t('backups.restore.new') },
                 { value: 'same', label: words.t('backups.restore.same') },
               ]}
-              {...(as === 'same' && {
-                hint: there
-                  ? words.t('backups.restore.same.runs', { name: there.instance.spec.name })
-                  : words.t('backups.restore.same.lost'),
-              })}
+              {...(as === 'same' && { hint: asItself })}
               onValue={(value) => setAs(value === 'same' ? 'same' : 'new')}
             />
           )}

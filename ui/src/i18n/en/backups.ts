@@ -83,6 +83,7 @@ export const backups = {
   'backups.restore.same': 'Itself, with its name and address',
   'backups.restore.same.runs': 'The one that there is now shuts down and stays, as {{name}}-before.',
   'backups.restore.same.lost': 'Only if it runs nowhere else: two servers with one address disturb each other.',
+  'backups.restore.same.silent': 'Only if {{machine}} is off. Should it come back, it gives way to this one if the two are linked; else stop the instance there.',
   'backups.restore.name': 'Name',
   'backups.restore.yes': 'Bring it back',
   'backups.restore.choose': 'Choose a backup first.',

@@ -85,6 +85,7 @@ export const backups: InWords<typeof english> = {
   'backups.restore.same': '它自己，名称和地址不变',
   'backups.restore.same.runs': '现有的服务器会关机，并以 {{name}}-before 的名称保留。',
   'backups.restore.same.lost': '仅当它没有在别处运行时使用：两台服务器使用同一地址会互相干扰。',
+  'backups.restore.same.silent': '仅当 {{machine}} 已关机时使用。它如果恢复，且两台机器已互联，会让位给这一个；否则请停止它上面的这个实例。',
   'backups.restore.name': '名称',
   'backups.restore.yes': '恢复',
   'backups.restore.choose': '请先选择一份备份。',
