@@ -410,6 +410,15 @@ fn ports_are_free(id: Uuid, spec: &InstanceSpec, records: &Records) -> Result<()
     Ok(())
 }
 
+/// Has an instance that [stands in](crate::ledger::Intent::stands_in) give up the ports that are promised to others. Pure.
+pub fn give_up_promised_ports(record: &mut Record, records: &Records) {
+    while record.intent.stands_in
+        && let Err(InstanceError::PortTaken { port, .. }) = ports_are_free(record.id, &record.spec, records)
+    {
+        record.give_up_port(port);
+    }
+}
+
 fn holds_port(record: &Record, port: u16) -> bool {
     let fixed = record.spec.ports.iter().any(|request| request.host == Some(port));
     let chosen = record

@@ -1,10 +1,10 @@
 //! Instances that change their machine: because somebody wants it, and because theirs is lost.
 
 use api::{
-    DiskSpec, FirstBoot, Instance, InstanceSpec, KeepCopy, Mib, MoveInstance, MoveStep, Progress,
-    RestoreInstance, RunState, StartCopy, StopInstance, TakeSnapshot,
+    DiskSpec, FirstBoot, Instance, InstanceSpec, KeepCopy, Mib, MoveInstance, MoveStep, PortRequest,
+    Progress, RestoreInstance, RunState, StartCopy, StopInstance, TakeSnapshot,
 };
-use support::{Place, host_runner, run, wait_until_async};
+use support::{Place, Process, host_runner, run, wait_until_async};
 use uuid::Uuid;
 
 use crate::guest_console::output;
@@ -321,6 +321,49 @@ async fn a_server_whose_machine_is_lost_starts_again_from_its_copy_and_is_never_
     started.expect("started");
     atlas.until_ready(left.id).await;
     assert!(read(&atlas, left.id).await.contains("third"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_whose_machine_is_lost_comes_up_though_its_ports_are_taken_and_says_which() {
+    let (atlas, borea) = two_machines().await;
+    let asked = [(80, 8080), (81, 8081), (82, 8082)].map(|(guest, host)| PortRequest {
+        guest,
+        host: Some(host),
+        open: false,
+    });
+    let fixed =
+        |spec: &mut InstanceSpec| (spec.disks, spec.ports) = (vec![DiskSpec::new(Mib(64))], asked.to_vec());
+    let server = atlas.create_as("web-1", fixed).await;
+    let has_started = |seen: &Instance| seen.started_at.is_some();
+    until(&atlas, server, "it starts", has_started).await;
+    keep_copy(&atlas, &borea, server).await;
+    // An instance has the first number there, and another program the second.
+    let wiki = borea
+        .create_as("wiki", |spec| spec.ports[0].host = Some(8080))
+        .await;
+    let folder = tempfile::tempdir().expect("a folder");
+    std::fs::write(folder.path().join("index.html"), "taken").expect("written");
+    let mut other = borea.machine.command("busybox");
+    other
+        .args(["httpd", "-f", "-p", "127.0.0.1:8081", "-h"])
+        .arg(folder.path());
+    let _other = Process::start("httpd", &mut other, &folder.path().join("log")).expect("a program");
+    let listens = wait_until_async("it listens", SOON, async || {
+        (borea.page("127.0.0.1:8081") == "taken").then_some(())
+    });
+    listens.await.expect("it does");
+
+    let order = StartCopy::of_lost(true);
+    let started = borea.client.start_copy(&borea.context, server, order).await;
+    started.expect("it is taken over");
+    let there = until(&borea, server, "it starts there", has_started).await;
+    assert_eq!(there.ports_given_up, asked[..2]);
+    let numbers: Vec<_> = there.spec.ports.iter().map(|port| port.host).collect();
+    assert_eq!(numbers, [None, None, Some(8082)]);
+    assert_eq!(
+        until(&borea, wiki, "it starts", has_started).await.ports[0].host,
+        8080
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

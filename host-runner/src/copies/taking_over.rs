@@ -17,7 +17,7 @@ use crate::instance_files::{memory_file, sent_memory};
 use crate::instances::Instances;
 use crate::ledger::{CopyOrder, Intent, Live, Record, Status, now};
 use crate::registry::Addition;
-use crate::starts::{AdmissionInputs, could_start, has_room_for_disk, may_start};
+use crate::starts::{AdmissionInputs, could_start, give_up_promised_ports, has_room_for_disk, may_start};
 
 /// Where a copy becomes the instance.
 #[derive(Debug, Clone, Copy)]
@@ -55,6 +55,7 @@ pub async fn take_over(
     keep_elsewhere(&mut record, place_of.machine, place_of.given_by);
     // What the pool has started it may start elsewhere again.
     (record.intent.recovered, record.intent.guarded) = (place_of.recovered, place_of.recovered.is_some());
+    record.intent.stands_in = start && place_of.given_by.is_none();
     // Where its disks are at hand, nothing is missing.
     let shared = held.offer.shared.as_ref().filter(|_| place_of.is_over);
     let last = match shared {
@@ -109,12 +110,13 @@ pub async fn put_in_place(
                 return Err(crate::instances::wrong_state(held, "take over"));
             }
             instances.name_is_free(id, &record.spec.name, records)?;
+            let mut record = record.clone();
+            give_up_promised_ports(&mut record, records);
             if start {
                 may_start(id, &record.spec, records, &inputs)?;
             } else {
                 has_room_for_disk(id, &record.spec, records, &inputs)?;
             }
-            let mut record = record.clone();
             for mac in &mut record.macs {
                 if records.values().any(|other| other.macs.contains(mac)) {
                     *mac = instances.new_mac(records);

@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use api::{
     ApiError, DiskSnapshot, DiskSpec, EngineChoice, Failure, FirstBootProgress, Instance, InstanceCopy,
-    InstanceMove, InstanceSpec, InstanceUsage, KeepCopy, Mib, MoveStep, PoolPort, Progress, PublishedPort,
-    Recovered, RunState, StopInstance, Timestamp,
+    InstanceMove, InstanceSpec, InstanceUsage, KeepCopy, Mib, MoveStep, PoolPort, PortRequest, Progress,
+    PublishedPort, Recovered, RunState, StopInstance, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -65,6 +65,12 @@ pub struct Intent {
     /// How it came here, where its machine was lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovered: Option<Recovered>,
+    /// Whether this power-on is in place of one that is lost: it matters more that it comes about than at which ports.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stands_in: bool,
+    /// The ports whose numbers it has given up for that, as they were asked for.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ports_given_up: Vec<PortRequest>,
     /// The name of the instance whose disks these were, where that has started again elsewhere.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left_of: Option<String>,
@@ -175,6 +181,8 @@ impl Intent {
             becomes: None,
             guarded: false,
             recovered: None,
+            stands_in: false,
+            ports_given_up: Vec::new(),
             left_of: None,
             ran: false,
             reset_to: None,
@@ -186,6 +194,8 @@ impl Intent {
     pub fn power_on(&mut self) {
         // Whoever came from elsewhere has come.
         (self.arrival, self.recovered) = (None, None);
+        self.stands_in = false;
+        self.ports_given_up.clear();
         self.wanted_running = true;
         self.run = self.run.saturating_add(1);
     }
@@ -383,6 +393,16 @@ impl Record {
         }
     }
 
+    /// Leaves it to the machine where a port is published whose chosen number is taken.
+    pub fn give_up_port(&mut self, taken: u16) {
+        let mut asked = self.spec.ports.iter_mut();
+        if let Some(request) = asked.find(|request| request.host == Some(taken)) {
+            self.intent.ports_given_up.push(*request);
+            request.host = None;
+            self.generation = self.generation.saturating_add(1);
+        }
+    }
+
     /// The memory that is promised to it: all of it while it is meant to run and may, or while its guest may be alive, else none. One that was shut down to
     /// move has its place until another machine has it: it may have to come back.
     pub fn memory_promised(&self) -> Mib {
@@ -501,6 +521,7 @@ impl Record {
             copy,
             moving,
             recovered: self.intent.recovered,
+            ports_given_up: self.intent.ports_given_up.clone(),
             left_of: self.intent.left_of.clone(),
             reset_to: self.intent.reset_to,
             reset_of: self.intent.reset_of.map(|before| before.id),

@@ -172,21 +172,11 @@ impl Launching<'_> {
             tracing::warn!(change, "the virtual hardware is not as it was");
             choice.reason = format!("{}; {change}", choice.reason);
         }
-        let others = world
-            .registry
-            .read(|records| ports_of_others(record.id, records))
-            .await;
         let mut tries = 0;
         loop {
             tries += 1;
             world.network.release(record.id).await;
-            let before = if tries == 1 {
-                ports_known(world, record)
-            } else {
-                Vec::new()
-            };
-            let ports = choose_ports(&record.spec.ports, &before, &others, candidates());
-            order.ports = ports.map_err(NotMade::Engine)?;
+            order.ports = ports(world, record, tries == 1).await?;
             order.group = self.group.renew(&world.limits, record.id, budget);
             // Forgotten first, written down second, made third: whatever the agent dies between, the next pass can tell.
             engine.prepare(record.id).map_err(NotMade::Engine)?;
@@ -219,7 +209,7 @@ impl Launching<'_> {
             }
             match engine.launch(&order).await {
                 Ok(guest) => return Ok(Some(guest)),
-                Err(EngineError::PortTaken { port }) if tries < PORT_TRIES && was_chosen(record, port) => {
+                Err(EngineError::PortTaken { port }) if tries < PORT_TRIES && may_differ(record, port) => {
                     tracing::info!(port, "a chosen port was taken in between; choosing again");
                 }
                 Err(error) => return Err(NotMade::Engine(error)),
@@ -374,6 +364,38 @@ async fn disks(world: &World, record: &Record) -> Result<Vec<GuestDisk>, ApiErro
     .await
 }
 
+/// Chooses the machine's ports for a guest; those at which people know it, where they are to be `as_known`.
+async fn ports(world: &World, record: &Record, as_known: bool) -> Result<Vec<PublishedPort>, NotMade> {
+    let others = |records: &Records| ports_of_others(record.id, records);
+    let mut reserved = world.registry.read(others).await;
+    let mut known = if as_known {
+        ports_known(world, record)
+    } else {
+        Vec::new()
+    };
+    let mut record = record.clone();
+    loop {
+        // Who was promised one may not have bound it yet.
+        for taken in record.intent.ports_given_up.iter().filter_map(|port| port.host) {
+            reserved.insert(taken);
+            known.retain(|port| port.host != taken);
+        }
+        let is_asked_for = |port| record.spec.ports.iter().any(|request| request.host == Some(port));
+        match choose_ports(&record.spec.ports, &known, &reserved, candidates()) {
+            Err(EngineError::PortTaken { port }) if record.intent.stands_in && is_asked_for(port) => {
+                tracing::warn!(
+                    port,
+                    "another program has the port; the instance gets another one"
+                );
+                let noted = world.registry.change(record.id, |held| held.give_up_port(port));
+                noted.await.map_err(|error| NotMade::Before(error.to_api()))?;
+                record.give_up_port(port);
+            }
+            chosen => return chosen.map_err(NotMade::Engine),
+        }
+    }
+}
+
 /// The ports at which people know an instance: its own, or at its first start those of the one whose place it takes.
 fn ports_known(world: &World, record: &Record) -> Vec<PublishedPort> {
     match &record.launch {
@@ -429,7 +451,7 @@ fn networks(record: &Record, address: Option<PoolAddress>) -> Vec<NetworkCard> {
     record.macs.iter().zip(&record.spec.networks).map(card).collect()
 }
 
-/// Whether the machine chose this port, and may choose another.
-fn was_chosen(record: &Record, port: u16) -> bool {
-    record.spec.ports.iter().all(|request| request.host != Some(port))
+/// Whether the machine may choose another port in place of this one.
+fn may_differ(record: &Record, port: u16) -> bool {
+    record.intent.stands_in || record.spec.ports.iter().all(|request| request.host != Some(port))
 }

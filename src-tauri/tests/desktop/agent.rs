@@ -591,6 +591,7 @@ pub fn new_instance(id: Uuid, create: CreateInstance) -> Instance {
         copy: None,
         moving: None,
         recovered: None,
+        ports_given_up: Vec::new(),
         left_of: None,
         reset_to: None,
         reset_of: None,

@@ -48,3 +48,16 @@ it('says where people find it since, as that is another machine’s address', ()
   expect(body).toMatchObject({ message: { key: 'failover.recovered.said.reached' } });
   expect(JSON.stringify(body)).toContain(':8080');
 });
+
+it('says what has become of a port whose number was taken there', () => {
+  const renumbered = (instance: Instance): Instance => ({
+    ...instance,
+    ports: [{ guest: 80, host: 20_080 }],
+    ports_given_up: [{ guest: 80, host: 8080 }],
+  });
+  expect(said(atRest, first((instance) => renumbered(atRest(instance)))).at(0)).toMatchObject({
+    message: { key: 'failover.port_given_up', values: { taken: 8080, port: 20_080 } },
+  });
+  session?.end();
+  expect(said(renumbered, renumbered)).toEqual([]);
+});

@@ -38,12 +38,18 @@ export function restartWatch({ pool, toasts, nameOf, locale }: Watched): { reado
       away.delete(machine.id);
       const known = seen.get(machine.id);
       const moments = new Set(known);
-      for (const instance of now.instances.get(machine.id) ?? NO_INSTANCES) {
-        if (!instance.recovered) continue;
-        const moment = `${instance.id} ${instance.recovered.at}`;
-        const isNews = known !== undefined && !known.has(moment);
+      const isNews = (moment: string) => {
         moments.add(moment);
-        if (!isNews) continue;
+        return known !== undefined && !known.has(moment);
+      };
+      for (const instance of now.instances.get(machine.id) ?? NO_INSTANCES) {
+        for (const { guest, host: taken } of instance.ports_given_up ?? []) {
+          const port = instance.ports.find((published) => published.guest === guest)?.host;
+          if (taken === null || port === undefined || !isNews(`${instance.id} port ${String(taken)}`)) continue;
+          const values = { name: instance.spec.name, machine: nameOf(machine.id), taken, port };
+          toasts.getState().show({ kind: 'said', message: { key: 'failover.port_given_up', values } }, { ms: TOLD_MS });
+        }
+        if (!instance.recovered || !isNews(`${instance.id} ${instance.recovered.at}`)) continue;
         const addresses = formatList(reachedAt(now, instance, machine), locale());
         const values = { name: instance.spec.name, machine: nameOf(machine.id), addresses };
         const key = addresses === '' ? 'failover.recovered.said' : 'failover.recovered.said.reached';

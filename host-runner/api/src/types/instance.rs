@@ -637,6 +637,12 @@ pub struct Instance {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub recovered: Option<Recovered>,
+    /// The ports whose chosen numbers were taken here when it came in place of its lost machine, as they were asked for. The machine has chosen others, and
+    /// the spec leaves that to it from then on. Absent from its next start on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[ts(as = "Option<Vec<PortRequest>>", optional)]
+    #[schema(required = false)]
+    pub ports_given_up: Vec<PortRequest>,
     /// The name of the instance whose disks these were, where that has started again elsewhere and this is what was left of it here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]

@@ -2380,6 +2380,11 @@ moving?: InstanceMove,
  */
 recovered?: Recovered, 
 /**
+ * The ports whose chosen numbers were taken here when it came in place of its lost machine, as they were asked for. The machine has chosen others, and
+ * the spec leaves that to it from then on. Absent from its next start on.
+ */
+ports_given_up?: Array<PortRequest>, 
+/**
  * The name of the instance whose disks these were, where that has started again elsewhere and this is what was left of it here.
  */
 left_of?: string, 

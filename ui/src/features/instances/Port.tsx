@@ -20,6 +20,7 @@ export function Port({ instance, port, on }: { instance: Instance; port: Publish
   const machine = machineNamer(words).within(on);
   const place = openAt(pool, port, on);
   const address = `${place.host}:${String(place.port)}`;
+  const taken = instance.ports_given_up?.find(({ guest }) => guest === port.guest)?.host ?? undefined;
   const open = async () => {
     try {
       const opened = await session.platform.call('port_open', { instance: instance.id, guest: port.guest });
@@ -62,6 +63,7 @@ export function Port({ instance, port, on }: { instance: Instance; port: Publish
           )}
         </>
       )}
+      {taken !== undefined && <small>{words.t('instance.port.given_up', { taken, port: port.host, machine })}</small>}
       {/* No browser speaks SSH. */}
       {port.guest !== SSH_PORT && (
         <Button icon="arrow" aria-label={words.t('instance.port.open.label', { guest: port.guest })} onClick={() => void open()}>

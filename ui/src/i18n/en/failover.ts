@@ -46,5 +46,6 @@ export const failover = {
   'failover.coming': '{{machine}} does not answer. If that lasts, {{names}} start elsewhere by themselves within half a minute.',
   'failover.recovered.said': '{{name}} started again on {{machine}}, as its own machine did not answer.',
   'failover.recovered.said.reached': '{{name}} started again on {{machine}}, as its own machine did not answer. Others in its network reach it at {{addresses}} now.',
+  'failover.port_given_up': 'Port {{taken}} was taken on {{machine}}: {{name}} has port {{port}} in its place.',
   'failover.left': 'This is what was on the disks of {{name}} here when it started again elsewhere. Delete it once nobody needs it.',
 } as const;

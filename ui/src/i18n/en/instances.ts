@@ -91,6 +91,7 @@ export const instances = {
   'instance.group.hint': 'Instances of one group reach each other, on one machine and on linked ones. Backups and access for programs can be for a group. Empty for none.',
   'instance.group.bad': 'Use a–z, 0–9 and -.',
   'instance.port.closed': 'on {{machine}} alone',
+  'instance.port.given_up': 'Port {{taken}} was taken on {{machine}}, so it has {{port}} there.',
   'instance.port.others': 'Others open it at {{address}}.',
   'instance.port.share': 'Let colleagues in…',
   'instance.port.open': 'Open',

@@ -49,5 +49,6 @@ export const failover: InWords<typeof english> = {
   'failover.coming': '{{machine}} 没有应答。如果持续下去，{{names}} 会在半分钟内自动在别处启动。',
   'failover.recovered.said': '{{name}} 已在 {{machine}} 上重新启动，因为原来的机器没有应答。',
   'failover.recovered.said.reached': '{{name}} 已在 {{machine}} 上重新启动，因为原来的机器没有应答。它所在网络中的其他人现在通过 {{addresses}} 访问它。',
+  'failover.port_given_up': '{{machine}} 上的端口 {{taken}} 已被占用：{{name}} 改用端口 {{port}}。',
   'failover.left': '这是 {{name}} 在别处重新启动时留在这里磁盘上的内容。不再需要时请删除。',
 };

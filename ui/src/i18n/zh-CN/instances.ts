@@ -94,6 +94,7 @@ export const instances: InWords<typeof english> = {
   'instance.group.hint': '同组的实例在同一台机器或已互联的机器上可以互相访问。备份和程序访问权限也可以按组设置。留空表示没有组。',
   'instance.group.bad': '请使用 a–z、0–9 和 -。',
   'instance.port.closed': '只有 {{machine}} 自己能访问',
+  'instance.port.given_up': '{{machine}} 上的端口 {{taken}} 已被占用，所以它在那里改用 {{port}}。',
   'instance.port.others': '其他人通过 {{address}} 打开它。',
   'instance.port.share': '让同事访问…',
   'instance.port.open': '打开',
