@@ -16,17 +16,22 @@ pub(crate) async fn switch(
     action: PowerAction,
 ) -> Result<(), AppError> {
     let client = app.machines().client(machine)?;
-    match client.switch(context, action).await {
-        // It was faster than its answer.
-        Ok(())
-        | Err(ClientError::Broken { .. } | ClientError::Ssh(_) | ClientError::DeadlineExceeded { .. }) => {}
-        Err(err) => return Err(app.agent_error(machine, err)),
-    }
-    if action != PowerAction::Restart {
+    let note = |switched| {
         app.pool()
-            .change(|picture| picture.note_switched_off(machine, clock::now()));
+            .change(|picture| picture.note_switched(machine, switched))
+    };
+    // First: its link may go down before its answer is here.
+    note(Some((action, clock::now())));
+    match client.switch(context, action).await {
+        Ok(())
+        | Err(ClientError::Broken { .. } | ClientError::Ssh(_) | ClientError::DeadlineExceeded { .. }) => {
+            Ok(())
+        }
+        Err(err) => {
+            note(None);
+            Err(app.agent_error(machine, err))
+        }
     }
-    Ok(())
 }
 
 /// Wakes a machine of this computer's own network.

@@ -57,6 +57,7 @@ pub enum Link {
 
 /// A machine of the pool as the window shows it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, TS)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub struct PoolMachine {
     /// The machine's identity in this desktop's pool.
     pub id: Uuid,
@@ -86,6 +87,8 @@ pub struct PoolMachine {
     pub keeps_deleted: bool,
     /// True where it was switched off or sent to sleep from here, and has not answered since.
     pub asleep: bool,
+    /// True where it was restarted from here and does not answer yet, for as long as a restart may take.
+    pub restarts: bool,
     /// How long a question to its agent and the answer take, in milliseconds; absent while that is not known.
     pub delay_ms: Option<u32>,
     /// How far its clock is ahead of this computer's, in seconds; negative behind, and 0 where both are right within a minute.
@@ -165,6 +168,10 @@ pub enum ActivityKind {
     MachineConnected,
     /// A machine's link went down.
     MachineUnreachable,
+    /// A machine's link went down, as it was told to restart.
+    MachineRestarts,
+    /// A machine's link went down, as it was switched off or sent to sleep.
+    MachineAsleep,
     /// An instance was created.
     InstanceCreated,
     /// An instance's guest was powered on.

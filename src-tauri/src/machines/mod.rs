@@ -93,6 +93,7 @@ impl Machines {
                 draining: machine.draining,
                 keeps_deleted: false,
                 asleep: false,
+                restarts: false,
                 delay_ms: None,
                 clock_ahead_s: 0,
             });

@@ -14,7 +14,7 @@ use super::session::{Input, Next, Session};
 use crate::clock::now;
 use crate::contract::{ActivityKind, Link, MachineAddress};
 use crate::history::SavedMachine;
-use crate::pool::{LivePicture, Pool};
+use crate::pool::Pool;
 use crate::recorder::Recorder;
 
 /// How often events may get lost in a row before the link is given up for a while.
@@ -133,14 +133,20 @@ impl SessionTask {
 
     /// Moves the session on, shows its link, and tells what a person would want to know.
     async fn step(&self, session: &mut Session, input: Input) {
-        let before = session.link();
+        let (before, was_away) = (session.link(), self.ordered_away());
         session.step(input, now(), rand::random());
         let link = session.link();
         tracing::debug!(machine = %self.machine.name, ?link, "session");
         self.shared
             .pool
             .change(|picture| picture.set_link(self.machine.id, link.clone()));
-        self.tell(&before, &link).await;
+        match (was_away, self.ordered_away(), &link) {
+            (None, Some(kind), _) => self.shared.recorder.machine(kind, &self.machine.name, None).await,
+            (Some(_), Some(_), _) => {}
+            // It has not come back in time.
+            (Some(_), None, Link::Unreachable { .. }) => self.tell(&Link::Connecting, &link).await,
+            _ => self.tell(&before, &link).await,
+        }
     }
 
     /// A try that fails after another is no news; that nothing is tried any more is.
@@ -150,7 +156,7 @@ impl SessionTask {
             | (
                 Link::Connected { .. } | Link::Connecting | Link::Unreachable { .. },
                 Link::Refused { error },
-            ) if !self.is_asleep() => (ActivityKind::MachineUnreachable, Some(error.clone())),
+            ) => (ActivityKind::MachineUnreachable, Some(error.clone())),
             (Link::Connecting | Link::Unreachable { .. } | Link::Refused { .. }, Link::Connected { .. }) => {
                 (ActivityKind::MachineConnected, None)
             }
@@ -162,11 +168,13 @@ impl SessionTask {
             .await;
     }
 
-    /// Whether it was switched off from here: then it is no news that it does not answer.
-    fn is_asleep(&self) -> bool {
-        let id = self.machine.id;
-        let asleep = |picture: &LivePicture| picture.machine(id).is_some_and(|machine| machine.asleep);
-        self.shared.pool.read(asleep)
+    /// What it was told, where that is why it does not answer: then that is no fault.
+    fn ordered_away(&self) -> Option<ActivityKind> {
+        self.shared.pool.read(|picture| {
+            let machine = picture.machine(self.machine.id)?;
+            let restarts = machine.restarts.then_some(ActivityKind::MachineRestarts);
+            restarts.or(machine.asleep.then_some(ActivityKind::MachineAsleep))
+        })
     }
 
     /// Shows what was read on arrival, and makes the client known to commands.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 
 use api::{
     CatalogueImage, Event, EventBody, HostFacts, HostUsage, Image, ImageDownload, Instance, InstanceUsage,
-    Snapshot, Timestamp,
+    PowerAction, Snapshot, Timestamp,
 };
 use catalogue::Catalogue;
 use serde::{Deserialize, Serialize};
@@ -22,6 +22,8 @@ pub const MEASURED_PER_PUSH: usize = 500;
 
 /// A machine that was switched off shuts its instances down first, for up to three minutes.
 const SWITCHED_OFF_WITHIN_MS: i64 = 5 * 60 * 1000;
+/// One that restarts does that, too, and a server's firmware may take as long again. After this it is missed.
+const RESTARTS_WITHIN_MS: i64 = 10 * 60 * 1000;
 
 /// Two addresses of the pool lead to one machine.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -79,8 +81,8 @@ struct Seen {
     machine: PoolMachine,
     /// True from the first snapshot of this run on: only then is a difference something that happened.
     witnessed: bool,
-    /// When it was last switched off or sent to sleep.
-    switched_at: Option<Timestamp>,
+    /// How it was last told to switch itself, and when, until it does.
+    switched: Option<(PowerAction, Timestamp)>,
 }
 
 #[derive(Debug, Default)]
@@ -252,7 +254,7 @@ impl LivePicture {
             None => self.machines.push(Seen {
                 machine,
                 witnessed: false,
-                switched_at: None,
+                switched: None,
             }),
         }
         self.pending.machines.insert(id);
@@ -280,12 +282,20 @@ impl LivePicture {
         if seen.machine.link == link {
             return;
         }
-        let falls_asleep = match (&seen.machine.link, &link) {
-            (Link::Connected { .. }, Link::Unreachable { since, .. }) => seen
-                .switched_at
-                .take()
-                .is_some_and(|at| since.unix_ms() - at.unix_ms() < SWITCHED_OFF_WITHIN_MS),
-            _ => false,
+        let obeys = match (&seen.machine.link, &link) {
+            (Link::Connected { .. }, Link::Unreachable { since, .. }) => (seen.switched.take())
+                .filter(|(_, at)| since.unix_ms() - at.unix_ms() < SWITCHED_OFF_WITHIN_MS)
+                .map(|(action, _)| action),
+            _ => None,
+        };
+        let falls_asleep = obeys.is_some_and(|action| action != PowerAction::Restart);
+        let restarts = seen.machine.restarts || obeys == Some(PowerAction::Restart);
+        seen.machine.restarts = match &link {
+            Link::Unreachable { since, retry_at, .. } => {
+                restarts && retry_at.unix_ms() - since.unix_ms() < RESTARTS_WITHIN_MS
+            }
+            // Who asks for it now wants to know how it is.
+            Link::Connecting | Link::Connected { .. } | Link::Refused { .. } => false,
         };
         seen.machine.asleep |= falls_asleep;
         seen.machine.link = link;
@@ -317,10 +327,10 @@ impl LivePicture {
         }
     }
 
-    /// A machine was told to switch itself off or to sleep: that it stops answering soon is as it should be.
-    pub fn note_switched_off(&mut self, id: Uuid, at: Timestamp) {
+    /// A machine is told to switch itself: that it stops answering soon is as it should be. `None` where it has refused.
+    pub fn note_switched(&mut self, id: Uuid, switched: Option<(PowerAction, Timestamp)>) {
         if let Some(seen) = self.seen_mut(id) {
-            seen.switched_at = Some(at);
+            seen.switched = switched;
         }
     }
 
@@ -501,7 +511,7 @@ impl LivePicture {
         };
         let witnessed = std::mem::replace(&mut seen.witnessed, true);
         let host = snapshot.host.id;
-        seen.machine.asleep = false;
+        (seen.machine.asleep, seen.machine.restarts) = (false, false);
         seen.machine.clock_ahead_s = ahead_s(seen.machine.clock_ahead_s, snapshot.usage.sampled_at, at);
         seen.machine.usage = Some(snapshot.usage);
         seen.machine.images = snapshot.images;

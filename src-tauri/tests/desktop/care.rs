@@ -2,12 +2,13 @@
 
 use api::{Health, PoolPlace, PowerAction};
 use millpond::contract::{
-    AddMachineOutcome, BackupAction, BackupStanding, Command, KeptBackups, Link, MachineOutcome, PoolPicture,
+    ActivityKind, AddMachineOutcome, BackupAction, BackupStanding, Command, KeptBackups, Link,
+    MachineOutcome, PoolPicture,
 };
 use uuid::Uuid;
 
 use crate::agent::ScriptedAgent;
-use crate::desk::{add, bench};
+use crate::desk::{add, bench, kinds};
 
 /// An agent that can tell of its problems, in the pool of the others.
 fn that_tells(agent: ScriptedAgent) -> ScriptedAgent {
@@ -148,6 +149,28 @@ async fn a_machine_that_was_switched_off_sleeps_until_it_answers_and_one_that_fa
         boreas.restart();
         assert!(!bench.desk.connected("boreas").await.asleep);
     }
+}
+
+#[tokio::test]
+async fn what_a_machine_was_told_to_do_is_told_as_that_and_as_no_fault() {
+    let bench = bench().await;
+    let mut boreas = bench.with_boreas().await;
+    for (action, kind) in [
+        (PowerAction::Restart, ActivityKind::MachineRestarts),
+        (PowerAction::Off, ActivityKind::MachineAsleep),
+    ] {
+        let machine = bench.desk.connected("boreas").await.id;
+        let switch = Command::MachineSwitch { machine, action };
+        bench.desk.ask::<()>(switch).await.expect("asked");
+        boreas.stop().await;
+        bench
+            .desk
+            .activity_until("it is told", |entry| entry.kind == kind)
+            .await;
+        boreas.restart();
+        assert!(!bench.desk.connected("boreas").await.restarts);
+    }
+    assert!(!kinds(&bench.desk.activity().await).contains(&ActivityKind::MachineUnreachable));
 }
 
 #[tokio::test]

@@ -285,6 +285,7 @@ pub fn unseen(id: Uuid, name: &str) -> PoolMachine {
         draining: false,
         keeps_deleted: false,
         asleep: false,
+        restarts: false,
         delay_ms: None,
         clock_ahead_s: 0,
     }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{
-    CreateInstance, Event, EventBody, EventCursor, InstanceSpec, InstanceUsage, Mib, RunState, Snapshot,
-    Timestamp,
+    ApiError, CreateInstance, ErrorCode, Event, EventBody, EventCursor, InstanceSpec, InstanceUsage, Mib,
+    PowerAction, RunState, Snapshot, Timestamp,
 };
 use millpond::contract::{ActivityKind, Link, PoolChange, PoolMachine, PoolPicture, WindowEvent};
 use millpond::pool::{EVENTS_WAITING_MAX, LivePicture, MEASURED_PER_PUSH, Pool, Subscription};
@@ -419,5 +419,25 @@ fn a_reset_is_told_as_one_whether_it_was_watched_or_missed() {
         observed.extend(seen.expect("shown"));
         let told: Vec<_> = observed.iter().map(|one| (one.kind, one.instance_id)).collect();
         assert_eq!(told, [(ActivityKind::InstanceReset, anew.id)]);
+    }
+}
+
+#[test]
+fn a_machine_that_restarts_for_longer_than_that_takes_is_missed() {
+    let id = Uuid::from_u128(1);
+    let minute = |minutes: i64| Timestamp::from_unix_ms(minutes * 60_000).expect("a time");
+    let mut picture = LivePicture::default();
+    picture.add_machine(machine(1));
+    picture.set_link(id, connected());
+    picture.note_switched(id, Some((PowerAction::Restart, minute(0))));
+    for (tried_at, restarts) in [(1, true), (9, true), (12, false), (13, false)] {
+        let link = Link::Unreachable {
+            since: minute(1),
+            error: ApiError::new(ErrorCode::Unreachable, "nobody answers"),
+            retry_at: minute(tried_at),
+        };
+        picture.set_link(id, link);
+        let shown = picture.machine(id).expect("a machine");
+        assert_eq!((shown.restarts, shown.asleep), (restarts, false), "{tried_at}");
     }
 }

@@ -88,6 +88,20 @@ it('opens a machine by its name, and has its buttons above what changes with eve
   }
 });
 
+it('shows a machine that was told to restart as that, and offers no rescue', async () => {
+  const scene = SCENES['copied']?.() ?? { version: 1, machines: [], instances: [] };
+  const machines = scene.machines.map((machine) => ({ ...machine, restarts: machine.name === 'atlas' }));
+  const { user } = open('copied', { picture: { ...scene, machines } });
+  expect(await screen.findByText('1 machine restarts')).toBeVisible();
+  await user.click(await screen.findByRole('button', { name: /^atlas: / }));
+  expect(await screen.findByText(/^It restarts, as it was told to\./)).toBeVisible();
+  expect(screen.queryByText('Is it switched on, and is the address right?')).toBeNull();
+  expect(screen.queryByText('Start again elsewhere…')).toBeNull();
+  await user.click(screen.getByRole('button', { name: /^web, / }));
+  expect(await screen.findByText('atlas restarts. What ran there starts again with it.')).toBeVisible();
+  expect(screen.queryByText('Start again elsewhere…')).toBeNull();
+});
+
 it('lets somebody try at once whether a machine that sleeps is back', async () => {
   const { platform, user } = open('ailing');
   await user.click(await screen.findByRole('button', { name: /^dione: / }));

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 
 import type { Problem } from '../api/generated/contract';
 import { machineOf } from '../platform/testing/scenes';
-import { isAsleep, pressing, standingText, troublesOf } from './health';
+import { isMissed, orderedAway, pressing, standingText, troublesOf } from './health';
 
 const atlas = (problems: readonly Problem[]) => machineOf({ number: 1, name: 'atlas', gib: 16, problems });
 
@@ -60,5 +60,6 @@ it('a machine that was switched off from here is asleep, not lost', () => {
   const error = { code: 'unreachable', message: '', details: {} } as const;
   const link = { state: 'unreachable', since: '2026-01-31T08:00:00Z', retry_at: '2026-01-31T08:01:00Z', error } as const;
   expect(standingText({ ...atlas([]), link, asleep: true }, 0)).toEqual({ key: 'link.asleep' });
-  expect(isAsleep({ ...atlas([]), asleep: true })).toBe(false);
+  expect(orderedAway({ ...atlas([]), asleep: true })).toBeUndefined();
+  expect([{ asleep: true }, { restarts: true }, {}].map((told) => isMissed({ ...atlas([]), link, ...told }))).toEqual([false, false, true]);
 });

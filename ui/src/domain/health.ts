@@ -137,12 +137,19 @@ export function pressingOf(machines: Iterable<PoolMachine>, locale: string): num
   return [...machines].reduce((sum, machine) => sum + pressing(troublesOf(machine, locale)).length, 0);
 }
 
-/** Whether a machine does not answer because it was switched off from here. */
-export function isAsleep({ asleep, link }: PoolMachine): boolean {
-  return asleep && link.state === 'unreachable';
+/** Why a machine does not answer, where it was told so and nothing is wrong. */
+export function orderedAway({ asleep, restarts, link }: PoolMachine): 'asleep' | 'restarts' | undefined {
+  if (link.state !== 'unreachable') return undefined;
+  return restarts ? 'restarts' : asleep ? 'asleep' : undefined;
+}
+
+/** Whether a machine does not answer, and nobody has told it to. */
+export function isMissed(machine: PoolMachine): boolean {
+  return machine.link.state === 'unreachable' && orderedAway(machine) === undefined;
 }
 
 /** How a machine is to be reached, in words. */
 export function standingText(machine: PoolMachine, nowMs: number): Message {
-  return isAsleep(machine) ? { key: 'link.asleep' } : linkText(machine.link, nowMs);
+  const away = orderedAway(machine);
+  return away ? { key: `link.${away}` } : linkText(machine.link, nowMs);
 }

@@ -170,12 +170,12 @@ export function linkText(link: Link, nowMs: number): Message {
 }
 
 /** The pool's health: how many machines need somebody. */
-export function healthOf(machines: Iterable<PoolMachine>): { total: number; away: number; refused: number; asleep: number } {
-  const health = { total: 0, away: 0, refused: 0, asleep: 0 };
+export function healthOf(machines: Iterable<PoolMachine>): Record<'total' | 'away' | 'refused' | 'asleep' | 'restarts', number> {
+  const health = { total: 0, away: 0, refused: 0, asleep: 0, restarts: 0 };
   for (const machine of machines) {
     health.total += 1;
-    // One that was switched off from here is as it should be.
-    if (machine.link.state === 'unreachable') health[machine.asleep ? 'asleep' : 'away'] += 1;
+    // One that was switched off or restarted from here is as it should be.
+    if (machine.link.state === 'unreachable') health[machine.restarts ? 'restarts' : machine.asleep ? 'asleep' : 'away'] += 1;
     if (machine.link.state === 'refused') health.refused += 1;
   }
   return health;

@@ -1,5 +1,6 @@
 import { failoverOf } from '../domain/failover';
 import { formatList } from '../domain/format';
+import { isMissed } from '../domain/health';
 import { NO_INSTANCES, type Pool } from '../domain/pool';
 import { reachedAt } from '../domain/reached';
 import type { PoolStore } from './pool';
@@ -26,7 +27,7 @@ export function restartWatch({ pool, toasts, nameOf, locale }: Watched): { reado
   const away = new Set<string>();
   const look = (now: Pool) => {
     for (const machine of now.machines.values()) {
-      if (machine.link.state === 'unreachable' && !away.has(machine.id)) {
+      if (isMissed(machine) && !away.has(machine.id)) {
         const guarded = (now.instances.get(machine.id) ?? NO_INSTANCES).filter(({ copy }) => copy?.is_guarded === true);
         if (seen.has(machine.id) && guarded.length > 0 && failoverOf(now)?.state === 'ready') {
           const names = formatList(guarded.map(({ spec }) => spec.name), locale());

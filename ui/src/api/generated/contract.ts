@@ -45,7 +45,7 @@ request_id: string | null, };
 /**
  * What an entry of the activity list is about.
  */
-export type ActivityKind = "machine_added" | "machine_removed" | "machine_connected" | "machine_unreachable" | "instance_created" | "instance_started" | "instance_ready" | "instance_stopped" | "instance_failed" | "instance_reset" | "instance_deleted" | "member_left" | "instance_moved" | "instance_recovered" | "snapshot_taken" | "command_refused";
+export type ActivityKind = "machine_added" | "machine_removed" | "machine_connected" | "machine_unreachable" | "machine_restarts" | "machine_asleep" | "instance_created" | "instance_started" | "instance_ready" | "instance_stopped" | "instance_failed" | "instance_reset" | "instance_deleted" | "member_left" | "instance_moved" | "instance_recovered" | "snapshot_taken" | "command_refused";
 
 /**
  * A page of the activity list.
@@ -3666,6 +3666,10 @@ keeps_deleted: boolean,
  * True where it was switched off or sent to sleep from here, and has not answered since.
  */
 asleep: boolean, 
+/**
+ * True where it was restarted from here and does not answer yet, for as long as a restart may take.
+ */
+restarts: boolean, 
 /**
  * How long a question to its agent and the answer take, in milliseconds; absent while that is not known.
  */

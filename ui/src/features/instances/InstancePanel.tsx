@@ -4,7 +4,7 @@ import type { Instance, PoolMachine } from '../../api/generated/contract';
 import { ACTIONS, blocked, consoleBlocked } from '../../domain/actions';
 import { sentence } from '../../domain/errors';
 import { formatDuration, formatMib, formatMoment, formatShare } from '../../domain/format';
-import { isAsleep } from '../../domain/health';
+import { orderedAway } from '../../domain/health';
 import { phaseOf } from '../../domain/lifecycle';
 import { hasItsName } from '../../domain/login';
 import { diskLimitText, diskOf, networkLimitText } from '../../domain/limits';
@@ -98,10 +98,11 @@ function StateLine({ instance, machine }: { instance: Instance; machine: PoolMac
   const on = words.t('instance.on', { machine: machineNamer(words).within(machine) });
   // How it was is no news of how it is.
   if (machine.link.state !== 'connected') {
+    const away = orderedAway(machine);
     return (
       <>
         {instance.spec.note !== undefined && <b>{instance.spec.note}</b>}{' '}
-        <Badge tone={isAsleep(machine) ? 'plain' : 'warn'}>{words.t(isAsleep(machine) ? 'link.asleep' : 'instance.unreached')}</Badge> {on}
+        <Badge tone={away ? 'plain' : 'warn'}>{words.t(away ? `link.${away}` : 'instance.unreached')}</Badge> {on}
       </>
     );
   }

@@ -1,6 +1,6 @@
 import type { Instance, PoolMachine } from '../../api/generated/contract';
 import { formatAge, formatMoment } from '../../domain/format';
-import { isAsleep } from '../../domain/health';
+import { orderedAway } from '../../domain/health';
 import { phaseOf } from '../../domain/lifecycle';
 import { lostOn, machineOfHost } from '../../domain/moves';
 import { machineNamer } from '../../domain/naming';
@@ -19,7 +19,15 @@ export function Unreached({ machine, instance }: { machine: PoolMachine; instanc
   const { link } = machine;
   const { copy } = instance;
   const { title, within } = machineNamer(words);
-  const isSaved = link.state === 'unreachable' && !isAsleep(machine) && lostOn(pool, machine.id).saved.some(({ id }) => id === instance.id);
+  const away = orderedAway(machine);
+  if (away) {
+    return (
+      <Section title={words.t('instance.state')}>
+        <p>{words.t(`instance.away.${away}`, { machine: title(machine) })}</p>
+      </Section>
+    );
+  }
+  const isSaved = link.state === 'unreachable' && lostOn(pool, machine.id).saved.some(({ id }) => id === instance.id);
   const holder = copy && machineOfHost(pool, copy.machine);
   return (
     <Section title={words.t('instance.state')}>

@@ -1,6 +1,6 @@
 import type { PoolMachine } from '../../api/generated/contract';
 import { failoverOf } from '../../domain/failover';
-import { isAsleep } from '../../domain/health';
+import { isMissed } from '../../domain/health';
 import { lostOn } from '../../domain/moves';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
@@ -13,7 +13,7 @@ export function Lost({ machine }: { machine: PoolMachine }) {
   const words = useWords();
   const pool = session.pool((state) => state.pool);
   const { saved } = lostOn(pool, machine.id);
-  if (machine.link.state !== 'unreachable' || isAsleep(machine) || saved.length === 0) return null;
+  if (!isMissed(machine) || saved.length === 0) return null;
   const isLookedAfter = failoverOf(pool)?.state === 'ready';
   const guarded = isLookedAfter ? saved.filter(({ copy }) => copy?.is_guarded === true) : [];
   const count = saved.length - guarded.length;

@@ -3,7 +3,7 @@ import { useState, type ReactNode } from 'react';
 import type { AddMachineOutcome, ApiError, Capability, LoginQuestions, PoolMachine } from '../../api/generated/contract';
 import { errorWords } from '../../domain/errors';
 import { formatDuration, formatMib, formatPart, formatShare } from '../../domain/format';
-import { isAsleep, standingText } from '../../domain/health';
+import { orderedAway, standingText } from '../../domain/health';
 import { phaseOf } from '../../domain/lifecycle';
 import { namedWithNote, nameOfMachine, targetOf } from '../../domain/naming';
 import { NO_INSTANCES } from '../../domain/pool';
@@ -94,8 +94,8 @@ function Overview({ machine, name, door }: { machine: PoolMachine; name: string;
       {/* What it runs into changes with every try to reach it: buttons that it would push come first. */}
       <Lost machine={machine} />
       {isGone && <Power machine={machine} name={name} />}
-      {isGone && <Remove machine={machine} />}
-      {!isAsleep(machine) && <Trouble machine={machine} />}
+      {isGone && !machine.restarts && <Remove machine={machine} />}
+      {!orderedAway(machine) && <Trouble machine={machine} />}
       <Troubles machine={machine} />
       {isDoor && door}
       {machine.host && <Gauges machine={machine} />}
@@ -129,7 +129,7 @@ function LinkLine({ machine }: { machine: PoolMachine }) {
   const tone = { connected: 'ok', connecting: 'plain', unreachable: 'warn', refused: 'no' } as const;
   return (
     <>
-      <Badge tone={isAsleep(machine) ? 'plain' : tone[machine.link.state]}>{words.say(standingText(machine, now))}</Badge>{' '}
+      <Badge tone={orderedAway(machine) ? 'plain' : tone[machine.link.state]}>{words.say(standingText(machine, now))}</Badge>{' '}
       {machine.usage &&
         machine.link.state === 'connected' &&
         words.t('machine.up', { duration: formatDuration(machine.usage.uptime_s * 1000, words.locale) })}

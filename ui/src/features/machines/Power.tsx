@@ -1,5 +1,5 @@
 import type { PoolMachine, PowerAction } from '../../api/generated/contract';
-import { isAsleep } from '../../domain/health';
+import { orderedAway } from '../../domain/health';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
 import type { IconName } from '../../primitives/Icon';
@@ -33,11 +33,19 @@ export function Power({ machine, name }: { machine: PoolMachine; name: string })
     session.platform
       .call('machine_reconnect', { machine: machine.id, answers: NO_ANSWERS })
       .catch((thrown: unknown) => tellRefusal(session.toasts, thrown));
-  if (link.state === 'unreachable' && (wakes || isAsleep(machine))) {
+  const away = orderedAway(machine);
+  if (away === 'restarts') {
+    return (
+      <Section title={words.t('power.title')}>
+        <p>{words.t('power.restarts')}</p>
+      </Section>
+    );
+  }
+  if (link.state === 'unreachable' && (wakes || away)) {
     return (
       <Section title={words.t('power.title')}>
         <Stack>
-          {isAsleep(machine) && <p>{words.t('power.asleep')}</p>}
+          {away && <p>{words.t('power.asleep')}</p>}
           {!wakes && <p className={styles.quiet}>{words.t('power.no_wake')}</p>}
           <Actions>
             {wakes && (
@@ -46,7 +54,7 @@ export function Power({ machine, name }: { machine: PoolMachine; name: string })
               </Button>
             )}
             {/* Somebody may have switched it on by hand. Of one that is lost this is said with what is wrong. */}
-            {isAsleep(machine) && (
+            {away && (
               <Button icon="again" onClick={() => void connect()}>
                 {words.t('machine.reconnect')}
               </Button>

@@ -2,7 +2,7 @@ import { memo, useMemo } from 'react';
 
 import type { PoolMachine } from '../../api/generated/contract';
 import { formatChange, formatMib, formatPart } from '../../domain/format';
-import { isAsleep, pressing, standingText, troublesOf } from '../../domain/health';
+import { orderedAway, pressing, standingText, troublesOf } from '../../domain/health';
 import { machineNamer, nameParts, titleOfTemplate } from '../../domain/naming';
 import { NO_INSTANCES } from '../../domain/pool';
 import { standingOf, verdictText } from '../../domain/verdict';
@@ -149,7 +149,7 @@ function Hit({ machine, name, instances }: { machine: PoolMachine; name: string;
     part,
     whole,
     instances: instances === 0 ? words.t('map.instances.none') : words.t('map.instances', { count: instances }),
-    link: isAsleep(machine) ? words.t('link.asleep') : words.t(`link.${machine.link.state}`),
+    link: words.t(`link.${orderedAway(machine) ?? machine.link.state}`),
   });
   return (
     <button
@@ -242,9 +242,10 @@ function LinkWords({ machine }: { machine: PoolMachine }) {
       </span>
     );
   }
-  const icon = isAsleep(machine) ? 'moon' : machine.link.state === 'connecting' ? 'again' : 'warning';
+  const away = orderedAway(machine);
+  const icon = away === 'asleep' ? 'moon' : away === 'restarts' || machine.link.state === 'connecting' ? 'again' : 'warning';
   return (
-    <span className={styles.link} data-calm={isAsleep(machine)}>
+    <span className={styles.link} data-calm={away !== undefined}>
       <Icon name={icon} size={13} />
       {words.say(standingText(machine, now))}
     </span>

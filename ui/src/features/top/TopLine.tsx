@@ -2,7 +2,7 @@ import { useState } from 'react';
 
 import type { PolicyName, Settings, ThemeChoice } from '../../api/generated/contract';
 import { formatPart, formatShare } from '../../domain/format';
-import { pressing, pressingOf, troublesOf } from '../../domain/health';
+import { isMissed, pressing, pressingOf, troublesOf } from '../../domain/health';
 import { failedOf, totalsOf, type Pool as PoolPicture } from '../../domain/pool';
 import { storagesOf } from '../../domain/storages';
 import { healthOf } from '../../domain/verdict';
@@ -126,7 +126,7 @@ function Health() {
       </p>
     );
   }
-  const { total, away, refused, asleep } = healthOf(machines.values());
+  const { total, away, refused, asleep, restarts } = healthOf(machines.values());
   const problems = pressingOf(machines.values(), words.locale);
   const lost = [...machines.values()].flatMap(storagesOf).find(({ state }) => state === 'lost');
   const connecting = [...machines.values()].some((machine) => machine.link.state === 'connecting');
@@ -145,6 +145,8 @@ function Health() {
             ? ['warn', words.t('health.problems', { count: problems })]
             : connecting
             ? ['plain', words.t('health.connecting')]
+            : restarts > 0
+            ? ['plain', words.t('health.restarts', { count: restarts })]
             : asleep > 0
             ? ['plain', words.t('health.asleep', { count: asleep })]
             : ['ok', words.t('health.well', { count: total })];
@@ -193,7 +195,7 @@ function Columns() {
 function troubleOf(pool: PoolPicture, locale: string): Selection | undefined {
   const machines = [...pool.machines.values()];
   const machine =
-    machines.find(({ link }) => link.state === 'refused') ?? machines.find((one) => one.link.state === 'unreachable' && !one.asleep);
+    machines.find(({ link }) => link.state === 'refused') ?? machines.find(isMissed);
   if (machine) return { kind: 'machine', id: machine.id };
   for (const instances of pool.instances.values()) {
     const failed = instances.find(({ state }) => state === 'failed');

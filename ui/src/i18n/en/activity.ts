@@ -13,6 +13,8 @@ export const activity = {
   'activity.machine_removed': '{{machine}} left the pool',
   'activity.machine_connected': '{{machine}} connected',
   'activity.machine_unreachable': '{{machine}} cannot be reached',
+  'activity.machine_restarts': '{{machine}} restarts, as it was told to',
+  'activity.machine_asleep': '{{machine}} was switched off, or sent to sleep',
   'activity.instance_created': '{{instance}} was created on {{machine}}',
   'activity.instance_started': '{{instance}} was switched on',
   'activity.instance_ready': '{{instance}} is ready',

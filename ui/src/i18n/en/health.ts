@@ -94,8 +94,12 @@ export const health = {
   'power.wake': 'Wake it',
   'power.woken': 'A wake-up call went out to {{machine}}. Starting takes a minute or two.',
   'power.asleep': 'It was switched off, or sent to sleep, from here.',
+  'power.restarts': 'It restarts, as it was told to. Its instances start again with it.',
+  'link.restarts': 'restarts',
   'link.asleep': 'asleep',
   'health.asleep_one': '1 machine sleeps',
   'health.asleep_other': '{{count}} machines sleep',
+  'health.restarts_one': '1 machine restarts',
+  'health.restarts_other': '{{count}} machines restart',
   'machine.delay': 'answers in {{ms}} ms',
 } as const;

@@ -93,8 +93,12 @@ export const health: InWords<typeof english> = {
   'power.wake': '唤醒',
   'power.woken': '已向 {{machine}} 发送唤醒信号。启动需要一两分钟。',
   'power.asleep': '它已从这里关机或睡眠。',
+  'power.restarts': '它正在按要求重启，实例会随它重新启动。',
+  'link.restarts': '重启中',
   'link.asleep': '睡眠中',
   'health.asleep_one': '1 台机器睡眠中',
   'health.asleep_other': '{{count}} 台机器睡眠中',
+  'health.restarts_one': '1 台机器重启中',
+  'health.restarts_other': '{{count}} 台机器重启中',
   'machine.delay': '响应时间 {{ms}} ms',
 };

@@ -61,6 +61,8 @@ export const instances: InWords<typeof english> = {
   'instance.guest_status': '实例报告',
   'instance.elapsed': '已用 {{duration}}',
   'instance.stale': '无法连接 {{machine}}：显示的是最后一次看到的状态，实例是否仍在运行尚不清楚。',
+  'instance.away.asleep': '{{machine}} 已关机或睡眠，这个实例也随之停下。',
+  'instance.away.restarts': '{{machine}} 正在重启，原来运行的实例会随它重新启动。',
   'instance.stale.since': '自 {{time}} 起无法连接 {{machine}}。当时这台服务器的状态是“{{state}}”，现在如何尚不清楚。',
   'instance.unreached': '无法连接',
   'instance.rescue': '它可以用副本在 {{machine}} 上重新启动，内容为{{age}}的状态。',

@@ -196,6 +196,7 @@ export function machineOf(sketch: MachineSketch): PoolMachine {
     draining: sketch.draining ?? false,
     keeps_deleted: sketch.keepsDeleted ?? true,
     asleep: sketch.asleep ?? false,
+    restarts: false,
     delay_ms: 3,
     clock_ahead_s: 0,
   };
