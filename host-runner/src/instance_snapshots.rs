@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use crate::instance_files::Beginning;
 use crate::instances::{Creation, InstanceError, Instances, OnlyIf, taken, wrong_state};
-use crate::ledger::{self, HeldSnapshot, Login, Status};
+use crate::ledger::{self, HeldSnapshot, Login, Shape, Status};
 use crate::spec_rules;
 
 impl Instances {
@@ -49,12 +49,14 @@ impl Instances {
                     failure: None,
                     without_identity: body.without_identity,
                     memory_mib: None,
+                    memory_is_unfit: false,
                 },
                 sealed: Vec::new(),
                 deleting: false,
                 is_for_copy: false,
                 is_sent: false,
                 with_memory: body.memory && held.may_be_alive(),
+                shape: body.memory.then(|| Shape::of(&held.spec)),
             });
             Ok(Some(record))
         })

@@ -18,7 +18,7 @@ use crate::deleted::DeletedInstances;
 use crate::disks::Lent;
 use crate::files::{FileError, StorageLost, failed};
 use crate::instance_files::{Beginning, InstanceFiles, NewDisks};
-use crate::ledger::{self, HeldSnapshot, Intent, Live, Login, Record, Status};
+use crate::ledger::{self, HeldSnapshot, Intent, Live, Login, Record, Shape, Status};
 use crate::mac_address::MacAddress;
 use crate::reconcile::Reconciler;
 use crate::registry::{Addition, Records, Registry};
@@ -307,6 +307,9 @@ impl Instances {
         let mut record = held.clone();
         record.generation = generation;
         record.spec = body.spec.clone();
+        if Shape::of(&record.spec) != Shape::of(&held.spec) {
+            record.intent.remember = None;
+        }
         while record.macs.len() < record.spec.networks.len() {
             record.macs.push(self.new_mac(records));
         }

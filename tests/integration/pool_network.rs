@@ -3,9 +3,14 @@
 use std::process::Command;
 use std::time::Instant;
 
-use api::{CapabilityName, CapabilityState, ErrorCode, LanNetwork, NetworkMode, NetworkSpec, StopInstance};
+use api::{
+    CapabilityName, CapabilityState, CreateInstance, DiskSpec, ErrorCode, Instance, InstanceSpec, LanNetwork,
+    Mib, NetworkMode, NetworkSpec, Progress, RunState, StopInstance, TakeSnapshot,
+};
 use support::{Place, Process, run, wait_until_async};
+use uuid::Uuid;
 
+use crate::failover::until;
 use crate::guest_console::output;
 use crate::pool_scene::{BOOT_DEADLINE, SOON, Scene, page_in};
 
@@ -223,6 +228,58 @@ async fn an_instance_has_an_address_of_the_machines_own_network_and_nobody_takes
         (!left.contains("pond")).then_some(())
     });
     clean.await.expect("clean");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_goes_back_to_a_memory_without_its_card_starts_anew_and_no_old_address_is_shown() {
+    let scene = Scene::new();
+    let (client, context) = (&scene.client, &scene.context);
+    scene.there("ip", &["route", "add", "default", "dev", "eth0"]);
+    let with_disk = |spec: &mut InstanceSpec| spec.disks = vec![DiskSpec::new(Mib(64))];
+    let id = scene.create_as("web-1", with_disk).await;
+    let mut spec = scene.until_ready(id).await.spec;
+    let (moment, take) = (
+        Uuid::now_v7(),
+        TakeSnapshot {
+            name: "without a card".to_owned(),
+            without_identity: false,
+            memory: true,
+        },
+    );
+    client
+        .take_snapshot(context, id, moment, &take)
+        .await
+        .expect("asked");
+    let is_taken = |seen: &Instance| seen.snapshots.iter().any(|one| one.memory_mib.is_some());
+    until(&scene, id, "it is taken", is_taken).await;
+    client
+        .stop(context, id, &StopInstance::force())
+        .await
+        .expect("told to stop");
+    until(&scene, id, "it stops", |seen| seen.state == RunState::Stopped).await;
+    spec.networks.push(on_lan());
+    let change = CreateInstance {
+        generation: 2,
+        spec,
+        start: true,
+    };
+    let changed = client.create(context, id, &change).await.expect("changed");
+    assert!(changed.snapshots[0].memory_is_unfit);
+    scene.until_ready(id).await;
+    // Nobody gives out addresses there.
+    let by_hand = "ip link set eth1 up; ip address add 10.214.78.9/24 dev eth1; ping -c 1 -W 1 10.214.78.255";
+    output(&mut scene.shell(id).await, by_hand).await;
+    let before = until(&scene, id, "its address is shown", |seen| {
+        seen.lan_address.is_some()
+    })
+    .await;
+
+    client.revert(context, id, moment).await.expect("it goes back");
+    let is_back =
+        |seen: &Instance| seen.started_at > before.started_at && seen.progress == Some(Progress::Ready);
+    assert_eq!(until(&scene, id, "it is back", is_back).await.lan_address, None);
+    let cards = output(&mut scene.shell(id).await, "ls /sys/class/net").await;
+    assert!(cards.contains("eth1"), "{cards}");
 }
 
 fn on_lan() -> NetworkSpec {

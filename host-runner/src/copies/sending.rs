@@ -156,12 +156,14 @@ impl Copies {
                     failure: None,
                     without_identity: false,
                     memory_mib: None,
+                    memory_is_unfit: false,
                 },
                 sealed: Vec::new(),
                 deleting: false,
                 is_for_copy: true,
                 is_sent: false,
                 with_memory: asleep,
+                shape: None,
             });
         };
         self.change(id, ask).await;

@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 pub use record::{
     Abilities, Arrival, CopyOrder, HeldSnapshot, Intent, Launch, Live, Login, Moving, Predecessor, Record,
-    Status, Successor, now,
+    Shape, Status, Successor, now,
 };
 pub use row::BadRow;
 

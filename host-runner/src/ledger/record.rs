@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use api::{
     ApiError, DiskSnapshot, DiskSpec, EngineChoice, Failure, FirstBootProgress, Instance, InstanceCopy,
-    InstanceMove, InstanceSpec, InstanceUsage, KeepCopy, Mib, MoveStep, PoolPort, PortRequest, Progress,
-    PublishedPort, Recovered, RunState, StopInstance, Timestamp,
+    InstanceMove, InstanceSpec, InstanceUsage, KeepCopy, LanNetwork, Mib, MoveStep, PoolPort, PortRequest,
+    Progress, PublishedPort, Recovered, RunState, StopInstance, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -278,9 +278,37 @@ pub struct HeldSnapshot {
     /// Whether it is to have the guest's memory.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub with_memory: bool,
+    /// What the instance was then, where people may go back to its memory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shape: Option<Shape>,
+}
+
+/// What a guest finds when it starts, and takes for granted from then on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shape {
+    vcpus: u32,
+    memory_mib: Mib,
+    /// The network of each card; absent for the pool's.
+    cards: Vec<Option<LanNetwork>>,
+}
+
+impl Shape {
+    /// That of an instance.
+    pub fn of(spec: &InstanceSpec) -> Self {
+        Self {
+            vcpus: spec.vcpus,
+            memory_mib: spec.memory_mib,
+            cards: spec.networks.iter().map(|network| network.lan).collect(),
+        }
+    }
 }
 
 impl HeldSnapshot {
+    /// Whether it has memory that a guest of this instance can go on with.
+    pub fn goes_on_in(&self, spec: &InstanceSpec) -> bool {
+        self.shown.memory_mib.is_some() && self.shape.as_ref().is_none_or(|then| *then == Shape::of(spec))
+    }
+
     /// Whether it is still to be taken.
     pub fn is_asked_for(&self) -> bool {
         // One of an instance without disks has no files.
@@ -527,7 +555,10 @@ impl Record {
             reset_of: self.intent.reset_of.map(|before| before.id),
             snapshots: (self.snapshots.iter())
                 .filter(|snapshot| !snapshot.deleting && !snapshot.is_for_copy)
-                .map(|snapshot| snapshot.shown.clone())
+                .map(|snapshot| DiskSnapshot {
+                    memory_is_unfit: snapshot.shown.memory_mib.is_some() && !snapshot.goes_on_in(&self.spec),
+                    ..snapshot.shown.clone()
+                })
                 .collect(),
         }
     }

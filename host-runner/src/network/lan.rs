@@ -63,10 +63,34 @@ pub async fn make(card: LanCard, has_queue_pairs: bool) -> Result<(), NetworkErr
             ip(&format!("link delete dev {left}\n")).await?;
         }
     }
+    forget(card.mac).await?;
     let queues = if has_queue_pairs { " multi_queue" } else { "" };
     ip(&format!("tuntap add dev {tap} mode tap{queues}\n")).await?;
     no_ipv6(&tap)?;
     join(card).await
+}
+
+/// Forgets the addresses that a card was seen to have: its next guest may have none, or another one.
+async fn forget(mac: MacAddress) -> Result<(), NetworkError> {
+    let deletions = deletions(&listed().await, mac);
+    if deletions.is_empty() {
+        return Ok(());
+    }
+    command::run("nft", &["-f", "-"], &deletions).await.map(drop)
+}
+
+fn deletions(listed: &str, card: MacAddress) -> String {
+    let mut deletions = String::new();
+    for (mac, address) in seen(listed).filter(|(mac, _)| *mac == card) {
+        // Added first, as it may have timed out since. Writing to a String cannot fail.
+        for verb in ["add", "delete"] {
+            let _ = writeln!(
+                deletions,
+                "{verb} element netdev millpond seen {{ {mac} . {address} }}"
+            );
+        }
+    }
+    deletions
 }
 
 /// Has a card's port lead to the machine's network as it is now.
@@ -233,11 +257,17 @@ fn rules(cards: &BTreeSet<LanCard>, has_twin: impl Fn(&LanCard) -> bool) -> Stri
 
 /// The addresses that cards were last seen to have.
 pub async fn addresses() -> BTreeMap<MacAddress, Ipv4Addr> {
-    let listed = command::run("nft", &["-j", "list", "set", "netdev", "millpond", "seen"], "").await;
-    listed.map_or_else(|_| BTreeMap::new(), |listed| last_seen(&listed))
+    seen(&listed().await).collect()
 }
 
-fn last_seen(listed: &str) -> BTreeMap<MacAddress, Ipv4Addr> {
+/// What was seen, as nft lists it; nothing where there is no table.
+async fn listed() -> String {
+    let listed = command::run("nft", &["-j", "list", "set", "netdev", "millpond", "seen"], "");
+    listed.await.unwrap_or_default()
+}
+
+/// Each card with each address that it has used, the last one last.
+fn seen(listed: &str) -> impl Iterator<Item = (MacAddress, Ipv4Addr)> + use<> {
     let listed: Value = serde_json::from_str(listed).unwrap_or_default();
     let entries = listed["nftables"].as_array().into_iter().flatten();
     let elements = entries
@@ -260,7 +290,7 @@ fn last_seen(listed: &str) -> BTreeMap<MacAddress, Ipv4Addr> {
         .collect();
     // What ends last was seen last.
     seen.sort_unstable();
-    seen.into_iter().map(|(_, mac, address)| (mac, address)).collect()
+    seen.into_iter().map(|(_, mac, address)| (mac, address))
 }
 
 #[cfg(test)]
@@ -307,8 +337,10 @@ mod tests {
         let listed = r#"{"nftables": [{"metainfo": {"version": "1.0.6"}}, {"set": {"family": "netdev", "name": "seen", "elem": [
             {"elem": {"val": {"concat": ["52:aa:0a:0b:0c:01", "192.168.1.9"]}, "timeout": 86400, "expires": 86000}},
             {"elem": {"val": {"concat": ["52:aa:0a:0b:0c:01", "169.254.3.4"]}, "timeout": 86400, "expires": 85000}}]}}]}"#;
-        let seen = last_seen(listed);
-        assert_eq!(seen[&card(1, None).mac], Ipv4Addr::new(192, 168, 1, 9));
-        assert!(last_seen("{}").is_empty());
+        let last: BTreeMap<_, _> = seen(listed).collect();
+        assert_eq!(last[&card(1, None).mac], Ipv4Addr::new(192, 168, 1, 9));
+        assert_eq!(seen("{}").count(), 0);
+        assert_eq!(deletions(listed, card(1, None).mac).matches("delete").count(), 2);
+        assert_eq!(deletions(listed, card(2, None).mac), "");
     }
 }

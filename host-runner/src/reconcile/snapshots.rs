@@ -187,10 +187,9 @@ pub async fn act(
                 return Err(undone);
             }
             tracing::info!(snapshot = %id, "the disks are as they were");
-            let has_memory = found.is_some_and(|found| found.shown.memory_mib.is_some());
             let done = |record: &mut Record| {
                 record.intent.revert_to = None;
-                record.intent.remember = has_memory.then_some(id);
+                record.intent.remember = found.filter(|found| found.goes_on_in(&record.spec)).map(|_| id);
             };
             registry.change(record.id, done).await
         }
@@ -425,12 +424,14 @@ mod tests {
                 failure: None,
                 without_identity: false,
                 memory_mib: None,
+                memory_is_unfit: false,
             },
             sealed: Vec::new(),
             deleting: false,
             is_for_copy: false,
             is_sent: false,
             with_memory: false,
+            shape: None,
         }
     }
 

@@ -115,6 +115,19 @@ describe('the snapshots of an instance', () => {
 });
 
 describe('going back', () => {
+  it('says before that a memory is of no use to an instance that has changed since', async () => {
+    const scene = SCENES['snapshots']?.() ?? { version: 1, machines: [], instances: [] };
+    const instances = scene.instances.map(({ machine, instance }) => {
+      const snapshots = (instance.snapshots ?? []).map((one) => ({ ...one, memory_mib: 512, memory_is_unfit: true }));
+      return { machine, instance: { ...instance, snapshots } };
+    });
+    const { user, at } = await open('web', { picture: { ...scene, instances } });
+    await user.click(at('Before the update').getByRole('button', { name: 'Go back…' }));
+    const dialog = await screen.findByRole('dialog');
+    expect(dialog).toHaveTextContent('it starts from its disks as they were then');
+    expect(dialog).not.toHaveTextContent('Its programs go on');
+  });
+
   it('asks once, keeps the present state, and can be undone', async () => {
     const { user, at, asked, section } = await open('web');
     await user.click(at('Before the update').getByRole('button', { name: 'Go back…' }));

@@ -36,6 +36,10 @@ pub struct DiskSnapshot {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub memory_mib: Option<Mib>,
+    /// Whether the instance has other vCPUs, memory or network cards by now than that memory knows of: who goes back to this starts from the disks.
+    #[serde(default, skip_serializing_if = "is_false")]
+    #[ts(optional, as = "Option<bool>")]
+    pub memory_is_unfit: bool,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde hands it so")]

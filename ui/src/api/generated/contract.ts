@@ -1452,7 +1452,11 @@ without_identity?: boolean,
 /**
  * What the guest's memory takes of the disk: who goes back to this goes on where it was. Absent where the instance starts anew.
  */
-memory_mib?: Mib, };
+memory_mib?: Mib, 
+/**
+ * Whether the instance has other vCPUs, memory or network cards by now than that memory knows of: who goes back to this starts from the disks.
+ */
+memory_is_unfit?: boolean, };
 
 /**
  * A disk of an instance's own.

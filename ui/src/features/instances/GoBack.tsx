@@ -19,6 +19,7 @@ export function GoBack({ id, snapshot: chosen }: { id: string; snapshot: string 
   const [wanted, setWanted] = useState(true);
   const snapshot = instance?.snapshots?.find((one) => one.id === chosen);
   if (!machine || !instance || !snapshot) return null;
+  const isUnfit = snapshot.memory_is_unfit === true;
   const full = isFull(instance);
   const keeps = wanted && !full;
   const blocked = snapshotsBlocked(instance, machine.link);
@@ -38,7 +39,8 @@ export function GoBack({ id, snapshot: chosen }: { id: string; snapshot: string 
         void goBack(session, { machine: machine.id, instance }, snapshot, keeps ? words.t('go_back.kept') : undefined);
       }}
     >
-      {instance.wanted_running && <p>{words.t(snapshot.memory_mib === undefined ? 'go_back.runs' : 'go_back.remembers')}</p>}
+      {instance.wanted_running && <p>{words.t(snapshot.memory_mib === undefined || isUnfit ? 'go_back.runs' : 'go_back.remembers')}</p>}
+      {isUnfit && <Notice tone="warn">{words.t('go_back.unfit')}</Notice>}
       <Check
         label={words.t('go_back.keep')}
         checked={keeps}

@@ -23,6 +23,7 @@ export const snapshots = {
   'go_back.line': 'Everything that was written since {{at}} is undone: files, settings and databases.',
   'go_back.runs': 'It is running. It is switched off at once, without shutting down, and starts again.',
   'go_back.remembers': 'What it does now ends at once. Its programs go on where they were then.',
+  'go_back.unfit': 'Its vCPUs, memory or network cards have changed since. So its programs cannot go on where they were: it starts from its disks as they were then.',
   'go_back.keep': 'Keep the present state as a snapshot',
   'go_back.lost': 'What has changed since {{at}} is then lost for good.',
   'go_back.kept': 'Before going back',

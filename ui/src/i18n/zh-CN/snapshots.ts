@@ -26,6 +26,7 @@ export const snapshots: InWords<typeof english> = {
   'go_back.line': '磁盘上自 {{at}} 以来的所有更改都会撤销，包括文件、设置和数据库。',
   'go_back.runs': '它正在运行，会不经正常关机立即断电，然后重新启动。',
   'go_back.remembers': '它现在的工作会立即中断，程序从当时的状态继续运行。',
+  'go_back.unfit': '此后它的 vCPU、内存或网卡有过更改，所以程序无法从当时的状态继续：它会用当时的磁盘重新启动。',
   'go_back.keep': '将当前状态保存为快照',
   'go_back.lost': '自 {{at}} 以来的更改将永久丢失。',
   'go_back.kept': '恢复之前',
