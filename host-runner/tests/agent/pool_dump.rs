@@ -83,6 +83,31 @@ async fn the_machine_and_its_instances_are_written_as_the_agent_sees_them() {
         (Mib(128), Mib(64))
     );
     assert_eq!(instance.needs.image.as_deref(), Some("tiny-linux"));
+    assert_moves_to_a_machine_without_its_image(&agent, inventory);
+}
+
+fn assert_moves_to_a_machine_without_its_image(agent: &Agent, mut inventory: Inventory) {
+    let first = inventory.machines[0].clone();
+    inventory.machines.push(planner::inventory::Machine {
+        id: Uuid::now_v7(),
+        name: "bare".to_owned(),
+        images: Vec::new(),
+        fetches: Vec::new(),
+        ..first.clone()
+    });
+    let file = agent.state_dir().join("pool.json");
+    // A file of the last release says nothing of disks that leave, and is answered as it was then.
+    for (may_leave, code) in [(inventory.instances[0].needs.disks[0].may_leave, 0), (false, 3)] {
+        inventory.instances[0].needs.disks[0].may_leave = may_leave;
+        std::fs::write(&file, serde_json::to_vec(&inventory).unwrap()).unwrap();
+        let planned = crate::plan::plan_from(&file, &["drain", "--machine", &first.name]);
+        assert_eq!(
+            planned.status.code(),
+            Some(code),
+            "{}",
+            crate::plan::text(&planned)
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -51,7 +51,7 @@ pub enum SourceError {
 
 /// Reads the inventory. What its writer may not have meant is told.
 pub(super) fn inventory(path: &Path) -> Result<Inventory, SourceError> {
-    let inventory = Inventory::from_json(&text_file::read(path, FILE_BYTES_MAX)?).map_err(|err| {
+    let mut inventory = Inventory::from_json(&text_file::read(path, FILE_BYTES_MAX)?).map_err(|err| {
         SourceError::Inventory {
             path: path.to_owned(),
             err,
@@ -65,6 +65,14 @@ pub(super) fn inventory(path: &Path) -> Result<Inventory, SourceError> {
     }
     for off in inventory.clocks_off() {
         note(&clock_off(&off));
+    }
+    // Disks that go to any machine take their image along, so none needs to have that. A dump says it of each disk.
+    let travels = |instance: &&mut Instance| {
+        let disks = &instance.needs.disks;
+        !disks.is_empty() && disks.iter().all(|disk| disk.may_leave)
+    };
+    for instance in inventory.instances.iter_mut().filter(travels) {
+        instance.needs.image = None;
     }
     Ok(inventory)
 }

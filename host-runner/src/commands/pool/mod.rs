@@ -176,8 +176,8 @@ fn inventory_of(readings: &[Reading]) -> (Inventory, Vec<String>) {
         }
         let is_taken = |name: &str| inventory.machines.iter().any(|known| known.name == name);
         let ahead_ms = reading.clock_ahead();
-        let catalogue = snapshot.catalogue.iter();
-        let fetches: Vec<String> = catalogue.map(|image| image.name.clone()).collect();
+        let catalogue = snapshot.catalogue.iter().map(|image| &image.name);
+        let fetches: Vec<String> = catalogue.chain(&snapshot.makes).cloned().collect();
         let mut machine = machine_seen(
             host.id,
             &name_for(reading.reached_by.as_deref(), &host.hostname, is_taken),
