@@ -23,6 +23,7 @@ use super::Space;
 use crate::disks;
 use crate::files::{FileError, failed, private_dir, rename, sync_dir};
 use crate::sparse::{self, CopyError, Watch};
+use crate::users;
 
 /// What is ours in a folder that may hold other things, too.
 const INSIDE: &str = "millpond";
@@ -43,6 +44,8 @@ pub struct Unfit {
     pub problem: Cow<'static, str>,
     /// What to do about it.
     pub remedy: &'static str,
+    /// The user whose agent has the storage, where that is why.
+    pub owner: Option<String>,
 }
 
 impl Unfit {
@@ -50,6 +53,7 @@ impl Unfit {
     pub const SILENT: Self = Self {
         problem: Cow::Borrowed("it does not answer"),
         remedy: "see whether the machine that it belongs to is on, and `ls` the folder: where that does not end either, mount it anew",
+        owner: None,
     };
 
     /// It says that it is the storage at `path`, which is there, too.
@@ -64,14 +68,30 @@ impl Unfit {
         Self {
             problem: Cow::Owned(problem.into()),
             remedy,
+            owner: None,
+        }
+    }
+
+    /// The agent of another user keeps disks there, which nobody else may read.
+    fn anothers(uid: u32) -> Self {
+        let owner = users::name_of(uid).unwrap_or_else(|| format!("user {uid}"));
+        let unfit = Self::new(
+            format!(
+                "its folder `{INSIDE}` is for {owner} alone, whose agents keep disks there; host-runner runs as another user here"
+            ),
+            "name another folder for this machine, such as a new one in that one. To share the disks, host-runner has to run as the same user on \
+             each machine; with the package millpond-agent that is root",
+        );
+        Self {
+            owner: Some(owner),
+            ..unfit
         }
     }
 
     fn of(operation: &str, err: &io::Error) -> Self {
         Self::new(
             format!("cannot {operation}: {err}"),
-            "give the folder to the user that host-runner runs as, and see that it can be written to. Where root's agent on another machine uses it, its \
-             folder `millpond` is root's alone: install the package millpond-agent here, too",
+            "see that the user that host-runner runs as can write to the folder",
         )
     }
 }
@@ -204,6 +224,10 @@ pub fn prepare(folder: &Path, name: &str) -> Result<Prepared, Unfit> {
             "other users can change what is in it",
             "mount it so that folders are their owner's alone; for SMB with the options `dir_mode=0700,file_mode=0600`",
         ));
+    }
+    let is_closed = fs::read_dir(&ours).is_err_and(|err| err.kind() == io::ErrorKind::PermissionDenied);
+    if is_closed && found.uid() != rustix::process::geteuid().as_raw() {
+        return Err(Unfit::anothers(found.uid()));
     }
     if !ours.join(MARKER).exists() {
         let marker = Marker {

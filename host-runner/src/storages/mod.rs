@@ -83,9 +83,15 @@ impl StorageError {
     pub fn to_api(&self) -> ApiError {
         let message = self.to_string();
         match self {
-            Self::Unfit { path, unfit } => ApiError::new(ErrorCode::StorageUnfit, message)
-                .with("path", path.display().to_string())
-                .with("remedy", unfit.remedy),
+            Self::Unfit { path, unfit } => {
+                let error = ApiError::new(ErrorCode::StorageUnfit, message)
+                    .with("path", path.display().to_string())
+                    .with("remedy", unfit.remedy);
+                match &unfit.owner {
+                    Some(owner) => error.with("why", "anothers").with("owner", owner.as_str()),
+                    None => error,
+                }
+            }
             Self::TooMany => {
                 let most = u32::try_from(STORAGES_MAX).unwrap_or(u32::MAX);
                 ApiError::new(ErrorCode::OutOfRange, message)

@@ -154,6 +154,32 @@ async fn a_folder_that_cannot_hold_disks_is_refused_with_the_remedy() {
     assert!(storages.list().is_empty());
 }
 
+#[test]
+fn a_users_agent_is_told_that_a_storage_is_roots_and_what_it_can_do() {
+    if !rustix::process::geteuid().is_root() {
+        // Nobody else can be two users.
+        return;
+    }
+    let (_state, disk, _storages) = opened();
+    let path = disk.path().to_owned();
+    std::fs::set_permissions(&path, Permissions::from_mode(0o777)).unwrap();
+    folder::prepare(&path, "nas").unwrap();
+    let as_user = std::thread::spawn(move || {
+        rustix::thread::set_thread_uid(rustix::process::Uid::from_raw(64_123)).unwrap();
+        let unfit = folder::prepare(&path, "nas").unwrap_err();
+        let own = path.join("laptop");
+        std::fs::create_dir(&own).unwrap();
+        folder::prepare(&own, "nas").expect("the remedy works");
+        StorageError::Unfit { path, unfit }.to_api()
+    });
+    let error = as_user.join().unwrap();
+    assert!(error.message.contains("is for root alone"), "{error}");
+    assert_eq!(
+        (&error.details["why"], &error.details["owner"]),
+        (&"anothers".into(), &"root".into())
+    );
+}
+
 #[tokio::test]
 async fn a_storage_that_is_not_mounted_is_lost_and_not_empty() {
     let (_state, disk, storages) = opened();

@@ -122,6 +122,14 @@ describe('an error', () => {
     expect(errorWords(other, english)).toMatchObject({ cause: en['error.malformed_request'], details: undefined });
   });
 
+  it('about a folder of another user’s agents names that user, and a way that works', () => {
+    const details = { path: '/mnt/nas', why: 'anothers', owner: 'root', remedy: 'name another folder' };
+    expect(errorWords({ code: 'storage_unfit', message: 'no', details }, english)).toMatchObject({
+      cause: expect.stringContaining('in /mnt/nas are for the user root alone') as string,
+      remedy: expect.stringContaining('such as a new one in /mnt/nas') as string,
+    });
+  });
+
   it('names an instance’s state as the window does', () => {
     const wrong = { code: 'wrong_state', message: 'no', details: { state: 'running' } } as const;
     expect(errorWords(wrong, english).cause).toBe('This does not work while the instance is running.');

@@ -86,6 +86,8 @@ export const errors = {
   'error.storage_lost': 'The storage {{storage}} cannot be reached now. What is on it is not lost by that.',
   'error.storage_lost.remedy': 'Mount it again, or switch on the machine that it belongs to.',
   'error.storage_unfit': 'Disks cannot be kept in {{path}}.',
+  'error.storage_unfit.anothers': 'The disks in {{path}} are for the user {{owner}} alone, and host-runner runs as another user on this machine.',
+  'error.storage_unfit.anothers.remedy': 'Give this machine a folder of its own, such as a new one in {{path}}. To share the disks, host-runner has to run as the same user on each machine; with the package millpond-agent that is root.',
   'error.storage_in_use': '{{instances}} have disks on {{storage}}.',
   'error.storage_in_use.remedy': 'Delete them first.',
   'error.notification_failed': 'The message did not arrive.',

@@ -88,6 +88,8 @@ export const errors: InWords<typeof english> = {
   'error.storage_lost': '目前无法访问存储 {{storage}}，其中的数据并未因此丢失。',
   'error.storage_lost.remedy': '请重新挂载，或打开它所在的机器。',
   'error.storage_unfit': '{{path}} 不能存放磁盘。',
+  'error.storage_unfit.anothers': '{{path}} 中的磁盘只有用户 {{owner}} 能使用，而这台机器上的 host-runner 以另一个用户的身份运行。',
+  'error.storage_unfit.anothers.remedy': '请为这台机器另选一个文件夹，例如在 {{path}} 中新建一个。要共用磁盘，每台机器上的 host-runner 必须以同一用户的身份运行；安装软件包 millpond-agent 后，这个用户是 root。',
   'error.storage_in_use': '{{instances}} 的磁盘在 {{storage}} 上。',
   'error.storage_in_use.remedy': '请先删除它们。',
   'error.notification_failed': '通知未能送达。',
