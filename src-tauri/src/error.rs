@@ -129,7 +129,7 @@ pub enum AppError {
     #[error(transparent)]
     Join(#[from] JoinError),
     /// A login no longer waits for what was typed.
-    #[error("the server no longer waits for this answer; connect again")]
+    #[error("the SSH server no longer waits for this answer; connect again")]
     AnsweredLate,
     /// The agent refused, or did not answer.
     #[error("{machine} refused, or did not answer")]
@@ -180,7 +180,7 @@ pub enum AppError {
         name: String,
     },
     /// A server did not keep a file.
-    #[error("the server cannot keep {name}: {said}")]
+    #[error("the instance cannot keep {name}: {said}")]
     FileNotKept {
         /// The file's name.
         name: String,
@@ -196,7 +196,7 @@ pub enum AppError {
         said: String,
     },
     /// A server's own keys and ids could not be put aside.
-    #[error("what is this server's alone could not be left out: {said}")]
+    #[error("what is this instance's alone could not be left out: {said}")]
     NotCleaned {
         /// What it said.
         said: String,

@@ -139,7 +139,7 @@ impl Marker {
         match linked {
             Err(err) if err.kind() != io::ErrorKind::AlreadyExists => Err(Unfit::new(
                 format!("its file system cannot give a file two names ({err})"),
-                "format the disk with ext4, XFS or Btrfs; FAT and exFAT cannot hold disks of servers",
+                "format the disk with ext4, XFS or Btrfs; FAT and exFAT cannot hold disks of instances",
             )),
             _ => Ok(()),
         }

@@ -69,7 +69,7 @@ it('keeps the recovery key in sight until somebody says that they have it', asyn
 
 it('brings a server back as another one, from the moment that was chosen', async () => {
   const { user, platform, dialog } = await backupsOf(/^This computer: /);
-  await user.click(await within(dialog).findByRole('button', { name: 'Bring a server back…' }));
+  await user.click(await within(dialog).findByRole('button', { name: 'Bring an instance back…' }));
   const moments = await screen.findByLabelText('As it was');
   const [, second] = within(moments).getAllByRole('option');
   if (!second) throw new Error('there is one moment alone');
@@ -92,7 +92,7 @@ it.each([
   session = opened;
   await user.click(await screen.findByRole('button', { name: /^This computer: / }));
   await user.click(await screen.findByRole('button', { name: 'Backups…' }));
-  await user.click(await screen.findByRole('button', { name: 'Bring a server back…' }));
+  await user.click(await screen.findByRole('button', { name: 'Bring an instance back…' }));
   await screen.findByLabelText('As it was');
   expect(screen.queryByLabelText('Comes back as') !== null).toBe(isOffered);
   if (isOffered) {
@@ -108,7 +108,7 @@ it.each([
 it('backs up chosen servers alone', async () => {
   const { user, platform } = await backupsOf(/^This computer: /, 'storages');
   await user.click(await screen.findByRole('button', { name: 'Change…' }));
-  await user.selectOptions(await screen.findByLabelText('Which servers'), 'Only these');
+  await user.selectOptions(await screen.findByLabelText('Which instances'), 'Only these');
   const boxes = within(screen.getByRole('dialog')).getAllByRole<HTMLInputElement>('checkbox');
   for (const box of boxes) if (box.checked) await user.click(box);
   expect(screen.getByRole('button', { name: 'Save' })).toHaveAttribute('aria-disabled', 'true');
@@ -123,26 +123,26 @@ it('backs up chosen servers alone', async () => {
 
 it('finds what a machine keeps of others, also where it is linked with none any more', async () => {
   const { user, platform, dialog } = await backupsOf(/^This computer: /);
-  await user.click(await within(dialog).findByRole('button', { name: 'Bring a server back…' }));
+  await user.click(await within(dialog).findByRole('button', { name: 'Bring an instance back…' }));
   await user.selectOptions(await screen.findByRole('combobox', { name: 'Backups' }), 'Of other machines, kept on this one');
   await user.click(screen.getByRole('button', { name: 'Look there' }));
-  await screen.findByLabelText('Server');
+  await screen.findByLabelText('Instance');
   const own = [...session.pool.getState().pool.machines.values()][0]?.host?.id;
   expect(platform.asked.map(({ args }) => args)).toContainEqual(expect.objectContaining({ place: { machine: own, key: '' } }));
 });
 
 it('brings all servers back with their pool', async () => {
   const { user, platform, dialog } = await backupsOf(/^This computer: /);
-  await user.click(await within(dialog).findByRole('button', { name: 'Bring a server back…' }));
+  await user.click(await within(dialog).findByRole('button', { name: 'Bring an instance back…' }));
   await user.selectOptions(await screen.findByRole('combobox', { name: 'Backups' }), 'In a folder, of any machine');
   // It begins as the machine's own.
   expect(screen.getByLabelText('Folder')).not.toHaveValue('');
   await user.clear(screen.getByLabelText('Folder'));
   await user.type(screen.getByLabelText('Folder'), '/mnt/nas');
   await user.click(screen.getByRole('button', { name: 'Look there' }));
-  await user.selectOptions(await screen.findByLabelText('Server'), 'All, with their pool');
+  await user.selectOptions(await screen.findByLabelText('Instance'), 'All, with their pool');
   await user.click(screen.getByRole('button', { name: 'Bring it back' }));
-  expect(await screen.findByText('3 servers are being brought back.')).toBeInTheDocument();
+  expect(await screen.findByText('3 instances are being brought back.')).toBeInTheDocument();
   expect(platform.asked.map(({ args }) => args)).toContainEqual(
     expect.objectContaining({ action: { kind: 'restore_all', place: { folder: '/mnt/nas', key: '' } } }),
   );

@@ -42,7 +42,7 @@ it('says of a door who answers behind its ports, and offers to make one of a mac
   const [, gate, spare] = session.pool.getState().pool.order;
   session.view.getState().select({ kind: 'machine', id: gate ?? '' });
   expect(await screen.findByText('gate.example.org:443 → web')).toBeVisible();
-  expect(screen.getByText('gate.example.org:8080 → a server that is gone: no answer')).toBeVisible();
+  expect(screen.getByText('gate.example.org:8080 → an instance that is gone: no answer')).toBeVisible();
   session.view.getState().select({ kind: 'machine', id: spare ?? '' });
   await user.click(await screen.findByRole('button', { name: 'Make it a door…' }));
   const dialog = await screen.findByRole('dialog', { name: 'Make spare a door to the Internet?' });

@@ -70,7 +70,7 @@ it('offers the way back in the panel of a server whose machine is lost, and does
   await user.click(await screen.findByRole('button', { name: /^web, / }));
   const panel = await screen.findByRole('region', { name: 'Instance' });
   expect(within(panel).getByText('not reached')).toBeVisible();
-  expect(within(panel).getByText(/^atlas has not been reached since .* This server was running then/)).toBeVisible();
+  expect(within(panel).getByText(/^atlas has not been reached since .* This instance was running then/)).toBeVisible();
   expect(within(panel).queryByText('From start to ready')).not.toBeInTheDocument();
   await user.click(within(panel).getByRole('button', { name: 'Start again elsewhere…' }));
   expect(await screen.findByRole('dialog', { name: 'Is atlas switched off?' })).toBeVisible();
@@ -117,7 +117,7 @@ it('says that room is not all where disks have no second copy, and whose', async
     instances: scene.instances.filter(({ machine }) => machine !== idOf(2)),
   };
   const { user } = open('copied', { picture });
-  await user.click(await screen.findByRole('button', { name: /^(1 server has|\d+ servers have) no second copy$/ }));
+  await user.click(await screen.findByRole('button', { name: /^(1 instance has|\d+ instances have) no second copy$/ }));
   const notice = await screen.findByText(/But mail has no second copy there/);
   await user.click(within(notice.parentElement ?? notice).getByRole('button', { name: 'Second copies…' }));
   expect(await screen.findByRole('dialog')).toBeVisible();

@@ -63,13 +63,13 @@ describe('a plan', () => {
       return machine.name === 'borea' ? { ...machine, plans: [{ ...plan, steps, progress: 'done' as const }] } : machine;
     });
     const { user, platform } = open('emptied', { picture: { ...picture, machines, instances: [{ ...web, machine: borea.id }] } });
-    const back = await screen.findByRole('button', { name: 'Bring its servers back' });
+    const back = await screen.findByRole('button', { name: 'Bring its instances back' });
     // A click that closes the list must not lose the way back.
     expect(screen.queryByRole('button', { name: 'Close' })).toBeNull();
     expect(back).toBeVisible();
     await user.click(await screen.findByRole('button', { name: /^atlas: / }));
     expect(await screen.findByText('web was moved away to empty this machine.')).toBeVisible();
-    await user.click(screen.getByRole('button', { name: 'Bring its servers back' }));
+    await user.click(screen.getByRole('button', { name: 'Bring its instances back' }));
     await waitFor(() => {
       const asked = platform.asked.filter(({ name }) => name === 'machine_drain_set' || name === 'plan_steer');
       expect(asked.map(({ args }) => args)).toEqual([
@@ -214,7 +214,7 @@ describe('the failure of a machine', () => {
     if (!borea) throw new Error('the scene has no borea');
     await act(() => session.plans.make({ ask: 'failure', machine: borea.id }));
     const panel = await screen.findByRole('region', { name: 'Plan' });
-    expect(await within(panel).findByText('1 server you start again, from its copy')).toBeVisible();
+    expect(await within(panel).findByText('1 instance you start again, from its copy')).toBeVisible();
     expect(within(panel).getByText(/^shop, on /)).toBeVisible();
     expect(within(panel).queryByText('starts there again')).toBeNull();
   });
@@ -229,7 +229,7 @@ describe('the failure of a machine', () => {
     act(() => platform.change({ instances: [{ machine: atlas.id, instance: { ...files, spec: { ...files.spec, disks: [] } } }] }));
     await act(() => session.plans.make({ ask: 'failure', machine: atlas.id }));
     const panel = await screen.findByRole('region', { name: 'Plan' });
-    expect(within(panel).getByText('The servers of atlas')).toBeVisible();
+    expect(within(panel).getByText('The instances of atlas')).toBeVisible();
     await user.click(await within(panel).findByRole('button', { name: 'Start it anew elsewhere' }));
     await waitFor(() =>
       expect(platform.asked.find(({ name }) => name === 'instance_create')).toMatchObject({ args: { machine: null, request: { spec: { name: 'files' } } } }),

@@ -170,8 +170,8 @@ describe('going back', () => {
 
 it('a new server begins with a snapshot, under a name that is free, and is shown', async () => {
   const { user, at, asked } = await open('web');
-  await user.click(at('As installed').getByRole('button', { name: 'New server from it…' }));
-  const dialog = await screen.findByRole('dialog', { name: 'New server from “As installed”' });
+  await user.click(at('As installed').getByRole('button', { name: 'New instance from it…' }));
+  const dialog = await screen.findByRole('dialog', { name: 'New instance from “As installed”' });
   expect(within(dialog).getByLabelText('Name')).toHaveFocus();
   await user.keyboard('{Enter}');
   expect(asked('instance_snapshot')).toMatchObject([{ action: { kind: 'clone', name: 'web-copy-2' } }]);

@@ -16,8 +16,8 @@ it('makes a token that is shown once, and takes it back', async () => {
   session.view.getState().openDialog({ kind: 'tokens' });
   const dialog = await screen.findByRole('dialog', { name: 'Access for programs' });
   await user.type(within(dialog).getByLabelText('What it is for'), 'nightly tests');
-  await user.selectOptions(within(dialog).getByLabelText('What it allows'), 'Also start and stop servers');
-  await user.type(within(dialog).getByLabelText('Only for the servers of this group'), 'class');
+  await user.selectOptions(within(dialog).getByLabelText('What it allows'), 'Also start and stop instances');
+  await user.type(within(dialog).getByLabelText('Only for the instances of this group'), 'class');
   await user.selectOptions(within(dialog).getByLabelText('How long it lasts'), 'Until it is taken back');
   await user.click(within(dialog).getByRole('button', { name: 'Make a token' }));
   expect(await within(dialog).findByText(/Authorization: Bearer millpond_/)).toBeVisible();

@@ -48,7 +48,7 @@ describe('the window', () => {
     const { platform } = open('one');
     expect(await screen.findByRole('button', { name: /^This computer: 0 of 22.7 GiB/ })).toBeVisible();
     expect(screen.getByText('Drag Tiny Linux here')).toBeInTheDocument();
-    expect(screen.getByRole('heading', { name: 'Start a server' })).toBeVisible();
+    expect(screen.getByRole('heading', { name: 'Start an instance' })).toBeVisible();
     await waitFor(() => expect(platform.isDrawn).toBe(true));
     const reads = platform.asked.map(({ name }) => name).filter((name) => /_get$|_list$/.test(name));
     expect(reads.sort()).toEqual(['activity_list', 'pool_get', 'templates_list']);

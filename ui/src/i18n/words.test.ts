@@ -39,6 +39,12 @@ describe('the catalogues', () => {
     for (const [key, text] of [...Object.entries(en), ...Object.entries(zhCN)]) expect(text.trim(), key).not.toBe('');
   });
 
+  it('have one word for an instance: a server is a program, such as that of SSH', () => {
+    // The search also finds by words that the window does not use.
+    const shown = [...Object.entries(en), ...Object.entries(zhCN)].filter(([key]) => !key.startsWith('palette.also.'));
+    expect(shown.filter(([, text]) => /(?<!(?:SSH|web|time) )(?:\bservers?\b|服务器)|台实例/i.test(text))).toEqual([]);
+  });
+
   it('leave nothing in English but names', () => {
     const names = ['Millpond', 'Tiny', 'Linux', 'QEMU', 'microVM', 'CPU', 'vCPU', 'GiB', 'W', 'Docker'];
     for (const [key, text] of Object.entries(zhCN)) {

@@ -1,8 +1,8 @@
-/** Words of files that go to a server. */
+/** Words of files that go to an instance. */
 export const files = {
   'file.open': 'Send a file…',
   'file.title': 'Send a file to {{name}}',
-  'file.line': 'It goes to the home folder of {{user}}. You can also drop a file onto the server, from your file manager.',
+  'file.line': 'It goes to the home folder of {{user}}. You can also drop a file onto the instance, from your file manager.',
   'file.path': 'File on this computer',
   'file.path.none': 'Say which file, with its folder.',
   'file.send': 'Send',

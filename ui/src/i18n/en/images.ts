@@ -1,7 +1,7 @@
 /** Words of images: those that machines hold, and those on their way. */
 export const images = {
   'images.title': 'Images',
-  'images.line': 'What new servers begin with. Each machine keeps its own. Systems on the shelf are fetched when a server needs them; one of yours is on the machines that you add it for.',
+  'images.line': 'What new instances begin with. Each machine keeps its own. Systems on the shelf are fetched when an instance needs them; one of yours is on the machines that you add it for.',
   'images.open': 'Images…',
   'images.none': 'No machine has an image yet.',
   'images.facts': '{{size, mib}} · since {{at}}',
@@ -13,10 +13,10 @@ export const images = {
   'images.delete.label': 'Delete {{image}} from {{machine}}',
   'images.newest': 'Get the newest',
   'images.newest.label': 'Fetch the newest {{image}} for {{machine}}',
-  'images.newest.title': 'For new servers. Those that exist keep their disks.',
+  'images.newest.title': 'For new instances. Those that exist keep their disks.',
   'images.add': 'Add an image',
   'images.add.source': 'Address or file',
-  'images.add.source.hint': 'https://… or a disk on this computer, such as /home/ada/server.qcow2. Any usual format, and the CD (.iso) that a system is installed from.',
+  'images.add.source.hint': 'https://… or a disk on this computer, such as /home/ada/shop.qcow2. Any usual format, and the CD (.iso) that a system is installed from.',
   'images.add.source.bad': 'An address begins with https://, and a file’s path with /.',
   'images.add.name': 'Name',
   'images.add.name.hint': 'a–z, 0–9 and -. An image of this name is replaced.',

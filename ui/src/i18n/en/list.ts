@@ -20,7 +20,7 @@ export const list = {
   'list.age.new': 'just now',
   'list.sheet.at': 'Where to find it',
   'list.sheet.notes': 'To fill in',
-  'list.sheet.moves': 'A server that moves to another machine has another address from then on: then print this anew.',
+  'list.sheet.moves': 'An instance that moves to another machine has another address from then on: then print this anew.',
   'list.sheet.own': '{{name}} (the computer that printed this)',
   'list.sheet.app': 'in Millpond only',
   'list.sheet.off': 'once it runs',

@@ -18,10 +18,10 @@ export const map = {
   'health.none': 'No machines yet',
 
   'recovery.any': 'Room to restart if one machine fails',
-  'recovery.by_hand': 'No server starts elsewhere by itself',
+  'recovery.by_hand': 'No instance starts elsewhere by itself',
   'recovery.by_hand.title': 'If one more machine fails, too few are left to agree on that. The pool’s panel says more.',
-  'recovery.any.lost_one': '1 server has no second copy',
-  'recovery.any.lost_other': '{{count}} servers have no second copy',
+  'recovery.any.lost_one': '1 instance has no second copy',
+  'recovery.any.lost_other': '{{count}} instances have no second copy',
   'recovery.any.lost.title': 'Whichever machine fails, its instances find room on the others. What is on disks without a second copy is lost with it.',
   'recovery.any.title': 'Whichever machine fails, its instances find room on the others',
   'recovery.any.more': 'Checked for each of the {{count}} machines: whichever fails, its instances find room on the others.',
@@ -83,7 +83,7 @@ export const map = {
   'map.never_seen': 'not connected yet',
   'map.draining': 'takes no new instances',
   'map.empty.title': 'No machines yet',
-  'map.empty.line': 'Add the first one, then drag a card onto it to start a server.',
+  'map.empty.line': 'Add the first one, then drag a card onto it to start an instance.',
 
   'load.calm': 'calm',
   'load.busy': 'busy',

@@ -1,4 +1,4 @@
-/** Words of services: several servers that share their work. */
+/** Words of services: several instances that share their work. */
 export const services = {
   'services.title': 'Services',
   'services.answers': '{{answering}} of {{count}} members answer',
@@ -71,7 +71,7 @@ export const services = {
   'services.roll': 'New version…',
   'services.roll.ask': 'What are the members of {{name}} to be from now on?',
   'services.roll.line': 'They are replaced one after the other, the next one once the last one answers. If a new one fails or never answers, all become again what they are now.',
-  'services.roll.image.hint': 'To change what is installed, save a server’s disk as an image, and choose that.',
+  'services.roll.image.hint': 'To change what is installed, save an instance’s disk as an image, and choose that.',
   'services.roll.memory': 'At least {{min}}',
   'services.roll.same': 'They are that already. To replace an image, save the new one under another name.',
   'services.roll.yes': 'Replace them',
@@ -84,7 +84,7 @@ export const services = {
   'services.end.ask': 'End the service {{name}}?',
   'services.end.line_one': 'Its member is removed, and cannot be brought back.',
   'services.end.line_other': 'Its {{count}} members are removed, and cannot be brought back.',
-  'services.end.more': 'Nobody answers at its port any more. Members keep nothing of their own: the same service can be made again from a server or an image.',
+  'services.end.more': 'Nobody answers at its port any more. Members keep nothing of their own: the same service can be made again from an instance or an image.',
   'services.end.yes': 'End it',
   'services.visit': 'Open the page',
   'services.member.load_one': '1 request a minute',
@@ -99,10 +99,10 @@ export const services = {
   'services.open': 'Make a service of it…',
   'services.ask': 'Make a service from {{name}}?',
   'services.ask.line':
-    'Several servers share its work, and replace each other. Whoever asks any machine at the service’s port reaches one that answers.',
-  'services.ask.stays': 'Its members are new servers; {{name}} stays as it is.',
+    'Several instances share its work, and replace each other. Whoever asks any machine at the service’s port reaches one that answers.',
+  'services.ask.stays': 'Its members are new instances; {{name}} stays as it is.',
   'services.ask.disk':
-    'Members start from its image, {{image}}, not from its disk, and keep nothing of their own. To have them begin as this server is now, save it as an image first.',
+    'Members start from its image, {{image}}, not from its disk, and keep nothing of their own. To have them begin as this instance is now, save it as an image first.',
   'services.name': 'Name',
   'services.members': 'Members',
   'services.members.hint': 'On different machines, as far as there are any.',

@@ -12,7 +12,7 @@ export const start = {
   'start.name.numbered': 'Names can have a–z, 0–9 and -. It will be called {{prefix}}- with the next free number.',
   'start.names': 'Names',
   'start.names.hint': 'One a line, or separated by commas or blanks',
-  'start.names.kept': 'Servers’ names can have a–z, 0–9 and -. What you typed stays with each server as a note, and the map shows that.',
+  'start.names.kept': 'Instances’ names can have a–z, 0–9 and -. What you typed stays with each instance as a note, and the map shows that.',
   'start.names.none': 'Enter the names first.',
   'start.names.from_list': 'Several, called after a list…',
   'start.names.from_count': 'Number them instead',

@@ -1,26 +1,26 @@
 import type { InWords } from '../en';
 import type { doors as english } from '../en/doors';
 
-/** Words of doors: machines in the Internet whose ports lead to servers at home. */
+/** Words of doors: machines in the Internet whose ports lead to instances at home. */
 export const doors: InWords<typeof english> = {
   'doors.title': '互联网入口',
   'doors.be': '设为入口…',
   'doors.ask': '要把 {{name}} 设为互联网入口吗？',
-  'doors.ask.line': '之后，无论服务器在哪台机器上运行，外面的人都能通过它的地址访问。你自己的网络不需要公网地址。',
-  'doors.ask.member': '它不运行服务器，你的机器也不信任它：只接收发往你开放的端口的数据。',
+  'doors.ask.line': '之后，无论实例在哪台机器上运行，外面的人都能通过它的地址访问。你自己的网络不需要公网地址。',
+  'doors.ask.member': '它不运行实例，你的机器也不信任它：只接收发往你开放的端口的数据。',
   'doors.ask.port': '它会开放一个 UDP 端口：7766，或其后第一个空闲端口。如果它的服务商有防火墙，请放行该端口。',
   'doors.ask.haproxy': '那里会安装 HAProxy，用来转发连接。',
   'doors.yes': '设为入口',
   'doors.busy': '正在设为入口。',
-  'doors.done': '{{name}} 现在是入口。打开服务器的面板，就可以让外面的人访问。',
-  'doors.is': '它的端口通向你的服务器，它自己不运行服务器。',
-  'doors.none': '还没有开放端口：请在服务器的面板中选择“向互联网开放…”。',
+  'doors.done': '{{name}} 现在是入口。打开实例的面板，就可以让外面的人访问。',
+  'doors.is': '它的端口通向你的实例，它自己不运行实例。',
+  'doors.none': '还没有开放端口：请在实例的面板中选择“向互联网开放…”。',
   'doors.trouble': '它目前不通向任何地方。',
   'doors.silent': '你的机器都还没有连上它。请在它服务商的防火墙中放行 UDP 端口 {{port}}。',
   'doors.way.answers': '{{place}} → {{name}}',
   'doors.way.silent': '{{place}} → {{name}}：没有应答',
   'doors.way.taken': '{{place}} → {{name}}：那里的另一个程序占用了这个端口',
-  'doors.way.gone': '已不存在的服务器',
+  'doors.way.gone': '已不存在的实例',
   'doors.close': '不再作为入口',
   'doors.closed': '{{name}} 不再是入口。',
   'doors.fact': '来自互联网',
@@ -31,7 +31,7 @@ export const doors: InWords<typeof english> = {
   'doors.through': '通过',
   'doors.port': '互联网上的端口',
   'doors.port.hint': '访问地址是 {{place}}。',
-  'doors.guest': '服务器的端口',
+  'doors.guest': '实例的端口',
   'doors.taken': '端口 {{port}} 已经通向别处。',
   'doors.opened': '{{name}} 的地址是 {{place}}。',
   'doors.place': '互联网上的地址',

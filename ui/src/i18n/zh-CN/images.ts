@@ -4,7 +4,7 @@ import type { InWords } from '../en';
 /** Words of images: those that machines hold, and those on their way. */
 export const images: InWords<typeof english> = {
   'images.title': '镜像',
-  'images.line': '新服务器从镜像开始。每台机器各存一份。卡片上的系统在需要时自动获取；你自己的镜像只在为其添加的机器上。',
+  'images.line': '新实例从镜像开始。每台机器各存一份。卡片上的系统在需要时自动获取；你自己的镜像只在为其添加的机器上。',
   'images.open': '镜像…',
   'images.none': '还没有机器有镜像。',
   'images.facts': '{{size, mib}} · 自 {{at}}',
@@ -16,10 +16,10 @@ export const images: InWords<typeof english> = {
   'images.delete.label': '从 {{machine}} 删除 {{image}}',
   'images.newest': '获取最新版',
   'images.newest.label': '为 {{machine}} 获取最新的 {{image}}',
-  'images.newest.title': '供新服务器使用。已有服务器的磁盘不变。',
+  'images.newest.title': '供新实例使用。已有实例的磁盘不变。',
   'images.add': '添加镜像',
   'images.add.source': '地址或文件',
-  'images.add.source.hint': 'https://… 或本机上的磁盘文件，例如 /home/ada/server.qcow2。支持各种常用格式，以及用来安装系统的光盘文件（.iso）。',
+  'images.add.source.hint': 'https://… 或本机上的磁盘文件，例如 /home/ada/shop.qcow2。支持各种常用格式，以及用来安装系统的光盘文件（.iso）。',
   'images.add.source.bad': '地址以 https:// 开头，文件路径以 / 开头。',
   'images.add.name': '名称',
   'images.add.name.hint': '可用 a–z、0–9 和 -。同名镜像会被替换。',

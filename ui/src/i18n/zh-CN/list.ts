@@ -23,7 +23,7 @@ export const list: InWords<typeof english> = {
   'list.age.new': '刚刚',
   'list.sheet.at': '访问地址',
   'list.sheet.notes': '填写',
-  'list.sheet.moves': '服务器迁移到另一台机器后，地址会改变：请重新打印本页。',
+  'list.sheet.moves': '实例迁移到另一台机器后，地址会改变：请重新打印本页。',
   'list.sheet.own': '{{name}}（打印本页的电脑）',
   'list.sheet.app': '只能在 Millpond 中访问',
   'list.sheet.off': '运行后才有地址',

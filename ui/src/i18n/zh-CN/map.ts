@@ -19,10 +19,10 @@ export const map: InWords<typeof english> = {
   'health.none': '还没有机器',
 
   'recovery.any': '任一机器故障时，其余机器有空间',
-  'recovery.by_hand': '服务器不会自动在别处启动',
+  'recovery.by_hand': '实例不会自动在别处启动',
   'recovery.by_hand.title': '如果再有一台机器失联，剩下的机器太少，无法达成一致。详情见资源池面板。',
-  'recovery.any.lost_one': '1 台服务器没有第二份副本',
-  'recovery.any.lost_other': '{{count}} 台服务器没有第二份副本',
+  'recovery.any.lost_one': '1 个实例没有第二份副本',
+  'recovery.any.lost_other': '{{count}} 个实例没有第二份副本',
   'recovery.any.lost.title': '任一机器故障时，其实例都能在其他机器上找到空间；没有副本的磁盘，其内容会随机器一起丢失。',
   'recovery.any.title': '任一机器故障时，其实例都能在其他机器上重新启动',
   'recovery.any.more': '已逐一检查 {{count}} 台机器：任何一台故障时，其实例都能在其他机器上找到空间。',
@@ -84,7 +84,7 @@ export const map: InWords<typeof english> = {
   'map.never_seen': '尚未连接过',
   'map.draining': '不接收新实例',
   'map.empty.title': '还没有机器',
-  'map.empty.line': '先添加一台机器，再把卡片拖上去启动服务器。',
+  'map.empty.line': '先添加一台机器，再把卡片拖上去启动实例。',
 
   'load.calm': '空闲',
   'load.busy': '繁忙',

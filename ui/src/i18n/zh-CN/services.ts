@@ -1,7 +1,7 @@
 import type { InWords } from '../en';
 import type { services as english } from '../en/services';
 
-/** Words of services: several servers that share their work. */
+/** Words of services: several instances that share their work. */
 export const services: InWords<typeof english> = {
   'services.title': '服务',
   'services.answers': '{{count}} 个成员中有 {{answering}} 个应答',
@@ -74,7 +74,7 @@ export const services: InWords<typeof english> = {
   'services.roll': '新版本…',
   'services.roll.ask': '{{name}} 的成员今后应该是什么样的？',
   'services.roll.line': '成员会逐个替换：前一个有应答后，才轮到下一个。如果新成员失败或一直没有应答，所有成员都会恢复成现在的样子。',
-  'services.roll.image.hint': '要更改已安装的内容，请把一台服务器的磁盘保存为镜像，然后在这里选择它。',
+  'services.roll.image.hint': '要更改已安装的内容，请把一个实例的磁盘保存为镜像，然后在这里选择它。',
   'services.roll.memory': '至少 {{min}}',
   'services.roll.same': '成员已经是这样了。要更换镜像，请把新镜像保存为另一个名称。',
   'services.roll.yes': '替换成员',
@@ -87,7 +87,7 @@ export const services: InWords<typeof english> = {
   'services.end.ask': '结束服务 {{name}}？',
   'services.end.line_one': '它的成员会被移除，无法恢复。',
   'services.end.line_other': '它的 {{count}} 个成员会被移除，无法恢复。',
-  'services.end.more': '它的端口不再有应答。成员不保存自己的内容：可以用服务器或镜像重新创建同样的服务。',
+  'services.end.more': '它的端口不再有应答。成员不保存自己的内容：可以用实例或镜像重新创建同样的服务。',
   'services.end.yes': '结束',
   'services.visit': '打开网页',
   'services.member.load_one': '每分钟 1 个请求',
@@ -101,9 +101,9 @@ export const services: InWords<typeof english> = {
   'services.port_taken': '{{machine}} 上的另一个程序占用了它的端口。其他机器仍有应答。',
   'services.open': '用它创建服务…',
   'services.ask': '用 {{name}} 创建服务？',
-  'services.ask.line': '多台服务器分担它的工作，并互相替换。访问任意一台机器上该服务的端口，都会到达一个有应答的成员。',
-  'services.ask.stays': '成员是新的服务器；{{name}} 保持不变。',
-  'services.ask.disk': '成员从它的镜像 {{image}} 启动，而不是从它的磁盘，也不保留自己的数据。要让它们与这台服务器现在的状态相同，请先把它保存为镜像。',
+  'services.ask.line': '多个实例分担它的工作，并互相替换。访问任意一台机器上该服务的端口，都会到达一个有应答的成员。',
+  'services.ask.stays': '成员是新的实例；{{name}} 保持不变。',
+  'services.ask.disk': '成员从它的镜像 {{image}} 启动，而不是从它的磁盘，也不保留自己的数据。要让它们与这个实例现在的状态相同，请先把它保存为镜像。',
   'services.name': '名称',
   'services.members': '成员数量',
   'services.members.hint': '尽可能分布在不同的机器上。',

@@ -15,7 +15,7 @@ export const start: InWords<typeof english> = {
   'start.name.numbered': '名称只能包含 a–z、0–9 和 -。将命名为 {{prefix}}- 加下一个可用编号。',
   'start.names': '名称列表',
   'start.names.hint': '每行一个，或用逗号、空格分隔',
-  'start.names.kept': '服务器名称只能使用 a–z、0–9 和 -。你输入的内容会作为备注保留，图中显示的就是备注。',
+  'start.names.kept': '实例名称只能使用 a–z、0–9 和 -。你输入的内容会作为备注保留，图中显示的就是备注。',
   'start.names.none': '请先输入名称。',
   'start.names.from_list': '按名单创建多个…',
   'start.names.from_count': '改为自动编号',
