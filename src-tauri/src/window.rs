@@ -67,6 +67,7 @@ pub fn show(app: Arc<App>, started: Instant, opened: impl FnOnce(AppHandle)) -> 
             stream_resize,
             stream_close,
             page_open,
+            file_choose,
             notify,
             window_drawn
         ])
@@ -296,6 +297,20 @@ fn page_at(address: &str) -> Option<String> {
             .parse::<IpAddr>()
             .is_ok();
     (page.scheme() == "https" || is_machine).then(|| page.into())
+}
+
+/// Asks the person for a file of this computer, in the desktop's own dialog. Answers its path; nothing where they chose none.
+#[tauri::command]
+async fn file_choose(parent: tauri::Window, title: String) -> Result<Option<String>, CommandError> {
+    let dialog = rfd::AsyncFileDialog::new().set_title(title).set_parent(&parent);
+    let (tell, opened) = tokio::sync::oneshot::channel();
+    // Toolkits open dialogs on their own thread alone. Nobody listens where the app is ending.
+    let asked = parent.run_on_main_thread(move || drop(tell.send(dialog.pick_file())));
+    asked.map_err(|error| malformed(&format!("no dialog opens: {error}")))?;
+    let Ok(choosing) = opened.await else {
+        return Ok(None);
+    };
+    Ok(choosing.await.map(|file| file.path().display().to_string()))
 }
 
 /// Has the desktop say something to a person who looks elsewhere. Names of theirs are no markup.

@@ -100,6 +100,20 @@ describe('the images', () => {
     expect(platform.asked.at(-1)).toMatchObject({ name: 'image_send', args: { image: 'old', path: '/home/ada/old.vmdk.gz' } });
   });
 
+  it('come from a file that is chosen in the desktop’s dialog, which changes nothing where it is called off', async () => {
+    const chosen = ['/home/ada/shop.qcow2', undefined];
+    const { user, platform, session: opened } = openScene('one_running', { chosenFile: () => chosen.shift() });
+    session = opened;
+    await user.click(await screen.findByRole('button', { name: 'Images…' }));
+    const source = await screen.findByRole('textbox', { name: 'Address or file' });
+    while (chosen.length > 0) {
+      await user.click(screen.getByRole('button', { name: 'Choose a file…' }));
+      await waitFor(() => expect(source).toHaveValue('/home/ada/shop.qcow2'));
+    }
+    await user.type(source, '{Enter}');
+    expect(platform.asked.at(-1)).toMatchObject({ name: 'image_send', args: { image: 'shop', path: '/home/ada/shop.qcow2' } });
+  });
+
   it('that no machine has yet can be chosen in the form, with a fitting size', async () => {
     const { user } = open({});
     await user.click(await screen.findByRole('button', { name: 'New instance…' }));

@@ -16,7 +16,7 @@ const EARLY_BYTES_MAX = 4096;
 
 /** The window in a browser, served by the development server over the same command router. */
 export function httpPlatform(): Platform {
-  return { brought: undefined, call, subscribe, openStream, openPage, notify, fillDisplay, drawn: () => undefined, zoom: undefined };
+  return { brought: undefined, call, subscribe, openStream, openPage, notify, fillDisplay, chooseFile: undefined, drawn: () => undefined, zoom: undefined };
 }
 
 async function call<Name extends CommandName>(

@@ -63,6 +63,8 @@ export interface Platform {
   fillDisplay(fill: boolean): void;
   /** Shows a page in the person's browser: what a port of this computer serves (`127.0.0.1:20080`), or one of the web (`https://…`). */
   openPage(address: string): Promise<void>;
+  /** Asks the person for a file of this computer, and answers its path, or nothing where they chose none; absent in a browser, which tells no paths. */
+  readonly chooseFile: ((title: string) => Promise<string | undefined>) | undefined;
   /** Says that the pool has been drawn for the first time. */
   drawn(): void;
   /** Draws the whole page larger than usual, or smaller; absent in a browser, which has keys of its own for it. */

@@ -16,7 +16,7 @@ import {
 /** The window inside the app. */
 export function tauriPlatform(): Platform {
   document.addEventListener('contextmenu', onlyWhereTextIs);
-  return { brought: brought(), call, subscribe, openStream, openPage, notify, fillDisplay, drawn, zoom };
+  return { brought: brought(), call, subscribe, openStream, openPage, notify, fillDisplay, chooseFile, drawn, zoom };
 }
 
 /** The app writes it into the page as the page is asked for, so that the first frame is of the pool as it is. */
@@ -95,6 +95,11 @@ async function openPage(address: string): Promise<void> {
   } catch (thrown) {
     throw refusalFrom(thrown, crypto.randomUUID());
   }
+}
+
+async function chooseFile(title: string): Promise<string | undefined> {
+  // Where no dialog opens, the path can still be typed.
+  return (await invoke<string | null>('file_choose', { title }).catch(() => null)) ?? undefined;
 }
 
 function notify(title: string, text: string): void {

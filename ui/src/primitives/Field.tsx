@@ -1,4 +1,4 @@
-import { useId, type ComponentProps } from 'react';
+import { useId, type ComponentProps, type ReactNode } from 'react';
 
 import styles from './Field.module.css';
 
@@ -11,14 +11,16 @@ interface FieldProps extends Omit<ComponentProps<'input'>, 'className' | 'id' | 
   problem?: string | undefined;
   /** What is offered as one types. */
   offered?: readonly string[];
+  /** Another way to fill it in. */
+  beside?: ReactNode;
 }
 
 /** A labelled line of input, with a hint or what is wrong beneath it. */
-export function Field({ label, value, onValue, hint, problem, offered = [], ...rest }: FieldProps) {
+export function Field({ label, value, onValue, hint, problem, offered = [], beside, ...rest }: FieldProps) {
   const id = useId();
   const below = problem ?? hint;
   return (
-    <div className={styles.field}>
+    <div className={styles.field} data-beside={beside === undefined ? undefined : true}>
       <label htmlFor={id}>{label}</label>
       <input
         {...rest}
@@ -31,6 +33,7 @@ export function Field({ label, value, onValue, hint, problem, offered = [], ...r
         list={offered.length > 0 ? `${id}-offered` : undefined}
         onChange={(event) => onValue(event.target.value)}
       />
+      {beside}
       {offered.length > 0 && (
         <datalist id={`${id}-offered`}>
           {offered.map((one) => (

@@ -6,6 +6,7 @@ import { isInstanceName, machineNamer } from '../../domain/naming';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
 import { Choice, Field } from '../../primitives/Field';
+import { FileField } from '../../primitives/FileField';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
 import styles from './Images.module.css';
@@ -47,8 +48,10 @@ export function AddImage({ source: dropped, machines }: { source: string; machin
       }}
     >
       <h3>{words.t('images.add')}</h3>
-      <Field
+      <FileField
         label={words.t('images.add.source')}
+        choose={session.platform.chooseFile}
+        chooseLabel={words.t('file.choose')}
         value={source}
         onValue={setSource}
         hint={words.t('images.add.source.hint')}

@@ -2,7 +2,7 @@ import { useState } from 'react';
 
 import { findInstance } from '../../domain/pool';
 import { useWords } from '../../i18n/useWords';
-import { Field } from '../../primitives/Field';
+import { FileField } from '../../primitives/FileField';
 import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
 
@@ -29,7 +29,14 @@ export function SendFile({ id }: { id: string }) {
         void session.sendings.send(id, path.trim());
       }}
     >
-      <Field label={words.t('file.path')} value={path} placeholder="/home/ada/page.html" onValue={setPath} />
+      <FileField
+        label={words.t('file.path')}
+        value={path}
+        placeholder="/home/ada/page.html"
+        onValue={setPath}
+        choose={session.platform.chooseFile}
+        chooseLabel={words.t('file.choose')}
+      />
     </FormDialog>
   );
 }

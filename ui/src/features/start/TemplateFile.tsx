@@ -1,7 +1,7 @@
 import { useState } from 'react';
 
 import { useWords } from '../../i18n/useWords';
-import { Field } from '../../primitives/Field';
+import { FileField } from '../../primitives/FileField';
 import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
 import { openTemplate } from '../../session/templates';
@@ -24,7 +24,13 @@ export function TemplateFile() {
         if (why === undefined) void openTemplate(session, path.trim());
       }}
     >
-      <Field label={words.t('file.path')} value={path} onValue={setPath} />
+      <FileField
+        label={words.t('file.path')}
+        value={path}
+        onValue={setPath}
+        choose={session.platform.chooseFile}
+        chooseLabel={words.t('file.choose')}
+      />
     </FormDialog>
   );
 }

@@ -4,6 +4,7 @@ export const files = {
   'file.title': 'Send a file to {{name}}',
   'file.line': 'It goes to the home folder of {{user}}. You can also drop a file onto the instance, from your file manager.',
   'file.path': 'File on this computer',
+  'file.choose': 'Choose a file…',
   'file.path.none': 'Say which file, with its folder.',
   'file.send': 'Send',
   'file.sending': '{{file}} goes to {{name}}: {{share}}',

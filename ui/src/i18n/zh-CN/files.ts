@@ -7,6 +7,7 @@ export const files: InWords<typeof english> = {
   'file.title': '发送文件到 {{name}}',
   'file.line': '文件会放到 {{user}} 的主目录。也可以从文件管理器把文件拖到实例上。',
   'file.path': '本机上的文件',
+  'file.choose': '选择文件…',
   'file.path.none': '请填写文件及其所在目录。',
   'file.send': '发送',
   'file.sending': '{{file}} 正在发送到 {{name}}：{{share}}',

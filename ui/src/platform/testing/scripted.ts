@@ -59,6 +59,8 @@ export interface Script {
   readonly standing?: () => PlanStanding;
   /** What is in a template's file. */
   readonly templateFile?: () => Template;
+  /** The file that somebody chooses in the desktop's dialog; none where this is absent. */
+  readonly chosenFile?: () => string | undefined;
   /** Which commands are refused, and how; none where this is absent. */
   readonly refuse?: (command: Command) => ApiError | undefined;
   /** What was deleted before. */
@@ -210,6 +212,8 @@ export class ScriptedPlatform implements Platform {
   fillDisplay = (fill: boolean): void => {
     this.fills = fill;
   };
+
+  chooseFile = (): Promise<string | undefined> => Promise.resolve(this.script.chosenFile?.());
 
   openPage(address: string): Promise<void> {
     this.pages.push(address);
