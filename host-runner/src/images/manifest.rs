@@ -284,6 +284,19 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn a_manifest_of_version_1_is_read_and_written_as_it_was_released() {
+        let released = include_str!("../../tests/inputs/manifest-1.json");
+        let manifest = Manifest::parse("mine", released.as_bytes()).unwrap();
+        let disk = manifest.disk.as_ref().unwrap();
+        assert_eq!(disk.digest, Digest::Sha256(Sha256Hex::of(b"disk")));
+        // Its digest is the image's identity, also on machines with an older agent.
+        assert_eq!(
+            serde_json::to_string_pretty(&manifest).unwrap(),
+            released.trim_end()
+        );
+    }
+
+    #[test]
     fn hostile_manifests_are_refused_with_the_reason() {
         assert!(refusal(|m| m["surprise"] = 1.into()).contains("unknown field"));
         assert!(refusal(|m| m["version"] = 4.into()).contains("version 4, and this program reads up to 3"));
