@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use api::{
     ApiError, DiskSnapshot, DiskSpec, EngineChoice, Failure, FirstBootProgress, Instance, InstanceCopy,
-    InstanceMove, InstanceSpec, InstanceUsage, KeepCopy, Mib, MoveStep, PoolPort, Progress, PublishedPort,
-    Recovered, RunState, StopInstance, Timestamp,
+    InstanceMove, InstanceSpec, InstanceUsage, KeepCopy, LanNetwork, Mib, MoveStep, PoolPort, PortRequest,
+    Progress, PublishedPort, Recovered, RunState, StopInstance, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -65,12 +65,33 @@ pub struct Intent {
     /// How it came here, where its machine was lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovered: Option<Recovered>,
+    /// Whether this power-on is in place of one that is lost: it matters more that it comes about than at which ports.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stands_in: bool,
+    /// The ports whose numbers it has given up for that, as they were asked for.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ports_given_up: Vec<PortRequest>,
     /// The name of the instance whose disks these were, where that has started again elsewhere.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left_of: Option<String>,
     /// Whether it was meant to run when it was deleted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ran: bool,
+    /// The instance that takes its place, where it is deleted because it is reset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reset_to: Option<Uuid>,
+    /// The instance whose place it has taken, where a reset has made it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reset_of: Option<Predecessor>,
+}
+
+/// An instance that was reset, as the one in its place knows it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Predecessor {
+    /// Its id.
+    pub id: Uuid,
+    /// The address that it had of the pool's.
+    pub address: Option<Ipv4Addr>,
 }
 
 /// A running guest that comes from another machine.
@@ -160,8 +181,12 @@ impl Intent {
             becomes: None,
             guarded: false,
             recovered: None,
+            stands_in: false,
+            ports_given_up: Vec::new(),
             left_of: None,
             ran: false,
+            reset_to: None,
+            reset_of: None,
         }
     }
 
@@ -169,6 +194,8 @@ impl Intent {
     pub fn power_on(&mut self) {
         // Whoever came from elsewhere has come.
         (self.arrival, self.recovered) = (None, None);
+        self.stands_in = false;
+        self.ports_given_up.clear();
         self.wanted_running = true;
         self.run = self.run.saturating_add(1);
     }
@@ -251,9 +278,37 @@ pub struct HeldSnapshot {
     /// Whether it is to have the guest's memory.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub with_memory: bool,
+    /// What the instance was then, where people may go back to its memory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shape: Option<Shape>,
+}
+
+/// What a guest finds when it starts, and takes for granted from then on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shape {
+    vcpus: u32,
+    memory_mib: Mib,
+    /// The network of each card; absent for the pool's.
+    cards: Vec<Option<LanNetwork>>,
+}
+
+impl Shape {
+    /// That of an instance.
+    pub fn of(spec: &InstanceSpec) -> Self {
+        Self {
+            vcpus: spec.vcpus,
+            memory_mib: spec.memory_mib,
+            cards: spec.networks.iter().map(|network| network.lan).collect(),
+        }
+    }
 }
 
 impl HeldSnapshot {
+    /// Whether it has memory that a guest of this instance can go on with.
+    pub fn goes_on_in(&self, spec: &InstanceSpec) -> bool {
+        self.shown.memory_mib.is_some() && self.shape.as_ref().is_none_or(|then| *then == Shape::of(spec))
+    }
+
     /// Whether it is still to be taken.
     pub fn is_asked_for(&self) -> bool {
         // One of an instance without disks has no files.
@@ -356,6 +411,24 @@ impl Record {
     /// Whether a guest of it may still be alive.
     pub fn may_be_alive(&self) -> bool {
         self.launch.as_ref().is_some_and(|launch| !launch.ended)
+    }
+
+    /// Its address of the pool's; until its first start, that of the instance whose place it has taken.
+    pub fn address(&self) -> Option<Ipv4Addr> {
+        match &self.launch {
+            Some(launch) => launch.address,
+            None => self.intent.reset_of?.address,
+        }
+    }
+
+    /// Leaves it to the machine where a port is published whose chosen number is taken.
+    pub fn give_up_port(&mut self, taken: u16) {
+        let mut asked = self.spec.ports.iter_mut();
+        if let Some(request) = asked.find(|request| request.host == Some(taken)) {
+            self.intent.ports_given_up.push(*request);
+            request.host = None;
+            self.generation = self.generation.saturating_add(1);
+        }
     }
 
     /// The memory that is promised to it: all of it while it is meant to run and may, or while its guest may be alive, else none. One that was shut down to
@@ -476,10 +549,16 @@ impl Record {
             copy,
             moving,
             recovered: self.intent.recovered,
+            ports_given_up: self.intent.ports_given_up.clone(),
             left_of: self.intent.left_of.clone(),
+            reset_to: self.intent.reset_to,
+            reset_of: self.intent.reset_of.map(|before| before.id),
             snapshots: (self.snapshots.iter())
                 .filter(|snapshot| !snapshot.deleting && !snapshot.is_for_copy)
-                .map(|snapshot| snapshot.shown.clone())
+                .map(|snapshot| DiskSnapshot {
+                    memory_is_unfit: snapshot.shown.memory_mib.is_some() && !snapshot.goes_on_in(&self.spec),
+                    ..snapshot.shown.clone()
+                })
                 .collect(),
         }
     }

@@ -2,6 +2,7 @@ import { act, fireEvent, screen, waitFor, within } from '@testing-library/react'
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import { startWords } from '../i18n';
+import { idOf, SCENES } from '../platform/testing/scenes';
 import type { Session } from '../session';
 import { openScene } from '../testing/openScene';
 
@@ -68,7 +69,7 @@ it('keeps the recovery key in sight until somebody says that they have it', asyn
 
 it('brings a server back as another one, from the moment that was chosen', async () => {
   const { user, platform, dialog } = await backupsOf(/^This computer: /);
-  await user.click(await within(dialog).findByRole('button', { name: 'Bring a server back…' }));
+  await user.click(await within(dialog).findByRole('button', { name: 'Bring an instance back…' }));
   const moments = await screen.findByLabelText('As it was');
   const [, second] = within(moments).getAllByRole('option');
   if (!second) throw new Error('there is one moment alone');
@@ -79,10 +80,35 @@ it('brings a server back as another one, from the moment that was chosen', async
   expect(restores()[0]).toMatchObject({ action: { order: { backup: 'c0ffee29', new_name: 'files-restored' } } });
 });
 
+it.each([
+  ['is lost', 2, true],
+  ['answers', 3, false],
+])('offers an instance as itself on another machine only where its own is silent: it %s', async (_how, on, isOffered) => {
+  const scene = SCENES['copied']?.() ?? { version: 1, machines: [], instances: [] };
+  const instances = scene.instances.map((placed) =>
+    placed.instance.spec.name === 'files' ? { machine: idOf(on), instance: { ...placed.instance, id: idOf(901) } } : placed,
+  );
+  const { user, platform, session: opened } = openScene('copied', { picture: { ...scene, instances } });
+  session = opened;
+  await user.click(await screen.findByRole('button', { name: /^This computer: / }));
+  await user.click(await screen.findByRole('button', { name: 'Backups…' }));
+  await user.click(await screen.findByRole('button', { name: 'Bring an instance back…' }));
+  await screen.findByLabelText('As it was');
+  expect(screen.queryByLabelText('Comes back as') !== null).toBe(isOffered);
+  if (isOffered) {
+    await user.selectOptions(screen.getByLabelText('Comes back as'), 'Itself, with its name and address');
+    expect(screen.getByText(/^Only if atlas is off\./)).toBeVisible();
+  }
+  await user.click(screen.getByRole('button', { name: 'Bring it back' }));
+  const order = () => platform.asked.map(({ args }) => JSON.stringify(args)).find((args) => args.includes('"restore"'));
+  await waitFor(() => expect(order()).toBeDefined());
+  expect(order()?.includes('new_name')).toBe(!isOffered);
+});
+
 it('backs up chosen servers alone', async () => {
   const { user, platform } = await backupsOf(/^This computer: /, 'storages');
   await user.click(await screen.findByRole('button', { name: 'Change…' }));
-  await user.selectOptions(await screen.findByLabelText('Which servers'), 'Only these');
+  await user.selectOptions(await screen.findByLabelText('Which instances'), 'Only these');
   const boxes = within(screen.getByRole('dialog')).getAllByRole<HTMLInputElement>('checkbox');
   for (const box of boxes) if (box.checked) await user.click(box);
   expect(screen.getByRole('button', { name: 'Save' })).toHaveAttribute('aria-disabled', 'true');
@@ -97,26 +123,26 @@ it('backs up chosen servers alone', async () => {
 
 it('finds what a machine keeps of others, also where it is linked with none any more', async () => {
   const { user, platform, dialog } = await backupsOf(/^This computer: /);
-  await user.click(await within(dialog).findByRole('button', { name: 'Bring a server back…' }));
+  await user.click(await within(dialog).findByRole('button', { name: 'Bring an instance back…' }));
   await user.selectOptions(await screen.findByRole('combobox', { name: 'Backups' }), 'Of other machines, kept on this one');
   await user.click(screen.getByRole('button', { name: 'Look there' }));
-  await screen.findByLabelText('Server');
+  await screen.findByLabelText('Instance');
   const own = [...session.pool.getState().pool.machines.values()][0]?.host?.id;
   expect(platform.asked.map(({ args }) => args)).toContainEqual(expect.objectContaining({ place: { machine: own, key: '' } }));
 });
 
 it('brings all servers back with their pool', async () => {
   const { user, platform, dialog } = await backupsOf(/^This computer: /);
-  await user.click(await within(dialog).findByRole('button', { name: 'Bring a server back…' }));
+  await user.click(await within(dialog).findByRole('button', { name: 'Bring an instance back…' }));
   await user.selectOptions(await screen.findByRole('combobox', { name: 'Backups' }), 'In a folder, of any machine');
   // It begins as the machine's own.
   expect(screen.getByLabelText('Folder')).not.toHaveValue('');
   await user.clear(screen.getByLabelText('Folder'));
   await user.type(screen.getByLabelText('Folder'), '/mnt/nas');
   await user.click(screen.getByRole('button', { name: 'Look there' }));
-  await user.selectOptions(await screen.findByLabelText('Server'), 'All, with their pool');
+  await user.selectOptions(await screen.findByLabelText('Instance'), 'All, with their pool');
   await user.click(screen.getByRole('button', { name: 'Bring it back' }));
-  expect(await screen.findByText('3 servers are being brought back.')).toBeInTheDocument();
+  expect(await screen.findByText('3 instances are being brought back.')).toBeInTheDocument();
   expect(platform.asked.map(({ args }) => args)).toContainEqual(
     expect.objectContaining({ action: { kind: 'restore_all', place: { folder: '/mnt/nas', key: '' } } }),
   );

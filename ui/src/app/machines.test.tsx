@@ -70,7 +70,7 @@ it('offers the way back in the panel of a server whose machine is lost, and does
   await user.click(await screen.findByRole('button', { name: /^web, / }));
   const panel = await screen.findByRole('region', { name: 'Instance' });
   expect(within(panel).getByText('not reached')).toBeVisible();
-  expect(within(panel).getByText(/^atlas has not been reached since .* This server was running then/)).toBeVisible();
+  expect(within(panel).getByText(/^atlas has not been reached since .* This instance was running then/)).toBeVisible();
   expect(within(panel).queryByText('From start to ready')).not.toBeInTheDocument();
   await user.click(within(panel).getByRole('button', { name: 'Start again elsewhere…' }));
   expect(await screen.findByRole('dialog', { name: 'Is atlas switched off?' })).toBeVisible();
@@ -88,6 +88,20 @@ it('opens a machine by its name, and has its buttons above what changes with eve
   }
 });
 
+it('shows a machine that was told to restart as that, and offers no rescue', async () => {
+  const scene = SCENES['copied']?.() ?? { version: 1, machines: [], instances: [] };
+  const machines = scene.machines.map((machine) => ({ ...machine, restarts: machine.name === 'atlas' }));
+  const { user } = open('copied', { picture: { ...scene, machines } });
+  expect(await screen.findByText('1 machine restarts')).toBeVisible();
+  await user.click(await screen.findByRole('button', { name: /^atlas: / }));
+  expect(await screen.findByText(/^It restarts, as it was told to\./)).toBeVisible();
+  expect(screen.queryByText('Is it switched on, and is the address right?')).toBeNull();
+  expect(screen.queryByText('Start again elsewhere…')).toBeNull();
+  await user.click(screen.getByRole('button', { name: /^web, / }));
+  expect(await screen.findByText('atlas restarts. What ran there starts again with it.')).toBeVisible();
+  expect(screen.queryByText('Start again elsewhere…')).toBeNull();
+});
+
 it('lets somebody try at once whether a machine that sleeps is back', async () => {
   const { platform, user } = open('ailing');
   await user.click(await screen.findByRole('button', { name: /^dione: / }));
@@ -103,7 +117,7 @@ it('says that room is not all where disks have no second copy, and whose', async
     instances: scene.instances.filter(({ machine }) => machine !== idOf(2)),
   };
   const { user } = open('copied', { picture });
-  await user.click(await screen.findByRole('button', { name: /^(1 server has|\d+ servers have) no second copy$/ }));
+  await user.click(await screen.findByRole('button', { name: /^(1 instance has|\d+ instances have) no second copy$/ }));
   const notice = await screen.findByText(/But mail has no second copy there/);
   await user.click(within(notice.parentElement ?? notice).getByRole('button', { name: 'Second copies…' }));
   expect(await screen.findByRole('dialog')).toBeVisible();

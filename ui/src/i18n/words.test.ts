@@ -39,6 +39,12 @@ describe('the catalogues', () => {
     for (const [key, text] of [...Object.entries(en), ...Object.entries(zhCN)]) expect(text.trim(), key).not.toBe('');
   });
 
+  it('have one word for an instance: a server is a program, such as that of SSH', () => {
+    // The search also finds by words that the window does not use.
+    const shown = [...Object.entries(en), ...Object.entries(zhCN)].filter(([key]) => !key.startsWith('palette.also.'));
+    expect(shown.filter(([, text]) => /(?<!(?:SSH|web|time) )(?:\bservers?\b|服务器)|台实例/i.test(text))).toEqual([]);
+  });
+
   it('leave nothing in English but names', () => {
     const names = ['Millpond', 'Tiny', 'Linux', 'QEMU', 'microVM', 'CPU', 'vCPU', 'GiB', 'W', 'Docker'];
     for (const [key, text] of Object.entries(zhCN)) {
@@ -120,6 +126,14 @@ describe('an error', () => {
     });
     const other = { ...WRITTEN, message: 'guest port 80 is published twice', details: { field: 'ports' } };
     expect(errorWords(other, english)).toMatchObject({ cause: en['error.malformed_request'], details: undefined });
+  });
+
+  it('about a folder of another user’s agents names that user, and a way that works', () => {
+    const details = { path: '/mnt/nas', why: 'anothers', owner: 'root', remedy: 'name another folder' };
+    expect(errorWords({ code: 'storage_unfit', message: 'no', details }, english)).toMatchObject({
+      cause: expect.stringContaining('in /mnt/nas are for the user root alone') as string,
+      remedy: expect.stringContaining('such as a new one in /mnt/nas') as string,
+    });
   });
 
   it('names an instance’s state as the window does', () => {
