@@ -32,6 +32,8 @@ pub const RESET_VALUE: u8 = 1;
 pub const SLEEP_TYPE_OFF: u8 = 5;
 /// The interrupt line of the power button.
 pub const POWER_BUTTON_LINE: u32 = 5;
+/// The interrupt line that tells of a new generation id: that of a second serial port, which there is not.
+pub const GENERATION_LINE: u32 = 3;
 
 /// How many ports of the serial port, as the resource's byte says it.
 const SERIAL_PORTS: u8 = 8;
@@ -63,14 +65,19 @@ pub enum AcpiError {
     Write(#[source] vm_memory::GuestMemoryError),
 }
 
-/// Writes the tables. Returns where the RSDP lies.
-pub fn write(memory: &GuestMemory, vcpus: u8, devices: &[VirtioWindow]) -> Result<GuestAddress, AcpiError> {
+/// Writes the tables. Returns where the RSDP lies. `generation_id` is the address of one, where the machine has it.
+pub fn write(
+    memory: &GuestMemory,
+    vcpus: u8,
+    devices: &[VirtioWindow],
+    generation_id: Option<u32>,
+) -> Result<GuestAddress, AcpiError> {
     let mut writer = Writer {
         memory,
         // The RSDP is written last, and lies first.
         at: TABLES.0 + Rsdp::len() as u64,
     };
-    let dsdt = writer.put(&dsdt(devices))?;
+    let dsdt = writer.put(&dsdt(devices, generation_id))?;
     let fadt = writer.put(&fadt(dsdt))?;
     let madt = writer.put(&madt(vcpus))?;
     let mut xsdt = XSDT::new(OEM, OEM_TABLE, 1);
@@ -139,11 +146,14 @@ fn madt(vcpus: u8) -> MADT {
     madt
 }
 
-fn dsdt(devices: &[VirtioWindow]) -> Sdt {
+fn dsdt(devices: &[VirtioWindow], generation_id: Option<u32>) -> Sdt {
     let mut body = Vec::new();
     off(&mut body);
     serial_port(&mut body);
     power_button(&mut body);
+    if let Some(address) = generation_id {
+        generation(&mut body, address);
+    }
     for (index, device) in (0_u32..).zip(devices) {
         virtio(&mut body, index, *device);
     }
@@ -175,9 +185,8 @@ fn serial_port(body: &mut Vec<u8>) {
     .to_aml_bytes(body);
 }
 
-/// The button (PNP0C0C), and the event device whose one interrupt presses it (5.6.9).
+/// The button (PNP0C0C), and the event device that presses it.
 fn power_button(body: &mut Vec<u8>) {
-    const PRESSED: u8 = 0x80;
     aml::Device::new(
         "_SB_.PWRB".into(),
         vec![
@@ -186,26 +195,43 @@ fn power_button(body: &mut Vec<u8>) {
         ],
     )
     .to_aml_bytes(body);
+    event_device(body, "_SB_.GED_", 0, POWER_BUTTON_LINE, "\\_SB_.PWRB");
+}
+
+/// Where 16 bytes lie that are others once the guest is a copy, and the event device that says so. A Linux with `CONFIG_VMGENID` then
+/// draws new random numbers.
+///
+/// Source: the kernel's `drivers/virt/vmgenid.c`.
+fn generation(body: &mut Vec<u8>, address: u32) {
     aml::Device::new(
-        "_SB_.GED_".into(),
+        "_SB_.VGEN".into(),
+        vec![
+            &aml::Name::new("_HID".into(), &"VMGENCTR"),
+            &aml::Name::new("_CID".into(), &"VM_Gen_Counter"),
+            &aml::Name::new("ADDR".into(), &aml::Package::new(vec![&address, &aml::ZERO])),
+        ],
+    )
+    .to_aml_bytes(body);
+    event_device(body, "_SB_.GED1", 1, GENERATION_LINE, "\\_SB_.VGEN");
+}
+
+/// An event device whose one interrupt tells another device that something has happened to it (5.6.9).
+fn event_device(body: &mut Vec<u8>, name: &str, number: u8, line: u32, told: &str) {
+    const HAPPENED: u8 = 0x80;
+    aml::Device::new(
+        name.into(),
         vec![
             &aml::Name::new("_HID".into(), &"ACPI0013"),
-            &aml::Name::new("_UID".into(), &aml::ZERO),
+            &aml::Name::new("_UID".into(), &number),
             &aml::Name::new(
                 "_CRS".into(),
-                &aml::ResourceTemplate::new(vec![&aml::Interrupt::new(
-                    true,
-                    true,
-                    false,
-                    false,
-                    POWER_BUTTON_LINE,
-                )]),
+                &aml::ResourceTemplate::new(vec![&aml::Interrupt::new(true, true, false, false, line)]),
             ),
             &aml::Method::new(
                 "_EVT".into(),
                 1,
                 true,
-                vec![&aml::Notify::new(&aml::Path::new("\\_SB_.PWRB"), &PRESSED)],
+                vec![&aml::Notify::new(&aml::Path::new(told), &HAPPENED)],
             ),
         ],
     )
@@ -252,7 +278,7 @@ mod tests {
                 line: 6 + at,
             })
             .collect();
-        let rsdp = write(&memory, 64, &windows).unwrap();
+        let rsdp = write(&memory, 64, &windows, Some(0xd_1000)).unwrap();
         let xsdt: u64 = memory.read_obj(GuestAddress(rsdp.0 + 24)).unwrap();
         let xsdt = table(&memory, xsdt);
         let mut found = Vec::new();

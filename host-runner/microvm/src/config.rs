@@ -7,7 +7,7 @@ pub mod fuzz;
 
 pub use microvm_api::{
     BalloonConfig, BootConfig, BucketConfig, CpuModel, DiskConfig, DiskFormat, MachineConfig, NetworkBackend,
-    NetworkConfig, RateLimits, VsockConfig,
+    NetworkConfig, RateLimits, SavedState, VsockConfig,
 };
 
 use crate::devices::virtio::net::PAIRS_MAX;
@@ -85,8 +85,7 @@ pub fn check(config: &MachineConfig) -> Result<(), ConfigError> {
     let networks =
         (config.networks.iter().enumerate()).map(|(at, network)| (format!("networks[{at}].id"), &network.id));
     for (field, id) in disks.chain(networks) {
-        let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-        if id.is_empty() || id.len() > 20 || !id.chars().all(plain) {
+        if id.is_empty() || id.len() > 20 || !id.chars().all(is_plain) {
             return refuse(field, "1 to 20 letters, digits, - or _".into());
         }
         if !seen.insert(id) {
@@ -105,6 +104,32 @@ pub fn check(config: &MachineConfig) -> Result<(), ConfigError> {
         && balloon.size_mib >= config.memory.size_mib
     {
         return refuse("balloon.size_mib".into(), "less than the machine's memory".into());
+    }
+    check_introduction(config)
+}
+
+fn is_plain(c: char) -> bool {
+    c.is_ascii_alphanumeric() || c == '-' || c == '_'
+}
+
+fn check_introduction(config: &MachineConfig) -> Result<(), ConfigError> {
+    let refuse = |field: &str, reason: &str| {
+        Err(ConfigError {
+            field: format!("introduction.{field}"),
+            reason: reason.to_owned(),
+        })
+    };
+    let Some(introduction) = &config.introduction else {
+        return Ok(());
+    };
+    if !(1..=64).contains(&introduction.name.len()) || !introduction.name.chars().all(is_plain) {
+        return refuse("name", "1 to 64 letters, digits, - or _");
+    }
+    if introduction.state.is_some() && !config.restore.is_empty() {
+        return refuse(
+            "state",
+            "a machine that goes on from a snapshot has none; leave out one of the two",
+        );
     }
     Ok(())
 }
@@ -127,6 +152,26 @@ mod tests {
         assert_eq!(check(&config), Ok(()));
         config.cpus.model = CpuModel::Pool(microvm_api::FeatureWords(Vec::new()));
         assert_eq!(check(&config).unwrap_err().field, "cpus.nested");
+    }
+
+    #[test]
+    fn a_guest_is_told_a_name_of_one_word_and_begins_with_one_state() {
+        let refused = |name: &str, restore: &[&str]| {
+            let mut config = with_tap("").unwrap();
+            config.restore = restore.iter().map(Into::into).collect();
+            config.introduction = Some(microvm_api::IntroductionConfig {
+                name: name.to_owned(),
+                state: Some(SavedState::Restore {
+                    path: "/state".into(),
+                }),
+            });
+            check(&config).err().map(|error| error.field)
+        };
+        assert_eq!(refused("web-1", &[]), None);
+        for name in ["", "web 1", "web\n", &"w".repeat(65)] {
+            assert_eq!(refused(name, &[]).unwrap(), "introduction.name");
+        }
+        assert_eq!(refused("web-1", &["/snapshot"]).unwrap(), "introduction.state");
     }
 
     #[test]

@@ -12,22 +12,22 @@
 //! ([`ending`](crate::ending)).
 
 use std::fs::File;
-use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::Receiver;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use microvm_api::{Ending, ErrorCode, MachineEvent, MachineStatus, RunState, WrittenSnapshot};
-use rand::TryRng as _;
-use rand::rngs::SysRng;
 
 use crate::ask::Asked;
 use crate::devices::event_loop::lock;
 use crate::devices::virtio::balloon::TargetError;
 use crate::devices::virtio::block::{Block, GrowError, OverlayError};
+use crate::error_text::with_causes;
 use crate::events::Listeners;
+use crate::introduction::Introduction;
 use crate::machine::{DeviceStats, Machine};
-use crate::snapshot::{self, PartError, SaveError};
+use crate::snapshot::{self, SaveError, number};
 use crate::vcpu::VcpuEnd;
 
 /// How many events may wait: more than there are sources of them.
@@ -54,6 +54,10 @@ pub enum Event {
         /// Which, by its name in the configuration.
         id: String,
     },
+    /// The guest waits to be told who it is.
+    GuestAsks,
+    /// It has taken that up.
+    GuestKnows,
     /// Somebody asks.
     Request(Asked),
 }
@@ -172,12 +176,31 @@ pub struct Driver {
 
 impl Driver {
     /// Drives a machine to its end.
-    pub fn drive(&mut self, machine: &Machine, events: &Receiver<Event>) -> Ending {
+    pub fn drive(
+        &mut self,
+        machine: &Machine,
+        events: &Receiver<Event>,
+        mut introduction: Introduction,
+    ) -> Ending {
+        let ending = self.follow(machine, events, &mut introduction);
+        introduction.judge(ending)
+    }
+
+    fn follow(
+        &mut self,
+        machine: &Machine,
+        events: &Receiver<Event>,
+        introduction: &mut Introduction,
+    ) -> Ending {
         if self.state == RunState::Running {
             machine.resume();
         }
         loop {
-            match events.recv() {
+            let event = match introduction.patience(self.state, Instant::now()) {
+                Some(left) => events.recv_timeout(left),
+                None => events.recv().map_err(RecvTimeoutError::from),
+            };
+            match event {
                 Ok(Event::PoweredOff) => return Ending::PoweredOff,
                 Ok(
                     Event::Reset
@@ -193,6 +216,12 @@ impl Driver {
                 }
                 Ok(Event::DevicesFailed(reason)) => return Ending::Failed(reason),
                 Ok(Event::DiskFull { id }) => self.hold(machine, id),
+                Ok(Event::GuestAsks) => {
+                    if let Err(error) = self.held(machine, || introduction.answer(machine)) {
+                        return Ending::Failed(with_causes(&error));
+                    }
+                }
+                Ok(Event::GuestKnows) => introduction.note_known(),
                 Ok(Event::Request(asked)) => {
                     // Who gave up was told that nothing is done.
                     let Some((command, reply)) = asked.begin() else {
@@ -205,8 +234,13 @@ impl Driver {
                     // Who asked may have stopped waiting.
                     let _gone = reply.try_send(answer);
                 }
+                Err(RecvTimeoutError::Timeout) => {
+                    return Ending::Failed("its guest does not go on".to_owned());
+                }
                 // Every sender is gone: nothing can happen any more.
-                Err(_) => return Ending::Failed("nothing drives the machine".to_owned()),
+                Err(RecvTimeoutError::Disconnected) => {
+                    return Ending::Failed("nothing drives the machine".to_owned());
+                }
             }
         }
     }
@@ -307,17 +341,6 @@ impl Driver {
         }
         done
     }
-}
-
-/// Draws the number of a snapshot.
-fn number(path: &Path) -> Result<[u8; 16], PartError> {
-    let mut id = [0; 16];
-    SysRng.try_fill_bytes(&mut id).map_err(|err| PartError::File {
-        operation: "draw a number for",
-        path: path.to_owned(),
-        err: io::Error::other(err),
-    })?;
-    Ok(id)
 }
 
 fn take_into(machine: &Machine, file: &File) -> Result<WrittenSnapshot, SaveError> {

@@ -36,6 +36,7 @@ pub mod error_text;
 pub mod events;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+pub mod introduction;
 pub mod log;
 pub mod machine;
 pub mod memory;

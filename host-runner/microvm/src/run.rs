@@ -18,6 +18,7 @@ use crate::devices::hub::{ListenError, listen};
 use crate::driver::{Driver, EVENTS_MAX, Event};
 use crate::ending::EndNote;
 use crate::events::Listeners;
+use crate::introduction::Introduction;
 use crate::log::say;
 use crate::machine::{self, BuildError, Devices, Machine, OpenDeviceError};
 use crate::sandbox::{self, Confinement, ThreadKind};
@@ -84,6 +85,7 @@ pub fn run(config: &MachineConfig, confinement: &Confinement) -> Result<Ending, 
         Some(path) => Some(listen_blocking(path)?),
         None => None,
     };
+    let introduction = Introduction::new(config.introduction.as_ref());
     let devices = Devices::open(config, sandbox::enter_disk_worker)?;
     devices.hold_when_full(&sender);
     let machine = machine::build(config, devices, &sender, confinement)?;
@@ -131,7 +133,7 @@ pub fn run(config: &MachineConfig, confinement: &Confinement) -> Result<Ending, 
     };
     let kind = ThreadKind::Driver;
     sandbox::enter(kind).map_err(|err| RunError::Confine { kind, err })?;
-    let ending = driver.drive(&machine, &events);
+    let ending = driver.drive(&machine, &events, introduction);
     match end.write(&ending) {
         Ok(()) => Ok(ending),
         // Whoever was told to end the machine ends the process, too: two that do so at once are one too many.

@@ -60,6 +60,9 @@ pub struct MachineConfig {
     /// The machine waits, with no vCPU running, for `resume`.
     #[serde(default)]
     pub paused: bool,
+    /// For a guest that stops early in its boot, and asks who it is; without it nobody answers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub introduction: Option<IntroductionConfig>,
 }
 
 impl MachineConfig {
@@ -92,6 +95,7 @@ impl MachineConfig {
             restore: Vec::new(),
             log_writes: false,
             paused: false,
+            introduction: None,
         }
     }
 }
@@ -287,6 +291,36 @@ pub struct BalloonConfig {
     /// How much memory the guest is to give back from the start, in MiB.
     #[serde(default)]
     pub size_mib: u32,
+}
+
+/// What a guest is told that asks who it is, and what becomes of the state that it has then.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct IntroductionConfig {
+    /// Its name: letters, digits, `-` and `_`, at most 64.
+    pub name: String,
+    /// Without it the guest boots, and leaves nothing.
+    #[serde(default)]
+    pub state: Option<SavedState>,
+}
+
+/// The state of a guest that asks who it is: a snapshot in one file, which many guests can begin with.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum SavedState {
+    /// The guest boots, and its state is saved where that can be done. The file is locked until it is whole, or empty again.
+    Save {
+        /// The file, which is there and empty.
+        path: PathBuf,
+        /// The most memory that it may hold, in MiB.
+        mib_max: u32,
+    },
+    /// The guest begins with it, instead of booting. The machine must be of the same shape as the one that was saved; the addresses of its
+    /// network interfaces and the sizes of its disks are its own.
+    Restore {
+        /// The file.
+        path: PathBuf,
+    },
 }
 
 fn yes() -> bool {

@@ -18,6 +18,8 @@ pub enum Ending {
     Killed,
     /// It could not go on.
     Failed(String),
+    /// It began with a saved state, and failed before its guest knew who it is: whoever started the machine lets it boot.
+    UnfitState(String),
 }
 
 impl fmt::Display for Ending {
@@ -28,6 +30,7 @@ impl fmt::Display for Ending {
             Self::Panicked(_) => f.write_str("the guest's kernel panicked"),
             Self::Killed => f.write_str("told to end"),
             Self::Failed(reason) => write!(f, "failed: {reason}"),
+            Self::UnfitState(reason) => write!(f, "the saved state is of no use: {reason}"),
         }
     }
 }
@@ -40,6 +43,7 @@ impl Ending {
             Self::Failed(_) => 1,
             Self::Reset => 10,
             Self::Panicked(_) => 11,
+            Self::UnfitState(_) => 12,
         }
     }
 }

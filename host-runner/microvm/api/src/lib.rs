@@ -18,7 +18,8 @@ mod socket;
 
 pub use config::{
     BalloonConfig, BootConfig, BucketConfig, CpuModel, CpusConfig, DiskConfig, DiskFormat, FeatureWord,
-    FeatureWords, MachineConfig, MemoryConfig, NetworkBackend, NetworkConfig, RateLimits, VsockConfig,
+    FeatureWords, IntroductionConfig, MachineConfig, MemoryConfig, NetworkBackend, NetworkConfig, RateLimits,
+    SavedState, VsockConfig,
 };
 pub use ending::Ending;
 pub use event::MachineEvent;

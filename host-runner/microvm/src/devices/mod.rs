@@ -1,5 +1,6 @@
 //! What a guest finds in its machine.
 
+pub mod bell;
 pub mod event_loop;
 pub mod hub;
 pub mod power;

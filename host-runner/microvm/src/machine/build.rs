@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 
@@ -15,13 +16,15 @@ use super::save::wall_clock_ns;
 use super::{Devices, LINES_END, Machine, VIRTIO_BASE, VIRTIO_LINE, kvm_memory};
 use crate::acpi::{self, VirtioWindow};
 use crate::boot;
-use crate::config::{CpuModel, MachineConfig};
+use crate::config::{CpuModel, MachineConfig, SavedState};
 use crate::cpu::{self, Entry};
+use crate::devices::bell::{self, Bell};
 use crate::devices::event_loop::Shared;
 use crate::devices::power::{self, PowerRegisters};
 use crate::devices::serial;
-use crate::devices::virtio::mmio::{NOTIFY, Transport, WINDOW};
+use crate::devices::virtio::mmio::{NOTIFY, Transport, TransportState, WINDOW};
 use crate::driver::Event;
+use crate::introduction::{GENERATION_ID, TellError};
 use crate::memory::{self, Backing, GuestMemory};
 use crate::reset_vector;
 use crate::sandbox::{self, Confinement, SandboxError, ThreadKind};
@@ -87,6 +90,9 @@ pub enum BuildError {
     /// The snapshot that it goes on from.
     #[error(transparent)]
     Restore(#[from] RestoreError),
+    /// What its guest is told.
+    #[error(transparent)]
+    Tell(#[from] TellError),
 }
 
 fn kvm(operation: &'static str) -> impl Fn(kvm_ioctls::Error) -> BuildError {
@@ -113,9 +119,15 @@ pub fn build(
     let mut bus = IoManager::new();
     let transports = attach(&vm, &memory, devices.virtio(), &mut bus)?;
     let power_button = legacy(&vm, &mut bus, &devices, events)?;
+    let generation_line = config
+        .introduction
+        .as_ref()
+        .map(|_| doorbell(&vm, &mut bus, events))
+        .transpose()?;
+    let saved_state = open_saved_state(config)?;
     // What is restored has its tables and its kernel in the memory that follows, and its registers.
     let entry = match config.restore.as_slice() {
-        [] => Some(load(config, &memory, transports.len())?),
+        [] if saved_state.is_none() => Some(load(config, &memory, transports.len())?),
         _ => None,
     };
     // Who is to go on elsewhere had better not rely on this machine's microcode.
@@ -154,6 +166,7 @@ pub fn build(
         transports,
         devices,
         power_button,
+        generation_line,
         went_on_from: None,
     };
     if !config.restore.is_empty() {
@@ -171,13 +184,67 @@ pub fn build(
             .restore(&state, wall_clock_ns())
             .map_err(RestoreError::from)?;
     }
+    if let Some(saved_state) = saved_state {
+        saved_state.begin(&machine)?;
+    }
     Ok(machine)
+}
+
+/// A saved state that a guest begins with.
+struct Beginning<'a> {
+    file: File,
+    path: &'a Path,
+    /// Who the guest is from then on.
+    name: &'a str,
+}
+
+fn open_saved_state(config: &MachineConfig) -> Result<Option<Beginning<'_>>, BuildError> {
+    let Some(introduction) = &config.introduction else {
+        return Ok(None);
+    };
+    let Some(SavedState::Restore { path }) = &introduction.state else {
+        return Ok(None);
+    };
+    Ok(Some(Beginning {
+        file: File::open(path).map_err(system("open the saved state"))?,
+        path,
+        name: &introduction.name,
+    }))
+}
+
+impl Beginning<'_> {
+    fn begin(self, machine: &Machine) -> Result<(), BuildError> {
+        let mut state = snapshot::single::read(&self.file, self.path, &machine.shape(), &machine.memory)?;
+        if state.transports.iter().any(TransportState::has_driver) {
+            let path = self.path.to_owned();
+            return Err(RestoreError::InUse { path }.into());
+        }
+        // The guest has seen none of its devices: it finds this machine's, as they were made.
+        state.transports.clear();
+        machine
+            .restore(&state, wall_clock_ns())
+            .map_err(RestoreError::from)?;
+        Ok(machine.introduce(self.name)?)
+    }
+}
+
+/// The bell of a guest that asks who it is, and the line that tells it of a new generation id.
+fn doorbell(vm: &VmFd, bus: &mut IoManager, events: &SyncSender<Event>) -> Result<EventFd, BuildError> {
+    let range =
+        MmioRange::new(MmioAddress(bell::ADDRESS), bell::LENGTH).map_err(|_| BuildError::Bus("the bell"))?;
+    bus.register_mmio(range, Arc::new(Bell::new(events.clone())))
+        .map_err(|_| BuildError::Bus("the bell"))?;
+    let line = EventFd::new(EFD_NONBLOCK).map_err(system("make an interrupt line"))?;
+    vm.register_irqfd(&line, acpi::GENERATION_LINE)
+        .map_err(kvm("tell of a new generation id"))?;
+    Ok(line)
 }
 
 /// The tables, what stands in for firmware, and the kernel.
 fn load(config: &MachineConfig, memory: &GuestMemory, devices: usize) -> Result<Entry, BuildError> {
     let windows: Vec<VirtioWindow> = (0..devices).map(window).collect();
-    let rsdp = acpi::write(memory, config.cpus.count, &windows)?;
+    let generation_id = config.introduction.as_ref().map(|_| GENERATION_ID);
+    let rsdp = acpi::write(memory, config.cpus.count, &windows, generation_id)?;
     reset_vector::write(memory).map_err(BuildError::ResetVector)?;
     Ok(boot::load(&config.boot, memory, rsdp)?)
 }

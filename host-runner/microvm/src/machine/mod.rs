@@ -15,6 +15,7 @@ pub use build::{BuildError, build};
 pub use devices::{DeviceStats, Devices, OpenDeviceError};
 
 use crate::devices::virtio::mmio::Transport;
+use crate::introduction::{self, TellError};
 use crate::memory::GuestMemory;
 use crate::vcpu::Vcpu;
 
@@ -43,6 +44,8 @@ pub struct Machine {
     pub devices: Devices,
     /// Raises the power button's line.
     pub power_button: EventFd,
+    /// Raises the line that tells of a new generation id, where the guest may ask who it is.
+    pub generation_line: Option<EventFd>,
     /// The number of the snapshot that it went on from, where what was written since is noted: an increment can add to that.
     pub went_on_from: Option<[u8; 16]>,
 }
@@ -84,6 +87,22 @@ impl Machine {
     pub fn press_power(&self) {
         // A full counter has been pressed often enough.
         let _pressed = self.power_button.write(1);
+    }
+
+    /// Whether nothing has reached the guest but what it has booted. Only while no vCPU runs.
+    pub fn is_untouched(&self) -> bool {
+        let was_typed_at = self.devices.serial.hub().stats().typed_bytes > 0;
+        !was_typed_at && !self.transports.iter().any(|transport| transport.is_touched())
+    }
+
+    /// Tells the guest who it is. Only while no vCPU runs.
+    pub fn introduce(&self, name: &str) -> Result<(), TellError> {
+        introduction::write_letter(&self.memory, name)?;
+        if let Some(line) = &self.generation_line {
+            // A full counter has been raised often enough.
+            let _raised = line.write(1);
+        }
+        Ok(())
     }
 
     /// Tells the guest's kvm-clock that it was paused, so that its watchdogs do not bark.

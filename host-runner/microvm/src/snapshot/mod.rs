@@ -22,6 +22,8 @@ use std::path::{Path, PathBuf};
 
 use kvm_bindings::{kvm_clock_data, kvm_irqchip, kvm_pit_state2};
 use microvm_api::WrittenSnapshot;
+use rand::TryRng as _;
+use rand::rngs::SysRng;
 use serde::{Deserialize, Serialize};
 
 pub use file::{Contents, StateFileError};
@@ -169,6 +171,12 @@ pub enum RestoreError {
         /// The folder.
         path: PathBuf,
     },
+    /// The snapshot of a guest that is somebody already.
+    #[error("{} is no state to begin with: its guest uses its devices", path.display())]
+    InUse {
+        /// The file.
+        path: PathBuf,
+    },
     /// Too many of them.
     #[error("a chain has at most {CHAIN_MAX} snapshots, not {0}")]
     TooLong(usize),
@@ -220,6 +228,17 @@ pub enum RestoreError {
     /// A part of the machine, or of the snapshot.
     #[error(transparent)]
     Part(#[from] PartError),
+}
+
+/// Draws the number of a snapshot.
+pub fn number(path: &Path) -> Result<[u8; 16], PartError> {
+    let mut id = [0; 16];
+    SysRng.try_fill_bytes(&mut id).map_err(|err| PartError::File {
+        operation: "draw a number for",
+        path: path.to_owned(),
+        err: io::Error::other(err),
+    })?;
+    Ok(id)
 }
 
 /// The name of a snapshot, as a folder below `directory`.

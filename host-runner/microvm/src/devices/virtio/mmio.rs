@@ -68,6 +68,13 @@ pub struct TransportState {
     device: Vec<u8>,
 }
 
+impl TransportState {
+    /// Whether a driver has begun to set the device up.
+    pub fn has_driver(&self) -> bool {
+        self.status != 0
+    }
+}
+
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct QueueState {
     size: u16,
@@ -93,6 +100,8 @@ pub struct Transport {
     renewed: Arc<EventFd>,
     /// Rises with each change of the configuration space (4.2.2.1).
     generation: std::sync::atomic::AtomicU32,
+    /// Whether the guest has ever read or written a register. No reset takes that back.
+    touched: std::sync::atomic::AtomicBool,
 }
 
 impl Transport {
@@ -127,7 +136,17 @@ impl Transport {
                 queues,
             }),
             generation: std::sync::atomic::AtomicU32::new(0),
+            touched: std::sync::atomic::AtomicBool::new(false),
         })
+    }
+
+    /// Whether the guest may know anything of the device. Only while no vCPU runs.
+    pub fn is_touched(&self) -> bool {
+        self.touched.load(std::sync::atomic::Ordering::Acquire)
+    }
+
+    fn touch(&self) {
+        self.touched.store(true, std::sync::atomic::Ordering::Release);
     }
 
     /// The device.
@@ -410,6 +429,7 @@ impl Setup {
 
 impl DeviceMmio for Transport {
     fn mmio_read(&self, _base: MmioAddress, offset: MmioAddressOffset, data: &mut [u8]) {
+        self.touch();
         data.fill(0);
         if offset >= u64::from(register::VIRTIO_MMIO_CONFIG) {
             lock(&*self.device).read_config(offset - u64::from(register::VIRTIO_MMIO_CONFIG), data);
@@ -428,6 +448,7 @@ impl DeviceMmio for Transport {
     }
 
     fn mmio_write(&self, _base: MmioAddress, offset: MmioAddressOffset, data: &[u8]) {
+        self.touch();
         if offset >= u64::from(register::VIRTIO_MMIO_CONFIG) {
             lock(&*self.device).write_config(offset - u64::from(register::VIRTIO_MMIO_CONFIG), data);
             return;

@@ -150,3 +150,16 @@ fn a_device_that_asked_for_a_reset_is_saved_and_still_asks() {
     set_up(&second, Driver::rings(0)[0]);
     assert_eq!(read(&second, register::VIRTIO_MMIO_STATUS), READY);
 }
+
+#[test]
+fn a_device_that_was_looked_at_once_is_touched_for_good() {
+    let driver = Driver::new(&[QUEUE_SIZE]);
+    let (looked_at, used) = (transport(&driver), transport(&driver));
+    assert!(!used.is_touched() && !used.save().unwrap().has_driver());
+    read(&looked_at, register::VIRTIO_MMIO_CONFIG);
+    assert!(looked_at.is_touched());
+    write(&used, register::VIRTIO_MMIO_STATUS, 1);
+    assert!(used.save().unwrap().has_driver());
+    write(&used, register::VIRTIO_MMIO_STATUS, 0);
+    assert!(used.is_touched());
+}
