@@ -21,6 +21,7 @@ use crate::description::Description;
 use crate::downloads::Downloads;
 use crate::engines::Engines;
 use crate::engines::cgroups::Limits;
+use crate::engines::microvm::SavedStates;
 use crate::events::EventLog;
 use crate::failover::Failover;
 use crate::files::FileError;
@@ -387,6 +388,7 @@ fn begin_to_look(
     ));
     tasks.spawn(Arc::clone(&starts.facts).keep_up(stop.clone()));
     tasks.spawn(make_room_forever(deleted, Arc::clone(starts), stop.clone()));
+    tasks.spawn(SavedStates::new(&settings.places.state_dir).tidy_forever(stop.clone()));
     tasks.spawn(Arc::clone(storages).look_forever(
         Arc::clone(&starts.registry),
         starts.facts.now().id,

@@ -209,6 +209,11 @@ impl InstanceFiles {
         self.state.clone()
     }
 
+    /// The state directory, which that is in.
+    pub(crate) fn machine_dir(&self) -> &Path {
+        self.state.parent().unwrap_or(&self.state)
+    }
+
     /// The folder of deleted instances.
     pub(crate) fn deleted_dir(&self) -> PathBuf {
         self.state.join(DELETED)

@@ -1,7 +1,8 @@
 //! What a service is worth when it matters: each figure a line `bench NAME VALUE UNIT`.
 //!
 //! Run in release mode, as root, with `host-runner` built beside it: `make bench SUITE=services`. The guests are emulated and share this computer's processors, so a
-//! request holds its member for 100 ms without computing, and a member answers one at a time.
+//! request holds its member for 100 ms without computing, and a member answers one at a time. How soon a new member answers is measured in the lab, on KVM:
+//! `bench-services scaling` does that alone.
 #![expect(
     clippy::expect_used,
     clippy::panic,
@@ -48,6 +49,9 @@ const BEFORE: Duration = Duration::from_secs(30);
 const WATCHED: Duration = Duration::from_secs(20);
 /// How many requests a second a member is to answer; it can answer ten.
 const FOR_EACH: u32 = 8;
+/// How often a member of each kind is waited for in the lab, and how long all of that may take, in seconds.
+const ROUNDS: &str = "5";
+const LAB_LIMIT_S: &str = "1500";
 
 #[tokio::main]
 async fn main() -> Outcome<()> {
@@ -55,6 +59,7 @@ async fn main() -> Outcome<()> {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match arguments.as_slice() {
         ["answer"] => return visitors::answer(),
+        ["scaling"] => return scaling(),
         ["visit", port, rate, seconds] => {
             return visitors::visit(port.parse()?, rate.parse()?, seconds.parse()?).await;
         }
@@ -80,7 +85,39 @@ async fn main() -> Outcome<()> {
     new_version(&atlas, shop).await?;
     lost_machine(&atlas, &borea, shop).await?;
     drop((atlas, borea));
-    peak().await
+    peak().await?;
+    scaling()
+}
+
+/// How long the first request to a service without members waits, where its member begins with a saved state and where it boots.
+fn scaling() -> Outcome<()> {
+    let lab = Path::new(env!("CARGO_MANIFEST_DIR")).join("lab");
+    let output = tempfile::tempdir()?;
+    run(Command::new(lab.join("run-in-lab"))
+        .args(["-t", LAB_LIMIT_S, "-o"])
+        .arg(output.path())
+        .arg("--")
+        .args([
+            lab.join("scaling"),
+            support::host_runner()?,
+            support::tiny_image_state()?,
+        ])
+        .arg(ROUNDS))?;
+    let measured = fs::read_to_string(output.path().join("scaling.txt"))?;
+    let median_ms = |kind: &str| -> Outcome<u32> {
+        let times = measured.lines().filter_map(|line| line.strip_prefix(kind));
+        let mut times: Vec<u32> = times.map(|ms| ms.trim().parse()).collect::<Result<_, _>>()?;
+        times.sort_unstable();
+        Ok(*times.get(times.len() / 2).ok_or("nothing was measured")?)
+    };
+    let (boots, saved) = (median_ms("boots")?, median_ms("saved")?);
+    println!("bench scale_to_first_answer_boot_ms {boots} ms");
+    println!("bench scale_to_first_answer_ms {saved} ms");
+    println!(
+        "bench scale_to_first_answer_vs_boot {:.2} x",
+        f64::from(saved) / f64::from(boots.max(1))
+    );
+    Ok(())
 }
 
 /// Tiny Linux, whose web server is this program's.

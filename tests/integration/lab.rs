@@ -7,6 +7,7 @@ mod first_boot;
 mod guests;
 mod images;
 mod launches;
+mod members;
 mod reboots;
 mod teller;
 mod watchdog;

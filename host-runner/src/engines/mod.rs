@@ -122,6 +122,20 @@ pub struct Hardware {
     pub change: Option<String>,
 }
 
+/// What a guest to come is to services.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Membership {
+    /// Nothing.
+    None,
+    /// A member that has run before.
+    Member,
+    /// A member at its first start: it may begin with what another one has left on this machine.
+    NewMember {
+        /// This boot of the machine.
+        boot_id: String,
+    },
+}
+
 /// Everything that an engine needs to make a guest.
 #[derive(Debug, Clone)]
 pub struct LaunchOrder {
@@ -151,6 +165,8 @@ pub struct LaunchOrder {
     pub goes_on: bool,
     /// The file with what it remembers, where it left that on this machine.
     pub memory_file: Option<PathBuf>,
+    /// Whether it works for a service.
+    pub membership: Membership,
 }
 
 /// What a guest has told of its own state. It is the guest's word: to be shown, and trusted with nothing.
@@ -328,7 +344,18 @@ pub(crate) mod tests {
             group: GuestGroup::default(),
             goes_on: false,
             memory_file: None,
+            membership: Membership::None,
         }
+    }
+
+    /// The same at its first start for a service, of an image whose guests can ask who they are.
+    pub(crate) fn new_member() -> LaunchOrder {
+        let mut order = order();
+        order.membership = Membership::NewMember {
+            boot_id: "boot".into(),
+        };
+        order.boot.kernel.as_mut().unwrap().command_line += " millpond.asks=1";
+        order
     }
 
     pub(crate) fn disk(path: &str) -> GuestDisk {

@@ -14,8 +14,8 @@ use crate::apart::apart;
 use crate::disks::Disk;
 use crate::engines::cgroups::{Budget, GroupWatch, GuestGroup};
 use crate::engines::{
-    CardPort, Engine, EngineError, FailedEngine, Guest, GuestDisk, LaunchOrder, NetworkCard, candidates,
-    choose_ports, describe,
+    CardPort, Engine, EngineError, FailedEngine, Guest, GuestDisk, LaunchOrder, Membership, NetworkCard,
+    candidates, choose_ports, describe,
 };
 use crate::first_boot::{self, FirstBootDisk};
 use crate::images::{BootFiles, KernelFiles};
@@ -162,6 +162,7 @@ impl Launching<'_> {
             group: GuestGroup::default(),
             goes_on: record.is_expected() || record.intent.remember.is_some(),
             memory_file: (record.intent.remember).map(|snapshot| world.files.memory(record.id, snapshot)),
+            membership: membership(world, record),
         };
         let hardware = engine.hardware(&order).await.map_err(NotMade::Engine)?;
         order.hardware = hardware.record;
@@ -225,6 +226,16 @@ impl Launching<'_> {
                 Err(error) => return Err(NotMade::Engine(error)),
             }
         }
+    }
+}
+
+fn membership(world: &World, record: &Record) -> Membership {
+    match (record.spec.placement.service, &record.launch) {
+        (None, _) => Membership::None,
+        (Some(_), Some(_)) => Membership::Member,
+        (Some(_), None) => Membership::NewMember {
+            boot_id: world.boot_id.clone(),
+        },
     }
 }
 

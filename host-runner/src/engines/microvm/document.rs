@@ -5,14 +5,14 @@
 
 use api::{DiskLimit, NetworkLimit};
 use microvm_api::{
-    BalloonConfig, BootConfig, BucketConfig, DiskConfig, DiskFormat, MachineConfig, NetworkBackend,
-    NetworkConfig, RateLimits, VsockConfig,
+    BalloonConfig, BootConfig, BucketConfig, DiskConfig, DiskFormat, IntroductionConfig, MachineConfig,
+    NetworkBackend, NetworkConfig, RateLimits, VsockConfig,
 };
 
 use super::notify::NOTIFY_PORT;
 use crate::device_name::device_name;
 use crate::disks::Format;
-use crate::engines::{CLOCK_PARAMETERS, FIRST_BOOT, LaunchOrder, NetworkCard};
+use crate::engines::{CLOCK_PARAMETERS, FIRST_BOOT, LaunchOrder, Membership, NetworkCard};
 use crate::images::KernelFiles;
 
 /// The document, in the runtime folder.
@@ -31,12 +31,19 @@ pub const ENDING_FILE: &str = "ending.json";
 /// The guest's address on its vsock: the first that means nothing else.
 const GUEST_ADDRESS: u32 = 3;
 
+/// The word on its kernel's command line by which an image says that its guests can ask who they are.
+const ASKS: &str = "millpond.asks=1";
+/// What a guest finds in the place of its name that is to ask.
+const ASK: &str = "?";
+
 /// What the monitor is told of one guest, which this kernel starts.
 pub fn document(order: &LaunchOrder, kernel: &KernelFiles) -> MachineConfig {
+    let asks =
+        order.membership != Membership::None && kernel.command_line.split(' ').any(|word| word == ASKS);
     let boot = BootConfig {
         kernel: kernel.path.clone(),
         initrd: kernel.initrd.clone(),
-        command_line: command_line(order, kernel),
+        command_line: command_line(if asks { ASK } else { &order.name }, kernel),
     };
     let disks = order.disks.iter().enumerate().filter_map(|(index, disk)| {
         // What lies below it, the monitor finds by the names in the files, which the agent has looked at.
@@ -96,6 +103,10 @@ pub fn document(order: &LaunchOrder, kernel: &KernelFiles) -> MachineConfig {
         ending_file: Some(ENDING_FILE.into()),
         paused: true,
         restore: order.memory_file.iter().cloned().collect(),
+        introduction: asks.then(|| IntroductionConfig {
+            name: order.name.clone(),
+            state: None,
+        }),
         ..MachineConfig::new(order.id.to_string(), vcpus, order.memory.0, boot)
     }
 }
@@ -130,11 +141,11 @@ fn network_limit(limit: NetworkLimit) -> RateLimits {
 /// The image's own command line and the guest's name. A kernel that panics ends its machine at once, so that the agent learns of it, and
 /// has one clock to look at; an image that has its own wish keeps it, since what comes later on a kernel's command line counts. A systemd learns
 /// where it can tell that it has started all; other guests do not mind.
-fn command_line(order: &LaunchOrder, kernel: &KernelFiles) -> String {
+fn command_line(name: &str, kernel: &KernelFiles) -> String {
     let notify = format!("systemd.set_credential=vmm.notify_socket:vsock-stream:2:{NOTIFY_PORT}");
     let text = format!(
-        "panic=-1 {CLOCK_PARAMETERS} {notify} {} millpond.name={}",
-        kernel.command_line, order.name
+        "panic=-1 {CLOCK_PARAMETERS} {notify} {} millpond.name={name}",
+        kernel.command_line
     );
     text.trim().to_owned()
 }
@@ -142,7 +153,7 @@ fn command_line(order: &LaunchOrder, kernel: &KernelFiles) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engines::tests::{disk, order};
+    use crate::engines::tests::{disk, new_member, order};
 
     fn kernel() -> KernelFiles {
         KernelFiles {
@@ -174,6 +185,18 @@ mod tests {
             document(&order(), &kernel).boot.command_line,
             "panic=-1 tsc=nowatchdog systemd.set_credential=vmm.notify_socket:vsock-stream:2:1024 console=ttyS0 panic=5 millpond.name=tiny-1"
         );
+    }
+
+    #[test]
+    fn a_member_asks_for_its_name_where_its_image_can() {
+        let can = new_member().boot.kernel.unwrap();
+        let member = document(&new_member(), &can);
+        assert!(member.boot.command_line.ends_with(" millpond.name=?"));
+        assert_eq!(member.introduction.unwrap().name, "tiny-1");
+        for other in [document(&order(), &can), document(&new_member(), &kernel())] {
+            assert!(other.boot.command_line.ends_with(" millpond.name=tiny-1"));
+            assert_eq!(other.introduction, None);
+        }
     }
 
     #[test]

@@ -26,7 +26,8 @@ pub fn read(path: &Path) -> Option<Ending> {
 pub fn meaning(ending: Option<&Ending>) -> GuestEnd {
     match ending {
         Some(Ending::PoweredOff) => GuestEnd::PoweredOff,
-        Some(Ending::Reset) => GuestEnd::Reset,
+        // Its next start is a boot.
+        Some(Ending::Reset | Ending::UnfitState(_)) => GuestEnd::Reset,
         Some(Ending::Panicked(_) | Ending::Killed | Ending::Failed(_)) | None => GuestEnd::Unknown,
     }
 }
@@ -35,6 +36,7 @@ pub fn meaning(ending: Option<&Ending>) -> GuestEnd {
 pub fn in_words(ending: Option<&Ending>, process: String) -> String {
     match ending {
         Some(Ending::Failed(reason)) => reason.clone(),
+        Some(unfit @ Ending::UnfitState(_)) => unfit.to_string(),
         Some(Ending::Reset) => "the guest reset itself".to_owned(),
         Some(Ending::Panicked(_)) => "its kernel panicked".to_owned(),
         Some(Ending::Killed) => "it was told to end".to_owned(),
@@ -69,6 +71,12 @@ mod tests {
         let reset = written(r#"{"ending":"reset"}"#);
         assert_eq!(meaning(reset.as_ref()), GuestEnd::Reset);
         assert_eq!(in_words(reset.as_ref(), String::new()), "the guest reset itself");
+    }
+
+    #[test]
+    fn a_guest_that_failed_with_a_saved_state_is_powered_on_again() {
+        let unfit = written(r#"{"ending":"unfit_state","reason":"the guest's kernel panicked"}"#);
+        assert_eq!(meaning(unfit.as_ref()), GuestEnd::Reset);
     }
 
     #[test]

@@ -25,13 +25,15 @@ mod passt;
 #[cfg(test)]
 mod passt_releases;
 mod readiness;
+mod saved_states;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use api::{EngineKind, HardwareVirtualization, Mib};
 use async_trait::async_trait;
+use microvm_api::{Ending, SavedState};
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
@@ -39,11 +41,14 @@ use self::document::{API_SOCKET, CONFIG_FILE, ENDING_FILE};
 use self::guest::{MicrovmGuest, RESUMED_FILE};
 use self::network::Network;
 use self::readiness::{PASST, installed, readiness};
+use self::saved_states::Key;
+pub use self::saved_states::SavedStates;
 use super::process::{self, Process, Program};
 use super::{
-    Description, Engine, EngineError, Guest, GuestEnd, GuestUser, LOG_BYTES_MAX, LaunchOrder, Obstacle,
-    guest_user,
+    Description, Engine, EngineError, Guest, GuestEnd, GuestUser, LOG_BYTES_MAX, LaunchOrder, Membership,
+    Obstacle, guest_user,
 };
+use crate::apart::apart;
 use crate::console::replay;
 use crate::files::{private_dir, remove_if_there, write_private};
 use crate::instance_files::InstanceFiles;
@@ -85,12 +90,14 @@ const START_POLL: Duration = Duration::from_millis(10);
 pub struct Microvm {
     files: InstanceFiles,
     hardware: HardwareVirtualization,
+    states: SavedStates,
 }
 
 impl Microvm {
     /// The monitor on this machine, whether or not it can run here.
     pub fn new(files: InstanceFiles, hardware: &HardwareVirtualization) -> Self {
         Self {
+            states: SavedStates::new(files.machine_dir()),
             files,
             hardware: hardware.clone(),
         }
@@ -109,8 +116,67 @@ impl Microvm {
         process::harmless(tail)
     }
 
+    /// What a new member's monitor is to do about a saved state. Whatever is in the way, the member boots.
+    async fn plan(&self, order: &LaunchOrder) -> Option<SavedState> {
+        let Membership::NewMember { boot_id } = &order.membership else {
+            return None;
+        };
+        let machine = document::document(order, order.boot.kernel.as_ref()?);
+        machine.introduction.as_ref()?;
+        let monitor = readiness(&self.hardware).ok()?.monitor;
+        let (states, image, boot_id) = (self.states.clone(), order.boot.digest.clone(), boot_id.clone());
+        let plan = move || states.plan(&Key::of(&machine, &image, &monitor, &boot_id)?, SystemTime::now());
+        let planned = timeout(START_DEADLINE, apart(plan)).await.ok()?.ok()?;
+        planned.unwrap_or_else(|error| {
+            tracing::warn!(instance = %order.id, error = &error as &dyn std::error::Error, "a member boots without a saved state");
+            None
+        })
+    }
+
+    /// Where the instance's last guest has failed with a saved state, no other one begins with that.
+    fn drop_unfit_state(&self, id: Uuid) {
+        let Some(Ending::UnfitState(reason)) = ending::read(&self.runtime(id, ENDING_FILE)) else {
+            return;
+        };
+        tracing::warn!(instance = %id, reason, "a member has failed with a saved state; it boots, and so do those like it");
+        if let Err(error) = self.states.give_up(&self.runtime(id, CONFIG_FILE)) {
+            tracing::warn!(instance = %id, error = &error as &dyn std::error::Error, "that state stays");
+        }
+    }
+
+    /// Makes a guest, held, or leaves nothing of it.
+    async fn make(
+        &self,
+        order: &LaunchOrder,
+        state: Option<SavedState>,
+    ) -> Result<Box<dyn Guest>, EngineError> {
+        let (mut process, network) = self.spawn(order, state).await?;
+        let memory = order.memory_file.as_ref().map_or(0, |_| order.memory.0);
+        let within = START_DEADLINE + (READING * memory).min(READING_MAX);
+        let Err(error) = self.greet(order.id, &mut process, within).await else {
+            return Ok(Box::new(MicrovmGuest::new(
+                &self.files,
+                order.id,
+                process,
+                network,
+            )));
+        };
+        give_up(order.id, &process).await;
+        // Another try needs its ports.
+        if let Some(network) = network.filter(Network::has_passt)
+            && timeout(GIVE_UP_DEADLINE, network.ended()).await.is_err()
+        {
+            tracing::warn!(instance = %order.id, "passt outlives its guest");
+        }
+        Err(error)
+    }
+
     /// Makes the monitor's process and its guest's network, where that is not the machine's.
-    async fn spawn(&self, order: &LaunchOrder) -> Result<(Process, Option<Network>), EngineError> {
+    async fn spawn(
+        &self,
+        order: &LaunchOrder,
+        state: Option<SavedState>,
+    ) -> Result<(Process, Option<Network>), EngineError> {
         let programs = readiness(&self.hardware)?;
         let no_kernel = || Obstacle::no_kernel().error_of(EngineKind::Microvm);
         let kernel = order.boot.kernel.as_ref().ok_or_else(no_kernel)?;
@@ -120,7 +186,11 @@ impl Microvm {
             remove_if_there(&folder.join(file))?;
         }
         let config = folder.join(CONFIG_FILE);
-        let machine = serde_json::to_vec(&document::document(order, kernel))
+        let mut machine = document::document(order, kernel);
+        if let Some(introduction) = &mut machine.introduction {
+            introduction.state = state;
+        }
+        let machine = serde_json::to_vec(&machine)
             .map_err(|err| control::control("describe its machine", err.into()))?;
         write_private(&config, &machine)?;
         let has_port = order.networks.iter().any(|card| card.port.is_some());
@@ -313,19 +383,26 @@ impl Engine for Microvm {
     }
 
     async fn launch(&self, order: &LaunchOrder) -> Result<Box<dyn Guest>, EngineError> {
-        let (mut process, network) = self.spawn(order).await?;
-        let memory = order.memory_file.as_ref().map_or(0, |_| order.memory.0);
-        let within = START_DEADLINE + (READING * memory).min(READING_MAX);
-        match self.greet(order.id, &mut process, within).await {
-            Ok(()) => Ok(Box::new(MicrovmGuest::new(
-                &self.files,
-                order.id,
-                process,
-                network,
-            ))),
+        self.drop_unfit_state(order.id);
+        let state = self.plan(order).await;
+        let Some(SavedState::Restore { path }) = state.clone() else {
+            return self.make(order, state).await;
+        };
+        match self.make(order, state).await {
+            Ok(guest) => {
+                tracing::info!(instance = %order.id, "a member begins with a saved state");
+                Ok(guest)
+            }
+            Err(error @ EngineError::PortTaken { .. }) => Err(error),
             Err(error) => {
-                give_up(order.id, &process).await;
-                Err(error)
+                let said = process::tail(&self.runtime(order.id, STDERR_FILE));
+                tracing::warn!(instance = %order.id, %error, said, "a saved state is not restored; it is thrown away, and the member boots");
+                let state = match remove_if_there(&path) {
+                    Ok(()) => self.plan(order).await,
+                    Err(_) => None,
+                };
+                let save = state.filter(|state| matches!(state, SavedState::Save { .. }));
+                self.make(order, save).await
             }
         }
     }

@@ -15,9 +15,9 @@ const LIST_DEADLINE: Duration = Duration::from_secs(20);
 const BYTES_MAX: u64 = 64 << 20;
 
 /// What the guest cannot do without.
-const APPLETS_NEEDED: [&str; 18] = [
-    "acpid", "cmp", "cp", "getty", "head", "hostname", "httpd", "init", "insmod", "ip", "login", "mke2fs",
-    "mount", "poweroff", "sh", "tr", "udhcpc", "umount",
+const APPLETS_NEEDED: [&str; 22] = [
+    "acpid", "cmp", "cp", "dd", "devmem", "getty", "head", "hostname", "httpd", "init", "insmod", "ip",
+    "login", "mke2fs", "mount", "poweroff", "reboot", "sh", "tr", "udhcpc", "umount", "usleep",
 ];
 
 /// Where the guest's `BusyBox` comes from.

@@ -8,10 +8,12 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 
 use super::modules::Module;
+use super::reseed;
 
 /// The files of the guest that are not programs or modules, in the archive's order.
-const FILES: [(&str, u32, &str); 12] = [
+const FILES: [(&str, u32, &str); 13] = [
     ("etc/acpi/PWRF/00000080", 0o755, include_str!("root/power-button")),
+    ("etc/ask", 0o644, include_str!("root/ask")),
     ("etc/data", 0o755, include_str!("root/data")),
     ("etc/group", 0o644, "root:x:0:\n"),
     ("etc/inittab", 0o644, include_str!("root/inittab")),
@@ -64,6 +66,7 @@ pub(super) fn recipe() -> Vec<u8> {
     for (name, target) in LINKS {
         text.extend(format!("{name}\0{target}\0").into_bytes());
     }
+    text.extend(reseed::program());
     text
 }
 
@@ -115,6 +118,13 @@ fn nodes(busybox: Vec<u8>, applets: &[String], modules: Vec<Module>) -> BTreeMap
         Node::File {
             mode: 0o755,
             content: busybox,
+        },
+    );
+    nodes.insert(
+        "bin/reseed".to_owned(),
+        Node::File {
+            mode: 0o755,
+            content: reseed::program(),
         },
     );
     // The kernel opens it for the first process, before anything is mounted.

@@ -11,6 +11,7 @@ mod initramfs;
 mod modules;
 mod packages;
 mod programs;
+mod reseed;
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -44,8 +45,9 @@ pub fn can_be_made() -> bool {
 const MEMORY_MIN: Mib = Mib(128);
 
 /// Quiet, as each byte on the serial console costs time under emulation, and without the self-tests and timer checks that the
-/// kernel does for hardware: together a fifth of the time to the prompt.
-const COMMAND_LINE: &str = "console=ttyS0 quiet cryptomgr.notests no_timer_check random.trust_cpu=on";
+/// kernel does for hardware: together a fifth of the time to the prompt. The last word says that a guest can ask who it is.
+const COMMAND_LINE: &str =
+    "console=ttyS0 quiet cryptomgr.notests no_timer_check random.trust_cpu=on millpond.asks=1";
 
 /// What the image will be made from.
 struct Ingredients {
