@@ -270,7 +270,10 @@ fn cloud_config(told: Told<'_>, password: &str) -> Value {
 fn network(macs: &[MacAddress]) -> Value {
     let card = |(index, mac): (usize, &MacAddress)| {
         let mut settings = json!({ "match": { "macaddress": mac.to_string() }, "dhcp4": true });
-        if index > 0 {
+        if index == 0 {
+            // Else systemd's resolver does not search the pool's domain, and finds no neighbour by its bare name.
+            settings["dhcp4-overrides"] = json!({ "use-domains": true });
+        } else {
             // Else the network's router knows it by an id on its disk, and gives each copy of that disk the same address.
             settings["dhcp-identifier"] = "mac".into();
         }
@@ -347,6 +350,7 @@ mod tests {
         );
         let card = &json("network-config")["ethernets"]["card0"];
         assert_eq!(card["match"]["macaddress"], record.macs[0].to_string());
+        assert_eq!(card["dhcp4-overrides"]["use-domains"], true);
     }
 
     #[test]

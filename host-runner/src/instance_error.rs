@@ -77,7 +77,7 @@ pub enum InstanceError {
         generation: u32,
     },
     /// A newer generation changes what cannot change.
-    #[error("the {field} of an instance cannot change; create another instance")]
+    #[error("the {field} of this instance cannot change; create another instance")]
     Fixed {
         /// Which field.
         field: &'static str,

@@ -272,6 +272,11 @@ impl Instances {
             }
             for (field, same) in [
                 ("image", body.spec.image == held.spec.image),
+                // Its service knows it by that, and would make another one.
+                (
+                    "name",
+                    !held.spec.placement.keeps_data || body.spec.name == held.spec.name,
+                ),
                 (
                     "first_boot",
                     of_first_boot_alone(&body.spec) == of_first_boot_alone(&held.spec),

@@ -83,8 +83,9 @@ pub fn observe_moved(now: &Instance) -> Observed {
 
 /// An instance is gone. Of a reset the one in its place tells.
 pub fn observe_deleted(last: &Instance) -> Option<Observed> {
-    let is_member = last.spec.placement.service.is_some();
-    let kind = if is_member {
+    // One that keeps data goes only where somebody says so.
+    let is_replaceable = last.spec.placement.service.is_some() && !last.spec.placement.keeps_data;
+    let kind = if is_replaceable {
         ActivityKind::MemberLeft
     } else {
         ActivityKind::InstanceDeleted

@@ -3,11 +3,16 @@
 
 use std::collections::BTreeSet;
 
-use api::{ErrorCode, RestoreInstance, ServiceMember, ServiceState, StopInstance, TokenRight};
-use support::{host_runner, run, wait_until_async};
+use api::{
+    CreateInstance, ErrorCode, RestoreInstance, Role, ServiceMember, ServiceState, StackPlan, StackTemplate,
+    StopInstance, TokenRight,
+};
+use millpond::contract::Command;
+use support::{Desktop, host_runner, run, wait_until_async};
 
 use crate::guest_console::output;
 use crate::linked::{link, until_it_hears};
+use crate::person::Person;
 use crate::pool_scene::{BOOT_DEADLINE, SOON, Scene};
 use crate::whole_pool::{ask, token};
 
@@ -148,6 +153,7 @@ async fn roles_start_in_their_order_a_primary_has_the_work_and_only_people_repla
         "roles reach each other: {fetched}"
     );
     passwords_are_for_who_may_change_it(its).await;
+    a_desktop_finds_another_one_a_name(its).await;
 
     promote(pool, first).await;
     let off = its
@@ -160,6 +166,21 @@ async fn roles_start_in_their_order_a_primary_has_the_work_and_only_people_repla
         |seen: &ServiceState| (seen.problem.as_ref()).is_some_and(|it| it.code == ErrorCode::WrongState);
     let said = until(pool, "people are told that it stays", stays).await.problem;
     assert!(said.is_some_and(|said| said.message.starts_with("shop-db-1 does not run")));
+
+    let mut spec = its
+        .client
+        .instance(&its.context, first.instance)
+        .await
+        .expect("it")
+        .spec;
+    "mine".clone_into(&mut spec.name);
+    let renamed = CreateInstance {
+        generation: 2,
+        spec,
+        start: false,
+    };
+    let refused = its.client.create(&its.context, first.instance, &renamed).await;
+    assert!(refused.is_err_and(|err| err.to_string().contains("name of this instance cannot change")));
 
     its.client
         .delete(&its.context, first.instance)
@@ -199,4 +220,34 @@ async fn passwords_are_for_who_may_change_it(scene: &Scene) {
         let (_, body) = ask(scene, Some(&changes.secret), "GET", path, "");
         assert!(body.contains(password), "{body}");
     }
+}
+
+/// The same template once more is another stack to the window, which also shows the first one's password.
+async fn a_desktop_finds_another_one_a_name(scene: &Scene) {
+    let desktop = Desktop::new().expect("a desktop");
+    let person = Person::start(scene.machine.run_path("host-runner/api.sock"), desktop.options()).await;
+    let machine = person.this_computer().await.id;
+    let offered: Vec<StackTemplate> = person
+        .ask("offered", Command::StackTemplates {})
+        .await
+        .expect("a list");
+    let mut template = offered.into_iter().next().expect("one");
+    "shop".clone_into(&mut template.name);
+    for role in &mut template.roles {
+        (role.image, role.vcpus) = ("tiny-linux".to_owned(), 1);
+    }
+    let plan: StackPlan = person
+        .ask("plan", Command::StackPlan { machine, template })
+        .await
+        .expect("a plan");
+    assert_eq!((plan.name.as_str(), plan.members.len()), ("shop2", 5));
+    let stack = "shop".to_owned();
+    let roles: Vec<Role> = person
+        .ask("secrets", Command::StackSecrets { machine, stack })
+        .await
+        .expect("its roles");
+    assert!(
+        roles.iter().any(|role| role.secrets.contains_key("password")),
+        "{roles:?}"
+    );
 }

@@ -82,6 +82,16 @@ it('says what a service has to do, and has one grow with its requests', async ()
   );
 });
 
+it('spreads a new service over the sites, where the machines stand at several', async () => {
+  const { user, platform } = await serving();
+  session.view.getState().openDialog({ kind: 'make_service', id: session.pool.getState().pool.instances.values().next().value?.[0]?.id ?? '' });
+  await user.click(await screen.findByLabelText(/^Spread its members over the sites/));
+  await user.type(screen.getByLabelText('Name'), '{Enter}');
+  await waitFor(() =>
+    expect(platform.asked.find(({ name }) => name === 'service_set')).toMatchObject({ args: { spec: { sites: { spread: true, nearest_first: true } } } }),
+  );
+});
+
 it('lets a service sleep while nobody asks for it, and says when and why it had more or fewer members', async () => {
   const { user, platform, shop } = await serving();
   expect(shop.getByText(/: from 3 to 2 members, with little to do \(processors busy to 21%\)$/)).toBeVisible();

@@ -86,6 +86,11 @@ export function machinesOf(pool: Pick<Pool, 'machines'>, id: string): readonly P
   );
 }
 
+/** Where the machines stand, as far as somebody has said so. */
+export function sitesOf(pool: Pick<Pool, 'machines'>): ReadonlySet<string> {
+  return new Set([...pool.machines.values()].flatMap(({ host }) => host?.pool?.site ?? []));
+}
+
 /** What members can start from, by name: what a machine holds, and what it fetches. */
 export function memberImages(machines: Iterable<PoolMachine>, templates: readonly Template[]): readonly Pick<Image, 'name' | 'title' | 'memory_min_mib'>[] {
   const found = new Map<string, Pick<Image, 'name' | 'title' | 'memory_min_mib'>>();

@@ -229,6 +229,13 @@ mod tests {
     }
 
     #[test]
+    fn a_file_of_version_4_is_read_as_it_was_released() {
+        let released = include_bytes!("../../fuzz/corpus/state/summed");
+        assert_eq!(released[8..12], 4_u32.to_le_bytes());
+        assert!(parsed(released).unwrap().memory_sum.is_some());
+    }
+
+    #[test]
     fn a_body_without_the_sum_that_its_version_has_is_refused() {
         let body = postcard::to_stdvec(&state()).unwrap();
         let whole = [head(&body), body].concat();

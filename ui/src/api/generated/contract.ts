@@ -45,7 +45,7 @@ request_id: string | null, };
 /**
  * What an entry of the activity list is about.
  */
-export type ActivityKind = "machine_added" | "machine_removed" | "machine_connected" | "machine_unreachable" | "instance_created" | "instance_started" | "instance_ready" | "instance_stopped" | "instance_failed" | "instance_deleted" | "member_left" | "instance_moved" | "instance_recovered" | "snapshot_taken" | "command_refused";
+export type ActivityKind = "machine_added" | "machine_removed" | "machine_connected" | "machine_unreachable" | "machine_restarts" | "machine_asleep" | "instance_created" | "instance_started" | "instance_ready" | "instance_stopped" | "instance_failed" | "instance_reset" | "instance_deleted" | "member_left" | "instance_moved" | "instance_recovered" | "snapshot_taken" | "command_refused";
 
 /**
  * A page of the activity list.
@@ -211,7 +211,7 @@ details: { [key in string]: DetailValue }, };
 /**
  * What somebody has asked a machine for.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "host_change" | "door_open" | "door_close" | "host_power" | "host_link" | "host_unlink" | "notifications_set" | "notifications_test" | "notifications_read" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "host_change" | "door_open" | "door_close" | "host_power" | "host_link" | "host_unlink" | "notifications_set" | "notifications_test" | "notifications_read" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "unknown";
 
 /**
  * One line of a machine's audit log: who has asked for what.
@@ -1484,7 +1484,11 @@ without_identity?: boolean,
 /**
  * What the guest's memory takes of the disk: who goes back to this goes on where it was. Absent where the instance starts anew.
  */
-memory_mib?: Mib, };
+memory_mib?: Mib, 
+/**
+ * Whether the instance has other vCPUs, memory or network cards by now than that memory knows of: who goes back to this starts from the disks.
+ */
+memory_is_unfit?: boolean, };
 
 /**
  * A disk of an instance's own.
@@ -2412,9 +2416,22 @@ moving?: InstanceMove,
  */
 recovered?: Recovered, 
 /**
+ * The ports whose chosen numbers were taken here when it came in place of its lost machine, as they were asked for. The machine has chosen others, and
+ * the spec leaves that to it from then on. Absent from its next start on.
+ */
+ports_given_up?: Array<PortRequest>, 
+/**
  * The name of the instance whose disks these were, where that has started again elsewhere and this is what was left of it here.
  */
 left_of?: string, 
+/**
+ * The instance that takes its place, where it is deleted because it is reset.
+ */
+reset_to?: string, 
+/**
+ * The instance whose place it has taken, where a reset has made it on this machine.
+ */
+reset_of?: string, 
 /**
  * Moments that its disks can go back to, the first taken first.
  */
@@ -3711,6 +3728,10 @@ keeps_deleted: boolean,
  */
 asleep: boolean, 
 /**
+ * True where it was restarted from here and does not answer yet, for as long as a restart may take.
+ */
+restarts: boolean, 
+/**
  * How long a question to its agent and the answer take, in milliseconds; absent while that is not known.
  */
 delay_ms: number | null, 
@@ -4540,6 +4561,19 @@ requests_per_s?: number,
 sleeps_after_s?: number, };
 
 /**
+ * What a service makes of the sites at which machines stand.
+ */
+export type ServiceSites = { 
+/**
+ * Whether each new member goes to a site with the fewest, as far as there is room.
+ */
+spread: boolean, 
+/**
+ * Whether each machine gives work to members at other sites only while none at its own answers.
+ */
+nearest_first: boolean, };
+
+/**
  * Instances that are alike and share their work: whoever asks any machine of the pool at the service's port reaches one of them. Unless they keep data, each can
  * be replaced at any time.
  */
@@ -4585,6 +4619,10 @@ sticky?: boolean,
  */
 certificate?: string, 
 /**
+ * What it makes of the sites at which machines stand.
+ */
+sites?: ServiceSites, 
+/**
  * How many members there are.
  */
 scale: ServiceScale, 
@@ -4593,7 +4631,7 @@ scale: ServiceScale,
  */
 hours?: Array<BusyHours>, 
 /**
- * What each member is. Its name and its group are the service's.
+ * What each member is. Its name and its group are the service's; its affinities count before that members are apart, soft ones as long as there is room.
  */
 member: InstanceSpec, };
 

@@ -3,7 +3,7 @@ import { useState } from 'react';
 import type { Instance, InstanceSpec, PoolMachine } from '../../api/generated/contract';
 import { isInstanceName } from '../../domain/naming';
 import { findInstance } from '../../domain/pool';
-import { SERVICE_CPU_PERCENT, SERVICE_MEMBERS, SERVICE_REQUESTS_PER_S, wholeNumber } from '../../domain/services';
+import { SERVICE_CPU_PERCENT, SERVICE_MEMBERS, SERVICE_REQUESTS_PER_S, sitesOf, wholeNumber } from '../../domain/services';
 import { useWords } from '../../i18n/useWords';
 import { Check, Field } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
@@ -42,6 +42,8 @@ function Form({ machine, instance }: { machine: PoolMachine; instance: Instance 
   const [requests, setRequests] = useState('');
   const [isSticky, setSticky] = useState(false);
   const [sleeps, setSleeps] = useState(false);
+  const [bySite, setBySite] = useState(false);
+  const hasSites = session.pool((state) => sitesOf(state.pool).size > 1);
   const [isBusy, setBusy] = useState(false);
   const close = () => session.view.getState().openDialog(undefined);
   const count = wholeNumber(members, SERVICE_MEMBERS.min, SERVICE_MEMBERS.max);
@@ -62,6 +64,7 @@ function Form({ machine, instance }: { machine: PoolMachine; instance: Instance 
           member_port: inner,
           ...(isWeb && { check_path: '/' }),
           ...(isSticky && { sticky: true }),
+          ...(bySite && { sites: { spread: true, nearest_first: !sleeps } }),
           scale: {
             members_min: sleeps ? 0 : wanted,
             members_max: scales ? Math.min(wanted * 3, SERVICE_MEMBERS.max) : wanted,
@@ -108,6 +111,9 @@ function Form({ machine, instance }: { machine: PoolMachine; instance: Instance 
       <Field label={words.t('services.member_port')} value={memberPort} onValue={setMemberPort} inputMode="numeric" problem={wrong(inner, PORT_MAX)} />
       <Check label={words.t('services.web')} checked={isWeb} onCheck={setWeb} hint={words.t('services.web.hint')} />
       <Check label={words.t('services.sticky')} checked={isSticky} onCheck={setSticky} hint={words.t('services.sticky.hint')} />
+      {hasSites && (
+        <Check label={words.t('services.sites')} checked={bySite} onCheck={setBySite} hint={sleeps ? undefined : words.t('services.sites.hint')} />
+      )}
       <Check label={words.t('services.busy')} checked={scales} onCheck={setScales} hint={words.t('services.busy.hint')} />
       {scales && (
         <Field

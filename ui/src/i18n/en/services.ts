@@ -110,6 +110,8 @@ export const services = {
   'services.member_port': 'Port of its members',
   'services.web': 'It serves web pages',
   'services.web.hint': 'A member that answers with an error gets no work then.',
+  'services.sites': 'Spread its members over the sites',
+  'services.sites.hint': 'Each machine gives work to those at its own site first.',
   'services.sticky': 'Everybody stays with one member',
   'services.sticky.hint': 'For programs that keep a login or a basket in their memory.',
   'services.busy': 'More members while they are busy',

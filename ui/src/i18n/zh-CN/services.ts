@@ -111,6 +111,8 @@ export const services: InWords<typeof english> = {
   'services.member_port': '成员的端口',
   'services.web': '它提供网页',
   'services.web.hint': '这样，返回错误的成员不会分到工作。',
+  'services.sites': '把成员分散到各个地点',
+  'services.sites.hint': '每台机器优先把请求交给同一地点的成员。',
   'services.sticky': '每个人固定使用同一个成员',
   'services.sticky.hint': '适用于把登录状态或购物车保存在内存中的程序。',
   'services.busy': '繁忙时增加成员',

@@ -116,6 +116,8 @@ const CAPABILITIES: Capability[] = [
 
 /** What a scene says about a machine; the rest follows. */
 export interface MachineSketch {
+  /** Where it stands; absent is the office. */
+  readonly site?: string;
   readonly number: number;
   readonly name: string;
   readonly gib: number;
@@ -163,7 +165,7 @@ function factsOf(sketch: MachineSketch): HostFacts {
     health: { problems: [...(sketch.problems ?? [])], notifications: { generation: 0 } },
     wakes_on: ['52:54:00:12:34:56'],
     agent_version: '0.1.0',
-    pool: { id: idOf(4000), name: 'pond', revision: '0', number: 1, site: 'office', ...(sketch.doors && { doors: [...sketch.doors] }) },
+    pool: { id: idOf(4000), name: 'pond', revision: '0', number: 1, site: sketch.site ?? 'office', ...(sketch.doors && { doors: [...sketch.doors] }) },
     api_version: '1.0',
   };
 }
@@ -547,7 +549,7 @@ export const SCENES: Readonly<Record<string, () => PoolPicture>> = {
     return pictureOf(
       [
         { number: 2, name: 'atlas', gib: 62, linkedWith: [...linkedWith], services },
-        { number: 3, name: 'borea', gib: 30, linkedWith: [...linkedWith], services },
+        { number: 3, name: 'borea', site: 'cellar', gib: 30, linkedWith: [...linkedWith], services },
       ],
       [
         { number: 1, machine: 2, name: 'shop-1', mib: GIB },
