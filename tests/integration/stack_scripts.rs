@@ -80,7 +80,13 @@ fn rows(stack: &Stack, name: &str) -> Option<String> {
 fn primary<'a>(stack: &Stack, among: &[&'a str]) -> &'a str {
     let path = stack.template.roles[1].primary_path.as_deref().expect("a path");
     let is_it = |name: &&str| stack.page(name, PATRONI_PORT, path).is_some();
-    until("there is a primary", || among.iter().copied().find(is_it))
+    let primary = until("there is a primary", || among.iter().copied().find(is_it));
+    // It says so once it has won, a moment before PostgreSQL takes rows.
+    until(&format!("{primary} takes rows"), || {
+        let recovers = psql(stack, primary, &secret("password"), "select pg_is_in_recovery()");
+        recovers.ok().filter(|said| said == "f")
+    });
+    primary
 }
 
 /// Waits until commits wait for a replica, which may take over from then on.

@@ -9,7 +9,14 @@ from urllib.request import urlopen
 from pyspark import SparkConf, SparkContext
 
 workers = int(sys.argv[1])
-spark = SparkContext(conf=SparkConf().setAll([("spark.cores.max", workers), ("spark.executor.cores", 1)]))
+settings = {
+    "spark.cores.max": workers,
+    "spark.executor.cores": 1,
+    # It begins once all of them are there.
+    "spark.scheduler.minRegisteredResourcesRatio": 1,
+    "spark.scheduler.maxRegisteredResourcesWaitingTime": "20min",
+}
+spark = SparkContext(conf=SparkConf().setAll(settings.items()))
 
 master = f"http://{os.environ['SPARK_LOCAL_IP']}:8080/"
 page = urlopen(master).read().decode()

@@ -65,6 +65,9 @@ impl Stack {
         let switch = Machine::new().expect("a switch");
         let plugged = switch.switch(unused.iter().map(|(machine, _)| machine));
         plugged.expect("cables");
+        // Else it has the hardware address of one of its ports, and is not found for a while when that member has gone.
+        let own = ["link", "set", "switch", "address", "02:00:00:00:00:01"];
+        run(switch.command("ip").args(own)).expect("an address that stays");
         let mut names = switch.command("dnsmasq");
         names.args([
             "--no-daemon",
