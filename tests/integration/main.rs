@@ -36,6 +36,7 @@ mod ssh_link;
 mod ssh_login;
 mod ssh_questions;
 mod stacks;
+mod stack_guests;
 mod stack_scripts;
 mod systemd_machine;
 mod whole_pool;

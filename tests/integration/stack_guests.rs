@@ -1,0 +1,219 @@
+//! The ready stacks as a user has them: made by an agent, of guests with cloud-init, and reached at the machine's port.
+//!
+//! The guests are emulated, so they are spared what `stack_scripts` tests: their packages are in their image, and etcd has one member.
+
+mod long {
+    use std::collections::BTreeMap;
+    use std::process::Command;
+    use std::time::Duration;
+
+    use api::{FirstBoot, Mib, ServiceMember, SetStack, StackTemplate, StopInstance};
+    use support::{
+        DebianRecipe, Inputs, KeyKind, Record, SshKey, Trouble, debian_release_of, host_runner, run,
+        wait_until_async,
+    };
+
+    use crate::pool_scene::Scene;
+    use crate::stack_scripts::templates::{self, JOB, POSTGRESQL, SPARK, template, wheels};
+
+    const STACK: &str = "shop";
+    const IMAGE: &str = "debian-12";
+    const SUITE: &str = "bookworm";
+    const USER: &str = "ada";
+    /// An emulated guest has Python to start a dozen times, or Java.
+    const DEADLINE: Duration = Duration::from_secs(1200);
+    /// Looks without a pause would take the processor from the guests.
+    const LOOK_EVERY: Duration = Duration::from_secs(2);
+
+    fn inputs(template: &str) -> Inputs {
+        Inputs::default()
+            .programs(["host-runner"])
+            .files([file!(), template, "tests/integration/stack_guests/image.sh"])
+            .files(["tests/integration/pool_scene.rs", "tests/lab/src/debian.rs"])
+            .files(templates::SOURCES)
+            .packages(["haproxy", "qemu-system-x86"])
+            .answer("Debian 12", || debian_release_of(SUITE))
+    }
+
+    /// Gives an agent a Debian with cloud-init, and all that the scripts install.
+    fn import_image(scene: &Scene) -> Result<(), Trouble> {
+        let changes = include_str!("stack_guests/image.sh");
+        let recipe = DebianRecipe {
+            name: "stacks",
+            suite: SUITE,
+            packages: "iproute2,openssh-server,sudo,systemd-resolved",
+            changes: format!("WHEELS='{}'\n{changes}", wheels().display()).leak(),
+            disk: "3G",
+        };
+        let files = recipe.files()?;
+        let mut import = Command::new(host_runner()?);
+        import.args(["image", "import", "--name", IMAGE]);
+        import.args([
+            "--command-line",
+            "root=/dev/vda ro console=ttyS0 quiet mitigations=off",
+        ]);
+        for (option, file) in [
+            ("--kernel", "vmlinuz"),
+            ("--initrd", "initrd"),
+            ("--disk", "disk"),
+        ] {
+            import.arg(option).arg(files.join(file));
+        }
+        run(import.arg("--state-dir").arg(scene.agent.state_dir())).map(drop)
+    }
+
+    /// A machine with a stack.
+    struct Pool {
+        key: SshKey,
+        scene: Scene,
+    }
+
+    impl Pool {
+        async fn with(mut template: StackTemplate) -> Self {
+            let scene = Scene::new();
+            import_image(&scene).expect("an image");
+            let key = SshKey::make(&scene.machine.folder().join("key"), KeyKind::Ed25519, "").expect("a key");
+            for role in &mut template.roles {
+                IMAGE.clone_into(&mut role.image);
+                (role.vcpus, role.disk_mib, role.members_if_room) = (1, Mib(4096), None);
+            }
+            let login = FirstBoot {
+                user: USER.to_owned(),
+                ssh_keys: vec![key.public.trim().to_owned()],
+                time_zone: None,
+                user_data: None,
+            };
+            let asked = SetStack { template, login };
+            let made = scene.client.set_stack(&scene.context, STACK, &asked).await;
+            made.unwrap_or_else(|err| panic!("{err:?}\n{}", scene.agent.log()));
+            Self { key, scene }
+        }
+
+        async fn until<T>(&self, what: &str, mut condition: impl AsyncFnMut() -> Option<T>) -> T {
+            let mut looks = tokio::time::interval(LOOK_EVERY);
+            let found = wait_until_async(what, DEADLINE, async || {
+                looks.tick().await;
+                let instances = self.scene.client.instances(&self.scene.context).await;
+                for instance in instances.expect("a list") {
+                    let errors = instance.first_boot.map(|told| told.errors).unwrap_or_default();
+                    assert!(errors.is_empty(), "{}: {errors:?}", instance.spec.name);
+                    assert_eq!(instance.failure, None, "{}", instance.spec.name);
+                }
+                condition().await
+            });
+            let found = found.await;
+            found.unwrap_or_else(|err| panic!("{err}\n{}", self.scene.agent.log()))
+        }
+
+        /// Waits until so many members of a role answer.
+        async fn answering(&self, role: &str, count: usize) -> Vec<ServiceMember> {
+            let name = format!("{STACK}-{role}");
+            let answering = async || {
+                let mut services = self.scene.facts().await.services.into_iter();
+                let mut members = services.find(|service| service.name == name)?.members;
+                members.retain(|member| member.answers);
+                (members.len() == count).then_some(members)
+            };
+            self.until(&format!("{count} of {name} answer"), answering).await
+        }
+
+        async fn secrets(&self, role: &str) -> BTreeMap<String, String> {
+            let services = self.scene.client.services(&self.scene.context).await;
+            let mut roles = (services.expect("a list").into_iter()).filter_map(|service| service.spec.role);
+            roles.find(|its| its.name == role).expect("the role").secrets
+        }
+
+        /// Runs a command as who has logged in to a member.
+        async fn log_in(&self, member: &ServiceMember, command: &str) -> Result<String, Trouble> {
+            let instance = self
+                .scene
+                .client
+                .instance(&self.scene.context, member.instance)
+                .await;
+            let port = instance.expect("the member").ports[0].host;
+            let mut ssh = self.scene.machine.command("timeout");
+            ssh.args([&DEADLINE.as_secs().to_string(), "ssh", "-F", "none", "-i"]);
+            ssh.arg(&self.key.path)
+                .args(["-p", &port.to_string(), "-l", USER]);
+            ssh.args([
+                "-o",
+                "StrictHostKeyChecking=no",
+                "-o",
+                "UserKnownHostsFile=/dev/null",
+            ]);
+            run(ssh.args(["-o", "BatchMode=yes", "127.0.0.1", command]))
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_machines_port_leads_to_the_primary_before_and_after_that_is_switched_off() {
+        let Some(record) = Record::unless_passed(inputs(POSTGRESQL)) else {
+            return;
+        };
+        let mut template = template(POSTGRESQL);
+        template.roles[0].members = 1;
+        let pool = Pool::with(template).await;
+        pool.answering("etcd", 1).await;
+        let members = pool.answering("db", 2).await;
+        let password = &pool.secrets("db").await["password"];
+        let psql = |sql: &str| {
+            let mut psql = pool.scene.machine.command("psql");
+            psql.args([
+                "host=127.0.0.1 port=5432 user=postgres connect_timeout=30",
+                "-XqAtc",
+                sql,
+            ]);
+            run(psql.env("PGPASSWORD", password)).map(|said| said.trim().to_owned())
+        };
+        // Only a primary knows of a replica that commits wait for.
+        let in_step = "select application_name from pg_stat_replication where sync_state = 'sync'";
+        let in_step = async || psql(in_step).ok().filter(|name| !name.is_empty());
+        let replica = pool.until("a replica is in step", in_step).await;
+        let (replica, primary): (Vec<_>, Vec<_>) = members.iter().partition(|member| member.name == replica);
+        let may_take_over = "curl -fsS localhost:8008/synchronous";
+        let may_take_over = async || pool.log_in(replica[0], may_take_over).await.ok();
+        pool.until("it knows that", may_take_over).await;
+        let is_primary = || psql("select pg_is_in_recovery()").is_ok_and(|said| said == "f");
+        assert!((0..4).all(|_| is_primary()), "the replica gets no work");
+        psql("create table sold (n int); insert into sold values (1)").expect("a row");
+
+        let Scene { client, context, .. } = &pool.scene;
+        let off = client
+            .stop(context, primary[0].instance, &StopInstance::force())
+            .await;
+        off.expect("it is off");
+        let left = pool.answering("db", 1).await;
+        assert_eq!(left[0].name, replica[0].name);
+        // Patroni calls it the primary once it has won, a moment before PostgreSQL takes rows.
+        pool.until("the port leads to a primary", async || is_primary().then_some(()))
+            .await;
+        let rows = psql("insert into sold values (2); select sum(n) from sold");
+        assert_eq!(rows.expect("another row"), "3");
+        record.passed();
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn who_logs_in_to_sparks_master_runs_a_job_on_its_worker() {
+        let Some(record) = Record::unless_passed(inputs(SPARK)) else {
+            return;
+        };
+        let pool = Pool::with(template(SPARK)).await;
+        let master = pool.answering("master", 1).await;
+        let worker = pool.answering("worker", 1).await;
+        let shows_it = async || {
+            let page = pool.scene.page("127.0.0.1:8080/json");
+            let page: serde_json::Value = serde_json::from_str(&page).ok()?;
+            (page["aliveworkers"] == 1).then_some(())
+        };
+        pool.until("the page at the machine's port shows the worker", shows_it)
+            .await;
+        let submit = format!("cat > job.py <<'END'\n{JOB}END\nspark-submit job.py 1");
+        let said = pool.log_in(&master[0], &submit).await;
+        let said = said.unwrap_or_else(|err| panic!("{err}"));
+        assert!(
+            said.contains(&format!("sum: 499500 from {}\n", worker[0].name)),
+            "{said}"
+        );
+        record.passed();
+    }
+}

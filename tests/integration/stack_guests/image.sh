@@ -1,0 +1,26 @@
+# Run in the root of a new Debian, with pyspark in the folder $WHEELS: gives it cloud-init, and what the ready stacks install.
+mount -o remount,size=4g "$PWD"
+mount -t proc proc proc
+rm -f etc/resolv.conf
+cp /etc/hosts /etc/resolv.conf etc/
+mkdir -p etc/postgresql-common/createcluster.d
+echo 'create_main_cluster = false' > etc/postgresql-common/createcluster.d/patroni.conf
+printf '#!/bin/sh\nexit 101\n' | install /dev/stdin usr/sbin/policy-rc.d
+chroot . apt-get -q update
+DEBIAN_FRONTEND=noninteractive chroot . apt-get -qy --no-install-recommends install cloud-init netplan.io \
+  curl default-jre-headless etcd-client etcd-server jq patroni postgresql procps python3-etcd python3-venv
+rm usr/sbin/policy-rc.d
+chroot . systemctl -q disable etcd patroni
+chroot . python3 -m venv /opt/spark
+mount --bind "$WHEELS" mnt
+chroot . sh -c '/opt/spark/bin/pip install --isolated --no-index --no-cache-dir /mnt/*.whl'
+umount mnt proc
+
+# So that apt has nobody to ask, and finds nothing to do.
+: > etc/apt/sources.list
+ln -sf ../run/systemd/resolve/stub-resolv.conf etc/resolv.conf
+# Its own name means 127.0.1.1 to it, as in Debian's images. A locale and other kinds of host keys would cost an emulated guest half a minute.
+printf 'manage_etc_hosts: true\nlocale: C.UTF-8\nssh_genkeytypes: [ed25519]\ngrub_dpkg: {enabled: false}\n' > etc/cloud/cloud.cfg.d/90-image.cfg
+chroot . systemctl -q enable systemd-networkd
+: > etc/machine-id
+rm -f etc/ssh/ssh_host_* etc/hostname
