@@ -154,7 +154,7 @@ pub enum Command {
         #[command(subcommand)]
         command: ServiceCommand,
     },
-    /// Make, change and end stacks: services that belong together, such as PostgreSQL with a replica that takes over
+    /// Make, change and end stacks: services that belong together, such as a database with a replica that takes over
     Stack {
         /// What.
         #[command(subcommand)]

@@ -18,7 +18,7 @@ pub(crate) async fn switch(
     let client = app.machines().client(machine)?;
     let note = |switched| {
         app.pool()
-            .change(|picture| picture.note_switched(machine, switched))
+            .change(|picture| picture.note_switched(machine, switched));
     };
     // First: its link may go down before its answer is here.
     note(Some((action, clock::now())));

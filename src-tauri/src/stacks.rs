@@ -78,7 +78,7 @@ async fn plan_new(
             Err(ClientError::Refused { error, .. })
                 if error.code == ErrorCode::NameTaken && refused < NAMES_MAX =>
             {
-                refused += 1
+                refused += 1;
             }
             outcome => return outcome,
         }

@@ -72,10 +72,7 @@ pub async fn stand_at(sites: &[(&Scene, &str)]) {
         let pool = scene.client.pool(&scene.context).await.expect("a pool");
         let mut member = pool.member(scene.facts().await.id).expect("in it").clone();
         (member.site, member.generation) = (Some((*site).to_owned()), member.generation + 1);
-        let taken = scene
-            .client
-            .join_pool(&scene.context, pool.changed(member))
-            .await;
+        let taken = scene.client.join_pool(&scene.context, pool.changed(member)).await;
         taken.expect("taken");
     }
     for (scene, _) in sites {

@@ -132,7 +132,8 @@ impl Reconciler {
         let wake_up = Arc::new(Notify::new());
         wake_ups.insert(id, Arc::clone(&wake_up));
         let this = Arc::clone(self);
-        self.tasks.spawn(async move { this.own(id, wake_up).await });
+        self.tasks
+            .spawn(async move { Box::pin(this.own(id, wake_up)).await });
     }
 
     /// Owns the instance until it is gone. Its wake-up may have come between the last look and the end: by somebody who made an

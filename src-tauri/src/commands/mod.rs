@@ -536,6 +536,7 @@ struct Subject {
 }
 
 impl Subject {
+    #[expect(clippy::too_many_lines, reason = "it names each command once")]
     fn of(app: &App, command: &Command) -> Self {
         let about = |machine: Option<Uuid>, instance: Option<String>, told| Self {
             machine: machine.and_then(|machine| app.machine_name(machine)),

@@ -294,6 +294,7 @@ pub struct ServiceRevision {
 
 /// How a service is, as one machine sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+#[expect(clippy::struct_excessive_bools, reason = "each says something else")]
 pub struct ServiceState {
     /// Its id.
     pub id: Uuid,
