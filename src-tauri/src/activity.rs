@@ -131,6 +131,11 @@ mod tests {
             observe_deleted(&instance).expect("told").kind,
             ActivityKind::MemberLeft
         );
+        instance.spec.placement.keeps_data = true;
+        assert_eq!(
+            observe_deleted(&instance).expect("told").kind,
+            ActivityKind::InstanceDeleted
+        );
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! Sees to it that each service has as many members as it should, on whatever machines.
 //!
-//! One machine does that: the first whose agent answers. Two that think so do no harm, as members keep nothing of their own; for those that do, see [`keeping`].
+//! One machine does that: the first whose agent answers. Two that think so do no harm, as members keep nothing of their own; for those that do, see [`keepers`].
+
+mod keepers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +19,6 @@ use uuid::Uuid;
 use super::Services;
 use super::foresight::Foresight;
 use super::hours::scale_at;
-use super::keeping::{self, Holder, Standing, Step, number_of};
 use super::placing::{member_spec, place};
 use super::rules::{Act, Change, Demand, Down, Member, Memory, members_needed, next};
 use super::stacks::roles::{awaited, tell};
@@ -230,99 +231,11 @@ impl Services {
         }
     }
 
-    /// Takes the next step for a service whose members keep data.
-    async fn see_to_keepers(
-        &self,
-        service: &Service,
-        members: &[Member],
-        snapshots: &[Snapshot],
-        minded: &mut Minded,
-        now: Duration,
-    ) {
-        let holders = holders(service, snapshots, &minded.going);
-        let own = holders
-            .iter()
-            .filter(|holder| holder.standing == Standing::Member);
-        self.note_made(service, own.map(|holder| holder.number).max().unwrap_or_default());
-        let silent = self.silent_machine(snapshots);
-        let problem = match keeping::next(service, &holders, silent.is_none()) {
-            Step::Rest => at_rest(members, snapshots).or_else(|| unready(members, snapshots)),
-            Step::Remove(id) => {
-                if let Some(member) = members.iter().find(|member| member.id == id) {
-                    self.remove(member, minded, now).await;
-                }
-                None
-            }
-            Step::NameTaken(number) => {
-                let name = service.spec.member_name(number);
-                let message = format!("another instance is called {name}, as a member has to be; rename it");
-                Some(ApiError::new(ErrorCode::NameTaken, message).with("name", name))
-            }
-            Step::Unheard(number) => silent.map(|(id, machine)| {
-                let name = service.spec.member_name(number);
-                let message = format!(
-                    "{name} may be on {machine}, which does not answer; it is made anew once that is out of the pool"
-                );
-                let error = ApiError::new(ErrorCode::MayRunElsewhere, message);
-                error.with("name", name).with("machine", id.to_string())
-            }),
-            Step::Add(number) => {
-                if minded.memories.entry(service.id).or_default().is_paused(now) {
-                    return;
-                }
-                let name = service.spec.member_name(number);
-                let refusal = self.add(service, name, members, snapshots, minded, now).await.err();
-                match &refusal {
-                    None => {
-                        minded.memories.remove(&service.id);
-                        self.note_made(service, number);
-                    }
-                    Some(error) => {
-                        tracing::warn!(service = service.spec.name, %error, "it lacks a member");
-                        minded.memories.entry(service.id).or_default().failed(now);
-                        if is_about_room(error) {
-                            sleepers::call_one(&self.facts).await;
-                        }
-                    }
-                }
-                refusal
-            }
-        };
-        self.note_problem(service, problem);
-    }
-
     fn note_problem(&self, service: &Service, problem: Option<ApiError>) {
         match problem {
             Some(problem) => self.problems().insert(service.id, problem),
             None => self.problems().remove(&service.id),
         };
-    }
-
-    /// Has all machines know that there has been a member with this number.
-    fn note_made(&self, service: &Service, number: u32) {
-        if number <= service.members_made {
-            return;
-        }
-        let made = Service {
-            members_made: number,
-            ..service.clone()
-        };
-        if let Err(error) = self.book.take(vec![made]) {
-            tracing::warn!(
-                error = &error as &dyn std::error::Error,
-                "it is not written down which members there are"
-            );
-        }
-    }
-
-    /// A linked machine that has not said what it has, with its name.
-    fn silent_machine(&self, snapshots: &[Snapshot]) -> Option<(Uuid, String)> {
-        let (here, pool) = (self.facts.now().id, self.facts.pool().ok()?);
-        let mut linked = pool
-            .present()
-            .filter(|one| one.link.is_some() || one.machine == here);
-        let silent = linked.find(|one| !snapshots.iter().any(|said| said.host.id == one.machine))?;
-        Some((silent.machine, silent.name.clone()))
     }
 
     /// Notes for people why a service has another number of members now.
@@ -506,37 +419,10 @@ fn free_name(service: &Service, snapshots: &[Snapshot]) -> String {
         .unwrap_or_default()
 }
 
-/// The instances that have names of a service's members. Those that are `going` were told to.
-fn holders(service: &Service, snapshots: &[Snapshot], going: &BTreeMap<Uuid, Duration>) -> Vec<Holder> {
-    let holder = |instance: &Instance| {
-        Some(Holder {
-            id: instance.id,
-            number: number_of(service, &instance.spec.name)?,
-            standing: if instance.state == RunState::Deleting || going.contains_key(&instance.id) {
-                Standing::Going
-            } else if instance.spec.placement.service == Some(service.id) {
-                Standing::Member
-            } else {
-                Standing::Stranger
-            },
-        })
-    };
-    instances(snapshots).filter_map(holder).collect()
-}
-
 /// Why a member has failed, where it has.
 fn failure_of(id: Uuid, snapshots: &[Snapshot]) -> Option<ApiError> {
     let failure = instance(id, snapshots)?.failure.as_ref()?;
     Some(ApiError::new(failure.code, &failure.message))
-}
-
-/// What is said of a member that keeps data and does not run: nothing takes its place.
-fn at_rest(members: &[Member], snapshots: &[Snapshot]) -> Option<ApiError> {
-    let down = members.iter().find(|member| member.down.is_some())?;
-    let name = &instance(down.id, snapshots)?.spec.name;
-    let message = format!("{name} does not run; start it, or delete it to have a new one in its place");
-    let error = ApiError::new(ErrorCode::WrongState, message);
-    Some(error.with("name", name.as_str()).with("why", "member_at_rest"))
 }
 
 /// What is said of a member that does not answer, and whose first boot went wrong.
