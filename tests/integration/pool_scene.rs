@@ -142,9 +142,10 @@ pub async fn share(scenes: &[&Scene]) -> (TempDir, String) {
 /// Writes a file onto a server's disk.
 pub async fn write(scene: &Scene, server: Uuid, text: &str) {
     let mut guest = scene.shell(server).await;
+    // Twice: Tiny Linux's file system has no journal, and one `sync` may write the inode after it has had the disk's cache flushed.
     let written = output(
         &mut guest,
-        &format!("echo {text} > /data/file; sync; cat /data/file"),
+        &format!("echo {text} > /data/file; sync; sync; cat /data/file"),
     )
     .await;
     assert!(written.contains(text), "{written}");
