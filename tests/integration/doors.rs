@@ -99,6 +99,14 @@ async fn who_asks_a_door_reaches_the_server_behind_it_and_the_door_itself_reache
     let refused = gate.client.link(&gate.context, &LinkHost::default()).await;
     assert!(refused.is_err(), "it is no member");
 
+    let anew = uuid::Uuid::now_v7();
+    home.client.reset(&home.context, web, anew).await.expect("reset");
+    home.until_ready(anew).await;
+    let reopened = wait_until_async("the door leads to the one in its place", FOUND, async || {
+        home.page(&place).contains("<h1>web-1</h1>").then_some(())
+    });
+    reopened.await.expect("it does");
+
     tell(&home, &gate, |door| door.closed = true).await;
     gate.client.close_door(&gate.context).await.expect("closed");
     let closed = wait_until_async("nobody is let in any more", FOUND, async || {

@@ -63,6 +63,20 @@ impl PoolIdentity {
         }
     }
 
+    /// With the doors' ports that led to one instance leading to the one that has taken its place.
+    #[must_use]
+    pub fn with_ports_handed_on(&self, from: Uuid, to: Uuid) -> Self {
+        let mut pool = self.clone();
+        let leads_there = |door: &&mut PoolDoor| door.ports.iter().any(|port| port.leads_to == from);
+        for door in pool.doors.iter_mut().filter(leads_there) {
+            door.generation = door.generation.saturating_add(1);
+            for port in door.ports.iter_mut().filter(|port| port.leads_to == from) {
+                port.leads_to = to;
+            }
+        }
+        pool
+    }
+
     /// All that a door is told: where the linked machines are, and which ports it opens.
     pub fn told_to_door(&self, machine: Uuid) -> Option<OpenDoor> {
         let number = self.number_for_door(machine)?;

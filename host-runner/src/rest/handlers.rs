@@ -306,6 +306,11 @@ pub async fn reset(
     let work = |instances: Arc<Instances>| async move {
         let instance = Box::pin(instances.reset(id, anew.id, login)).await?;
         backups.choose_as(id, anew.id);
+        let facts = &instances.starts.facts;
+        if let Err(error) = facts.change_pool(|pool| pool.with_ports_handed_on(id, anew.id)) {
+            let error = &error as &dyn std::error::Error;
+            tracing::warn!(error, "the doors' ports do not lead to the new instance");
+        }
         Ok(instance)
     };
     Ok((StatusCode::ACCEPTED, Answer(Box::pin(owned(&api, work)).await?)))
