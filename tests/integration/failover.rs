@@ -265,6 +265,62 @@ mod long {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn a_server_stays_where_it_runs_while_its_agent_was_told_to_end() {
+        let ([mut atlas, borea, _cygnus], _office) = pool().await;
+        let server = guarded_server(&atlas, &borea, "web-1").await;
+        let started_at = atlas.until_ready(server).await.started_at;
+        assert_eq!(atlas.machine.signal("\0serve\0", Signal::TERM), 1);
+        // Longer than the pool waits for a silent machine.
+        let end = Instant::now() + Duration::from_secs(35);
+        let waited = wait_until_async("it would have been started elsewhere", FOUND, async || {
+            let there = borea.client.instances(&borea.context).await.expect("a list");
+            assert_eq!(there, [], "{}", atlas.agent.log());
+            (Instant::now() > end).then_some(())
+        });
+        waited.await.expect("time goes by");
+        let again = atlas.agent.start_again(support::Place::Machine(&atlas.machine));
+        again.expect("the agent starts again");
+        let is_guarded = |seen: &Instance| seen.copy.as_ref().is_some_and(|copy| copy.is_guarded);
+        let same = until(&atlas, server, "the pool guards it again", is_guarded).await;
+        assert_eq!(same.started_at, started_at);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_one_machine_that_is_left_of_three_starts_nothing_until_people_take_over() {
+        let ([atlas, borea, cygnus], _office) = pool().await;
+        let server = guarded_server(&atlas, &borea, "web-1").await;
+        let own = guarded_server(&borea, &cygnus, "wiki").await;
+        for lost in [&atlas, &cygnus] {
+            cables(lost, "down");
+            lost.machine.lose_power().expect("it is off");
+        }
+        until(&borea, own, "its own ends", |seen| {
+            seen.state != RunState::Running
+        })
+        .await;
+        let told = wait_until_async("it says that it is alone", FOUND, async || {
+            let seen = borea.facts().await.failover?;
+            (seen.state == FailoverState::CutOff).then_some(())
+        });
+        told.await.expect("it does");
+        assert!(borea.client.instance(&borea.context, server).await.is_err());
+
+        let ended = borea.client.end_failover(&borea.context).await;
+        ended.expect("it is left to people");
+        let order = api::StartCopy::of_lost(true);
+        let started = borea.client.start_copy(&borea.context, server, order).await;
+        started.unwrap_or_else(|err| panic!("{err:?}\n{}", borea.agent.log()));
+        // The machine with its copy may run it, for all that this one knows.
+        let alone = borea.client.end_copy(&borea.context, own).await;
+        alone.expect("it has no copy any more");
+        for each in [server, own] {
+            until(&borea, each, "it runs", |seen| seen.state == RunState::Running).await;
+            borea.until_ready(each).await;
+            assert!(read(&borea, each).await.contains("kept"));
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn a_machine_that_leaves_is_replaced_among_those_that_decide() {
         let ([atlas, borea, cygnus, draco], _office) = pool().await;
         let [gone, next] = [cygnus.facts().await.id, draco.facts().await.id];

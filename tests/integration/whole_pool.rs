@@ -247,6 +247,24 @@ async fn who_has_a_token_reaches_all_machines_through_one_and_does_what_it_allow
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_token_is_good_until_its_end() {
+    let scene = Scene::new();
+    let now_ms = std::time::UNIX_EPOCH.elapsed().expect("a time").as_millis();
+    let asked = CreateToken {
+        name: "a lesson".to_owned(),
+        rights: vec![TokenRight::Look],
+        groups: Vec::new(),
+        ends_at: api::Timestamp::from_unix_ms(i64::try_from(now_ms).expect("a time") + 10_000),
+    };
+    let made = scene.client.create_token(&scene.context, &asked).await;
+    let secret = made.expect("a token").secret;
+    let status = || ask(&scene, Some(&secret), "GET", "/v1/instances", "").0;
+    assert_eq!(status(), 200);
+    let ended = wait_until_async("it is refused", SOON, async || (status() == 401).then_some(()));
+    ended.await.expect("it is");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_instance_whose_machine_is_silent_is_not_called_gone_and_not_made_twice() {
     let (mut atlas, borea, server, _) = crate::moves::two_machines_and_a_server().await;
     let token = token(&borea, &[TokenRight::Look, TokenRight::Change], &[]).await;

@@ -206,8 +206,8 @@ impl Failover {
         let members = &(members - &heard.seen.clients);
         let is_heard = |machine: &&Uuid| members.contains(machine) && !judgement.silent.contains(machine);
         let answering: Vec<Uuid> = heard.seen.beats.keys().filter(is_heard).copied().collect();
-        let silence = |machine| heard.sight.silence(machine, heard.read_at);
-        let change = (pool.store.as_ref()).and_then(|store| successor(store, members, &answering, silence));
+        let absence = |machine| heard.sight.absence(machine, heard.read_at);
+        let change = (pool.store.as_ref()).and_then(|store| successor(store, members, &answering, absence));
         if let Some((lost, by)) = change {
             tracing::warn!(%lost, %by, "another machine keeps the pool's store in the place of one that is gone");
             self.store.replace(lost, by)?;

@@ -46,6 +46,8 @@ struct Beat {
 #[derive(Debug, Clone, Default)]
 pub struct Sight {
     beats: BTreeMap<Uuid, Beat>,
+    /// When each machine was first missed that has taken its beat back, as one does that is shut down.
+    left: BTreeMap<Uuid, Duration>,
     read_at: Option<Duration>,
     /// Since when the store has been read without a gap.
     since: Duration,
@@ -61,6 +63,8 @@ impl Sight {
         if away > GAP {
             self.since = now;
         }
+        self.left.extend(self.beats.keys().map(|machine| (*machine, now)));
+        self.left.retain(|machine, _| !seen.beats.contains_key(machine));
         self.beats.retain(|machine, _| seen.beats.contains_key(machine));
         for (machine, revision) in &seen.beats {
             let first = Beat {
@@ -89,6 +93,15 @@ impl Sight {
     /// For how long a machine has not been heard, while it could have been.
     pub fn silence(&self, machine: Uuid, now: Duration) -> Duration {
         self.age(machine, now).min(now.saturating_sub(self.since))
+    }
+
+    /// For how long a machine has not been there, whether it is silent or has said that it goes.
+    pub fn absence(&self, machine: Uuid, now: Duration) -> Duration {
+        if self.beats.contains_key(&machine) {
+            return self.silence(machine, now);
+        }
+        let left = self.left.get(&machine).copied().unwrap_or_default();
+        now.saturating_sub(left.max(self.since))
     }
 
     /// How soon the store is to be read again: soon around the moment at which a machine's instances are given away.

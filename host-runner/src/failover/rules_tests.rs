@@ -453,6 +453,23 @@ fn who_decides_is_the_first_that_is_heard_and_most_that_vanish_are_a_network() {
 }
 
 #[test]
+fn a_machine_that_was_shut_down_is_absent_and_not_silent() {
+    let (gone, unseen) = (Uuid::from_u128(1), Uuid::from_u128(9));
+    let (_, mut sight) = after_silence(&[1, 2, 3], &[1, 2, 3], 10);
+    for now in (12..=700).step_by(2) {
+        sight.take(&seen(&[(2, 1), (3, 1)], &[]), second(now));
+    }
+    let now = second(700);
+    assert_eq!(sight.silence(gone, now), Duration::ZERO, "its instances stay");
+    assert_eq!(
+        [gone, unseen].map(|machine| sight.absence(machine, now)),
+        [second(688), now]
+    );
+    sight.take(&seen(&[(1, 2), (2, 1), (3, 1)], &[]), second(702));
+    assert_eq!(sight.absence(gone, second(702)), Duration::ZERO);
+}
+
+#[test]
 fn the_end_of_an_outage_of_the_store_is_nobodys_silence() {
     let members: BTreeSet<Uuid> = (1..=3).map(Uuid::from_u128).collect();
     let (last, mut sight) = after_silence(&[1, 2, 3], &[1, 2, 3], 10);

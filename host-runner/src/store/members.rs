@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::gateway::Keeper;
 use super::server::{name, peer_url};
 
-/// How long a machine may be silent before another one takes its place: a longer restart, with its updates, is over by then.
+/// How long a machine may be away before another one takes its place: a longer restart, with its updates, is over by then.
 const MISSED: Duration = Duration::from_secs(600);
 
 /// A machine as etcd itself knows it.
@@ -139,9 +139,9 @@ pub fn successor(
     store: &PoolStore,
     members: &BTreeSet<Uuid>,
     heard: &[Uuid],
-    silence: impl Fn(Uuid) -> Duration,
+    absence: impl Fn(Uuid) -> Duration,
 ) -> Option<(Uuid, Uuid)> {
-    let is_gone = |machine: &&Uuid| !members.contains(machine) || silence(**machine) >= MISSED;
+    let is_gone = |machine: &&Uuid| !members.contains(machine) || absence(**machine) >= MISSED;
     let lost = store.machines.iter().find(is_gone)?;
     let by = heard.iter().find(|machine| !store.machines.contains(machine))?;
     Some((*lost, *by))
