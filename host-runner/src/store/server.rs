@@ -1,12 +1,14 @@
 //! etcd on this machine, for the pool alone: with a folder, ports and certificates of its own, beside any other that is here.
 
 use std::fs::{self, File};
+use std::num::NonZeroU64;
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use rustix::thread::set_current_timer_slack;
 use sha2::{Digest as _, Sha256};
 use tokio::process::Command;
 
@@ -46,6 +48,9 @@ const SETTINGS: [(&str, &str); 6] = [
     ("ETCD_LOG_LEVEL", "error"),
     ("ETCD_AUTO_COMPACTION_MODE", "periodic"),
 ];
+/// How late its timers may be, in nanoseconds. Whenever Go wakes up, a thread of its own looks around every 20 µs for a while, which is a third of what an idle
+/// etcd costs. Source: prctl(2), `PR_SET_TIMERSLACK`.
+const TIMER_SLACK_NS: u64 = 5_000_000;
 
 /// What etcd is to be on this machine.
 #[derive(Debug)]
@@ -141,7 +146,11 @@ pub async fn start(folder: &Path, order: &Order<'_>) -> Result<(), StoreError> {
         .envs(SETTINGS)
         .env("ETCD_AUTO_COMPACTION_RETENTION", "1h")
         .stderr(Stdio::from(log_file));
-    daemon(folder).start(command).map_err(StoreError::Start)
+    // A process has it of the thread that makes it. Where it cannot be set, etcd only costs more.
+    let _as_it_was = set_current_timer_slack(NonZeroU64::new(TIMER_SLACK_NS));
+    let started = daemon(folder).start(command);
+    let _as_it_was = set_current_timer_slack(None);
+    started.map_err(StoreError::Start)
 }
 
 /// The last that it has said.
