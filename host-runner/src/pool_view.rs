@@ -140,7 +140,8 @@ pub fn inventory(snapshots: &[Snapshot], willing: impl Fn(&Snapshot) -> bool) ->
     }
 }
 
-fn site(said: &Snapshot) -> Option<&str> {
+/// Where a machine stands, as far as somebody has said so.
+pub fn site(said: &Snapshot) -> Option<&str> {
     said.host.pool.as_ref()?.site.as_deref()
 }
 

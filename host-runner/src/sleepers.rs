@@ -63,6 +63,13 @@ pub async fn call_one(facts: &PresentFacts) -> bool {
     }
 }
 
+/// Whether a machine has been called, and is not awake yet.
+pub fn is_one_called(facts: &PresentFacts) -> bool {
+    let pool = facts.pool().ok();
+    let mut machines = pool.iter().flat_map(PoolIdentity::present);
+    machines.any(|machine| machine.asleep.as_ref().is_some_and(|asleep| asleep.called))
+}
+
 /// Calls those that are to wake up, and notes that this machine has.
 pub async fn look(facts: &PresentFacts) {
     let Ok(pool) = facts.pool() else { return };

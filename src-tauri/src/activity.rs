@@ -1,19 +1,21 @@
 //! What there is to tell: derived from what was seen on the machines, whoever caused it.
 
-use api::{ApiError, Instance, Progress, RunState};
+use api::{ApiError, Instance, Progress, RunState, ServiceChange, ServiceState};
 use uuid::Uuid;
 
 use crate::contract::ActivityKind;
 
-/// Something that happened to an instance, before it has a time and a number.
+/// Something that happened to an instance or a service, before it has a time and a number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Observed {
     /// What.
     pub kind: ActivityKind,
-    /// The instance's name.
+    /// The instance's name, or the service's.
     pub instance: String,
     /// The instance's id.
-    pub instance_id: Uuid,
+    pub instance_id: Option<Uuid>,
+    /// How and why, for [`ActivityKind::ServiceScaled`].
+    pub change: Option<ServiceChange>,
     /// Milliseconds from power-on to the login prompt, for [`ActivityKind::InstanceReady`].
     pub took_ms: Option<u32>,
     /// Why, for [`ActivityKind::InstanceFailed`].
@@ -93,6 +95,31 @@ pub fn observe_deleted(last: &Instance) -> Option<Observed> {
     last.reset_to.is_none().then(|| Observed::of(kind, last))
 }
 
+/// What a machine has decided for services between two sights of them, the oldest first.
+pub fn observe_services(before: &[ServiceState], after: &[ServiceState]) -> Vec<Observed> {
+    let mut observed = Vec::new();
+    for service in after {
+        let known = before.iter().find(|known| known.id == service.id);
+        let is_new = |change: &&ServiceChange| !known.is_some_and(|known| known.changes.contains(change));
+        observed.extend(
+            service
+                .changes
+                .iter()
+                .rev()
+                .filter(is_new)
+                .map(|change| Observed {
+                    kind: ActivityKind::ServiceScaled,
+                    instance: service.name.clone(),
+                    instance_id: None,
+                    change: Some(change.clone()),
+                    took_ms: None,
+                    error: None,
+                }),
+        );
+    }
+    observed
+}
+
 impl Observed {
     fn of(kind: ActivityKind, instance: &Instance) -> Self {
         let failure = instance
@@ -102,7 +129,8 @@ impl Observed {
         Self {
             kind,
             instance: instance.spec.name.clone(),
-            instance_id: instance.id,
+            instance_id: Some(instance.id),
+            change: None,
             took_ms: instance.boot_ms.filter(|_| kind == ActivityKind::InstanceReady),
             error: failure.map(|failure| ApiError::new(failure.code, failure.message.clone())),
         }
@@ -135,6 +163,44 @@ mod tests {
         assert_eq!(
             observe_deleted(&instance).expect("told").kind,
             ActivityKind::InstanceDeleted
+        );
+    }
+
+    #[test]
+    fn each_decision_about_a_service_is_told_once_in_its_order() {
+        let service = |counts: &[u32]| -> [ServiceState; 1] {
+            let change =
+                |to: &u32| json!({"at": "2026-01-01T00:00:00Z", "from": to - 1, "to": to, "why": "busy"});
+            let changes: Vec<_> = counts.iter().map(change).collect();
+            serde_json::from_value(json!([{
+                "id": Uuid::from_u128(1), "name": "shop", "is_http": true, "members": [], "changes": changes,
+                "scale": {"members_min": 1, "members_max": 9},
+            }]))
+            .expect("a service")
+        };
+        let told = observe_services(&service(&[3, 2]), &service(&[5, 4, 3]));
+        let counts: Vec<_> = told
+            .iter()
+            .filter_map(|one| Some(one.change.as_ref()?.to))
+            .collect();
+        assert_eq!((told[0].instance.as_str(), counts), ("shop", vec![4, 5]));
+        assert_eq!(observe_services(&service(&[3, 2]), &service(&[])), []);
+    }
+
+    #[test]
+    fn an_instance_that_was_started_from_its_copy_has_not_just_moved() {
+        let moved = json!({
+            "id": Uuid::from_u128(1), "generation": 1, "state": "running", "wanted_running": true, "created_at": "2026-01-01T00:00:00Z", "ports": [],
+            "spec": {"name": "web-1", "image": "tiny-linux", "vcpus": 1, "memory_mib": 128},
+        });
+        let mut recovered = moved.clone();
+        recovered["recovered"] =
+            json!({"from": Uuid::nil(), "at": "2026-01-01T00:10:00Z", "copied_at": "2026-01-01T00:05:00Z"});
+        let kinds = [moved, recovered]
+            .map(|now| observe_moved(&serde_json::from_value(now).expect("an instance")).kind);
+        assert_eq!(
+            kinds,
+            [ActivityKind::InstanceMoved, ActivityKind::InstanceRecovered]
         );
     }
 

@@ -96,16 +96,17 @@ impl Recorder {
         });
     }
 
-    /// Tells what was seen to happen to instances of `machine`.
+    /// Tells what was seen to happen to instances and services on `machine`.
     pub async fn observed(&self, machine: &str, observed: Vec<Observed>) {
         for observed in observed {
             self.tell(NewEntry {
                 machine: Some(machine.to_owned()),
                 instance: Some(observed.instance),
-                instance_id: Some(observed.instance_id),
+                instance_id: observed.instance_id,
+                change: observed.change,
                 took_ms: observed.took_ms,
                 error: observed.error,
-                request_id: self.cause(observed.instance_id),
+                request_id: observed.instance_id.and_then(|id| self.cause(id)),
                 ..entry(observed.kind)
             })
             .await;
@@ -185,6 +186,7 @@ fn entry(kind: ActivityKind) -> NewEntry {
         instance: None,
         instance_id: None,
         took_ms: None,
+        change: None,
         error: None,
         request_id: None,
     }

@@ -1,7 +1,7 @@
 //! Services: what the window asks for goes to a machine, which tells the others.
 
 use api::client::{Client, ClientError, RequestContext};
-use api::{BusyHours, Service, ServiceScale, ServiceSpec, SetService};
+use api::{BusyHours, Service, ServiceRent, ServiceScale, ServiceSpec, SetService};
 use uuid::Uuid;
 
 use crate::app::App;
@@ -53,6 +53,21 @@ pub(crate) async fn set_hours(
             hours: hours.into_iter().map(here).collect(),
             ..held.spec
         }
+    })
+    .await
+}
+
+/// Says what its members cost on rented machines, and may; or that none costs anything.
+pub(crate) async fn set_rent(
+    app: &App,
+    context: &RequestContext,
+    machine: Uuid,
+    service: Uuid,
+    rent: Option<ServiceRent>,
+) -> Result<(), AppError> {
+    change(app, context, machine, service, |held| ServiceSpec {
+        rent,
+        ..held.spec
     })
     .await
 }

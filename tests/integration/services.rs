@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use api::{
-    InstanceSpec, Mib, ServiceChangeReason, ServiceMember, ServiceScale, ServiceSites, ServiceSpec,
-    ServiceState, SetService, SetUpkeep, StopInstance,
+    InstanceSpec, Mib, ServiceChangeReason, ServiceMember, ServiceRent, ServiceScale, ServiceSites,
+    ServiceSpec, ServiceState, SetService, SetUpkeep, StopInstance,
 };
 use support::{run, wait_until_async};
 use uuid::Uuid;
@@ -62,7 +62,7 @@ fn answers(scene: &Scene) -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_share_their_work_on_two_machines_and_one_that_is_lost_is_replaced() {
+async fn members_share_their_work_on_two_machines_and_one_that_is_stopped_is_replaced() {
     let (atlas, borea) = (Scene::new(), Scene::new());
     atlas.machine.connect(&borea.machine).expect("a cable");
     link(&[&atlas, &borea]).await;
@@ -133,6 +133,7 @@ async fn members_share_their_work_on_two_machines_and_one_that_is_lost_is_replac
     });
     same.await
         .unwrap_or_else(|err| panic!("{err}\n{}", borea.agent.log()));
+    what_may_cost_nothing_leaves_the_rented_machine(&atlas, &borea, id).await;
     let ended = atlas.client.end_service(&atlas.context, id).await;
     ended.expect("it ends");
     let gone = wait_until_async("its members go", BOOT_DEADLINE, async || {
@@ -173,6 +174,34 @@ async fn each_site_is_answered_by_its_own(atlas: &Scene, borea: &Scene, id: Uuid
             .await
             .unwrap_or_else(|err| panic!("{err}\n{}", scene.agent.log()));
     }
+}
+
+/// The site of the one member turns out to be rented: it stays while it may cost that, and no longer.
+async fn what_may_cost_nothing_leaves_the_rented_machine(atlas: &Scene, borea: &Scene, id: Uuid) {
+    let was = until([atlas, borea], id, "it answers", all_answer(1))
+        .await
+        .members[0]
+        .clone();
+    let site = if was.machine == atlas.facts().await.id {
+        "office"
+    } else {
+        "cellar"
+    };
+    let rent = async |generation, site: &str, cost_max| {
+        let mut asked = web(generation, scale(1), "tiny-linux", Mib(128));
+        let prices = [(site.to_owned(), 450)].into();
+        asked.spec.rent = Some(ServiceRent { prices, cost_max });
+        atlas.client.set_service(&atlas.context, id, &asked).await
+    };
+    rent(10, "celar", 450).await.expect_err("there is no such site");
+    rent(10, site, 450).await.expect("it has a price");
+    let is_counted = |seen: &ServiceState| seen.members.iter().any(|member| member.cost == 450);
+    let counted = until([borea, atlas], id, "it is told what it costs", is_counted).await;
+    assert_eq!(counted.members[0].instance, was.instance);
+    rent(11, site, 0).await.expect("it may cost nothing");
+    let is_home = |seen: &ServiceState| all_answer(1)(seen) && seen.members[0].machine != was.machine;
+    let home = until([atlas, borea], id, "another one has its place", is_home).await;
+    assert_eq!(home.members[0].cost, 0);
 }
 
 /// Has the pool keep an address, and cuts the machine off that has it.
@@ -338,4 +367,143 @@ async fn it_sleeps_until_somebody_asks(atlas: &Scene, id: Uuid) {
     let told = until([atlas, atlas], id, "it is awake", all_answer(1)).await;
     let whys: Vec<_> = told.changes.iter().map(|change| change.why).take(2).collect();
     assert_eq!(whys, [ServiceChangeReason::Woken, ServiceChangeReason::Asleep]);
+}
+
+mod long {
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::time::Duration;
+
+    use support::Machine;
+
+    use super::*;
+    use crate::failover::cables;
+    use crate::guest_console::output;
+
+    /// How long it takes to replace two members that have stopped answering, one after the other.
+    const HEALED: Duration = Duration::from_secs(420);
+
+    async fn set(scene: &Scene, id: Uuid, asked: SetService) {
+        let set = scene.client.set_service(&scene.context, id, &asked).await;
+        set.unwrap_or_else(|err| panic!("{err:?}\n{}", scene.agent.log()));
+    }
+
+    /// Waits until a machine's service has three members that answer, and none of `former`. Meanwhile it never has more, those that are being deleted included.
+    async fn until_replaced(scene: &Scene, former: &[Uuid]) {
+        let replaced = wait_until_async("others have their places", HEALED, async || {
+            let all = scene.client.instances(&scene.context).await.ok()?;
+            assert!(all.len() <= 3, "{all:#?}");
+            let seen = scene.facts().await.services.pop()?;
+            (all_answer(3)(&seen) && all.iter().all(|one| !former.contains(&one.id))).then_some(())
+        });
+        let replaced = replaced.await;
+        replaced.unwrap_or_else(|err| panic!("{err}\n{}", scene.agent.log()));
+    }
+
+    /// Has three people ask a machine again and again while something is done. Each must get a page.
+    async fn under_load(scene: &Scene, work: impl Future<Output = ()>) {
+        let is_done = AtomicBool::new(false);
+        let visit = async || {
+            let mut asked = 0;
+            while !is_done.load(Ordering::Relaxed) {
+                let mut curl = scene.machine.command("curl");
+                // Several at a time, each on a connection of its own.
+                curl.args([
+                    "-sS",
+                    "--fail",
+                    "--fail-early",
+                    "-m",
+                    "20",
+                    "--rate",
+                    "4/s",
+                    "-H",
+                    "Connection: close",
+                ]);
+                curl.arg(format!("http://127.0.0.1:{PORT}/?[1-8]"));
+                let pages = tokio::task::spawn_blocking(move || run(&mut curl)).await;
+                let pages = pages.expect("it ends");
+                asked += pages
+                    .unwrap_or_else(|err| panic!("after {asked}: {err}"))
+                    .matches("<h1>web-")
+                    .count();
+            }
+            assert!(asked >= 8);
+        };
+        let work = async {
+            work.await;
+            is_done.store(true, Ordering::Relaxed);
+        };
+        tokio::join!(visit(), visit(), visit(), work);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn members_that_answer_500_or_hang_and_then_all_are_replaced_without_a_failed_request_or_one_too_many()
+     {
+        let (atlas, id) = (Scene::new(), Uuid::now_v7());
+        let members =
+            |seen: ServiceState| -> Vec<Uuid> { seen.members.iter().map(|one| one.instance).collect() };
+        set(&atlas, id, web(1, scale(3), "tiny-linux", Mib(128))).await;
+        let first = members(until([&atlas, &atlas], id, "they answer", all_answer(3)).await);
+        let fails = r"mkdir /www/cgi-bin; printf '#!/bin/sh\necho Status: 500 Broken; echo\n' >/www/cgi-bin/index.cgi; chmod +x /www/cgi-bin/*; rm /www/index.html; wget -O - http://127.0.0.1/";
+        let said = output(&mut atlas.shell(first[0]).await, fails).await;
+        assert!(said.contains("HTTP/1.1 500"), "{said}");
+        output(&mut atlas.shell(first[1]).await, "killall -STOP httpd").await;
+        let one_is_left = |seen: &ServiceState| {
+            let answering = seen.members.iter().filter(|member| member.answers);
+            answering.map(|member| member.instance).eq([first[2]])
+        };
+        until([&atlas, &atlas], id, "two get no work", one_is_left).await;
+        let only_one = wait_until_async("it has all the work", SOON, async || {
+            (answers(&atlas).len() == 1).then_some(())
+        });
+        only_one.await.expect("it has");
+        under_load(&atlas, until_replaced(&atlas, &first[..2])).await;
+
+        let second = members(until([&atlas, &atlas], id, "they answer", all_answer(3)).await);
+        assert!(second.contains(&first[2]), "the sound one has stayed");
+        set(&atlas, id, web(2, scale(3), "tiny-linux", Mib(144))).await;
+        under_load(&atlas, until_replaced(&atlas, &second)).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn both_parts_of_a_cut_network_answer_and_another_agent_sees_to_the_members_when_the_first_dies() {
+        let (mut pool, office) = ([Scene::new(), Scene::new()], Machine::new().expect("a switch"));
+        office
+            .switch(pool.iter().map(|scene| &scene.machine))
+            .expect("cables");
+        link(&[&pool[0], &pool[1]]).await;
+        if until_it_hears(&pool[0], 1).await.id > until_it_hears(&pool[1], 1).await.id {
+            pool.reverse();
+        }
+        let ([first, second], id) = (&pool, Uuid::now_v7());
+        let has_both = async |scene: &Scene, other: &Scene| {
+            let here = scene.facts().await.id;
+            let are_here = |seen: &ServiceState| {
+                all_answer(2)(seen) && seen.members.iter().all(|one| one.machine == here)
+            };
+            until([scene, other], id, "it has two members of its own", are_here).await;
+            assert_eq!(answers(scene).len(), 2);
+        };
+        set(second, id, web(1, scale(2), "tiny-linux", Mib(128))).await;
+        for scene in &pool {
+            until([scene, first], id, "they answer", all_answer(2)).await;
+        }
+
+        cables(first, "down");
+        has_both(first, second).await;
+        has_both(second, first).await;
+        cables(first, "up");
+        let whole = wait_until_async("the surplus goes", BOOT_DEADLINE, async || {
+            let mut counts = Vec::new();
+            for scene in &pool {
+                counts.push(scene.client.instances(&scene.context).await.ok()?.len());
+            }
+            (counts == [1, 1]).then_some(())
+        });
+        whole
+            .await
+            .unwrap_or_else(|err| panic!("{err}\n{}", first.agent.log()));
+
+        first.machine.lose_power().expect("it is off");
+        has_both(second, first).await;
+    }
 }

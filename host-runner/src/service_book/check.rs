@@ -1,9 +1,9 @@
 //! What a service must be. Pure.
 
 use api::{
-    BUSY_HOURS_MAX, CreateInstance, InstanceSpec, ROLE_SECRETS_MAX, Role, SERVICE_CPU_PERCENT,
-    SERVICE_MEMBERS, SERVICE_REQUESTS_PER_S, SERVICE_SLEEPS_AFTER_S, STACK_ROLES_MAX, Service, ServiceScale,
-    ServiceSpec,
+    BUSY_HOURS_MAX, CreateInstance, InstanceSpec, POOL_TEXT_CHARS_MAX, Placement, RENTED_SITES_MAX,
+    ROLE_SECRETS_MAX, Role, SERVICE_CPU_PERCENT, SERVICE_MEMBERS, SERVICE_REQUESTS_PER_S,
+    SERVICE_SLEEPS_AFTER_S, STACK_ROLES_MAX, Service, ServiceScale, ServiceSpec,
 };
 use jiff::civil::Time;
 use rustls::pki_types::pem::PemObject as _;
@@ -109,7 +109,25 @@ pub fn check(service: &Service) -> Result<(), ServiceError> {
             rule: "members that keep data are a fixed number: members_min is members_max, and there are no hours",
         });
     }
+    check_rent(spec)?;
     spec.role.iter().try_for_each(check_role)
+}
+
+/// Whether its prices are as they have to be. Each can become one of a member's affinities.
+fn check_rent(spec: &ServiceSpec) -> Result<(), ServiceError> {
+    let Some(rent) = &spec.rent else { return Ok(()) };
+    let affinities = spec.member.placement.affinities.len() + rent.prices.len();
+    let have_room = u32::try_from(affinities).is_ok_and(|count| count <= Placement::AFFINITIES.max);
+    let is_site = |name: &String| {
+        (1..=POOL_TEXT_CHARS_MAX).contains(&name.chars().count()) && !name.chars().any(char::is_control)
+    };
+    if have_room && rent.prices.len() <= RENTED_SITES_MAX && rent.prices.keys().all(is_site) {
+        return Ok(());
+    }
+    Err(ServiceError::Unfit {
+        field: "rent.prices",
+        rule: "at most 4 sites have a price, each by its name, and at most 16 with the member's affinities",
+    })
 }
 
 /// Whether its ports, and what its members are asked there, are as they have to be.

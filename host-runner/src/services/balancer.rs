@@ -4,6 +4,7 @@
 //! RUNTIME/services/haproxy.cfg     what it is told
 //!                  haproxy.lock    its process, while it lives
 //!                  haproxy.sock    where it tells who answers
+//!                  haproxy.state   who did not answer when it was told something new
 //!                  haproxy.log     what it says
 //! ```
 
@@ -24,8 +25,8 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::process::Command;
 use uuid::Uuid;
 
-use super::ServiceError;
 use super::backend::{Backend, Server};
+use super::{ServiceError, server_state};
 use crate::daemon::Daemon;
 use crate::distribution::Program;
 use crate::engines::cap_log;
@@ -158,6 +159,9 @@ impl Balancer {
         let next = self.file("haproxy.cfg.new");
         fs::write(&next, text).map_err(failed("write", &next))?;
         self.check(&next).await?;
+        let shown = self.ask("show servers state").await.unwrap_or_default();
+        let down = server_state::of_those_down(&shown, &backends);
+        write_private(&self.file("haproxy.state"), down.as_bytes())?;
         rename(&next, &path)?;
         match process {
             Some(process) => {
@@ -280,29 +284,35 @@ impl Balancer {
 
     /// What it says of its work; `None` where it does not answer, as while it starts.
     async fn rows(&self) -> Option<Vec<Row>> {
+        self.ask("show stat").await.map(|told| rows(&told))
+    }
+
+    async fn ask(&self, command: &str) -> Option<String> {
         let asked = async {
             let mut stream = UnixStream::connect(self.file("haproxy.sock")).await?;
-            stream.write_all(b"show stat\n").await?;
+            stream.write_all(format!("{command}\n").as_bytes()).await?;
             let mut told = String::new();
             stream.read_to_string(&mut told).await?;
             Ok::<_, std::io::Error>(told)
         };
         let told = tokio::time::timeout(TOLD_WITHIN, asked).await;
-        told.ok()?.ok().map(|told| rows(&told))
+        told.ok()?.ok()
     }
 
     /// What it is told. All of it is of our own making, or checked before: no word of a person begins a line of its own.
     fn told(&self, backends: &[Backend]) -> String {
         let mut text = format!(
-            "global\n  hard-stop-after 10m\n  ssl-default-bind-options ssl-min-ver TLSv1.2\n  stats socket {} mode 600 level user expose-fd listeners\n",
-            self.file("haproxy.sock").display()
+            "global\n  hard-stop-after 10m\n  ssl-default-bind-options ssl-min-ver TLSv1.2\n  stats socket {} mode 600 level user expose-fd listeners\n  \
+             server-state-file {}\n",
+            self.file("haproxy.sock").display(),
+            self.file("haproxy.state").display()
         );
         if users::named(HAPROXY.name).is_some() && rustix::process::geteuid().is_root() {
             text.push_str("  user haproxy\n  group haproxy\n");
         }
         text.push_str(
             "defaults\n  timeout connect 1s\n  timeout client 5m\n  timeout server 5m\n  timeout http-request 30s\n  retries 3\n  option redispatch\n  \
-             default-server inter 1s fall 2 rise 1\n",
+             load-server-state-from-file global\n  default-server inter 1s fall 2 rise 1\n",
         );
         for backend in backends {
             self.tell_frontend(&mut text, backend);

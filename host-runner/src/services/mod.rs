@@ -10,9 +10,11 @@ mod counting;
 mod foresight;
 mod hours;
 mod keeping;
+mod knocking;
 mod members;
 mod placing;
 mod rules;
+mod server_state;
 mod stacks;
 mod state;
 mod waiting;
@@ -24,8 +26,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use api::{
-    ApiError, DoorPortState, HostPoolAddress, InstanceSpec, Mib, SERVICES_MAX, Service, ServiceChange,
-    ServiceRevision, ServiceScale, ServiceSpec, ServiceState, SetService,
+    ApiError, DoorPortState, HostPoolAddress, InstanceSpec, Mib, PeerState, PoolIdentity, SERVICES_MAX,
+    Service, ServiceChange, ServiceRevision, ServiceScale, ServiceSpec, ServiceState, SetService,
 };
 use jiff::tz::TimeZone;
 use tokio_util::sync::CancellationToken;
@@ -170,6 +172,17 @@ impl Services {
         if let Some(zone) = zones.into_iter().find(|zone| TimeZone::get(zone).is_err()) {
             return Err(ServiceError::TimeZone { given: zone.clone() });
         }
+        let had = held.as_ref().and_then(|held| held.spec.rent.as_ref());
+        let priced = service.spec.rent.iter().flat_map(|rent| rent.prices.keys());
+        let mut new = priced.filter(|site| !had.is_some_and(|had| had.prices.contains_key(*site)));
+        // With a name that is mistyped, what is rented would count as free.
+        let sites = self.sites();
+        if new.any(|site| !sites.values().any(|known| known == site)) {
+            return Err(ServiceError::Unfit {
+                field: "rent.prices",
+                rule: "each name is that of a site at which a machine of the pool stands",
+            });
+        }
         let Some(port) = service.spec.port else {
             return Ok(service);
         };
@@ -219,7 +232,11 @@ impl Services {
 
     /// Serves them, until `cancel`. What serves them outlives the agent.
     pub async fn keep_up(self: Arc<Self>, cancel: CancellationToken) {
-        tokio::join!(self.balance(&cancel), self.mind_members(&cancel));
+        tokio::join!(
+            self.balance(&cancel),
+            self.mind_members(&cancel),
+            cancel.run_until_cancelled(self.knock())
+        );
     }
 
     async fn balance(&self, cancel: &CancellationToken) {
@@ -250,7 +267,7 @@ impl Services {
             self.facts.show_services(Vec::new());
             return;
         }
-        let (members, far) = (self.members().await, self.at_other_sites());
+        let (mut members, far) = (self.members().await, self.at_other_sites());
         let backends = services
             .iter()
             .map(|service| Backend::of_service(service, &members, &far));
@@ -278,6 +295,7 @@ impl Services {
         let working = answering.iter().filter(|work| !work.stands_by);
         let working: BTreeSet<Uuid> = working.map(|work| work.member).collect();
         let answering: BTreeSet<Uuid> = answering.into_iter().map(|work| work.member).collect();
+        members.retain(|member| answering.contains(&member.instance) || !self.is_lost(member));
         quiet.retain(|id, _| members.iter().any(|member| member.instance == *id) && !answering.contains(id));
         for member in members
             .iter()
@@ -285,6 +303,7 @@ impl Services {
         {
             quiet.entry(member.instance).or_insert_with(Instant::now);
         }
+        let sites = self.sites();
         let state = |service: &Service| {
             let here = match &served {
                 Ok(refused) => refused.get(&service.id),
@@ -299,6 +318,9 @@ impl Services {
             for member in &mut state.members {
                 member.is_primary =
                     (service.spec.primary_path.as_ref()).map(|_| working.contains(&member.instance));
+                member.cost = service
+                    .spec
+                    .price_at(sites.get(&member.machine).map(String::as_str));
                 let load = counts.of(member.instance);
                 member.requests_per_min = load.requests_per_min;
                 member.response_ms = load.response_ms.filter(|_| state.is_http);
@@ -383,6 +405,23 @@ impl Services {
         for backend in backends {
             backend.primary = primaries.get(&backend.id).copied();
         }
+    }
+
+    /// Whether a member is none any more: its machine is silent, and another one takes its place.
+    fn is_lost(&self, member: &Known) -> bool {
+        let facts = self.facts.now();
+        let mut others = facts.links.iter().flat_map(|links| &links.machines);
+        others.any(|other| other.machine == member.machine && other.state != PeerState::Up)
+            && (self.book.get(member.service)).is_some_and(|service| !service.spec.keeps_data)
+    }
+
+    /// Where each machine stands, as far as somebody has said so.
+    fn sites(&self) -> BTreeMap<Uuid, String> {
+        let pool = self.facts.pool().ok();
+        let machines = pool.iter().flat_map(PoolIdentity::present);
+        machines
+            .filter_map(|one| Some((one.machine, one.site.clone()?)))
+            .collect()
     }
 
     /// The machines that stand elsewhere than this one. Those of which nobody has said where they stand are at one site.

@@ -1,10 +1,10 @@
 //! What a service's next member is, and where it goes. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::{
-    Affinity, AffinityKind, AffinityTarget, ApiError, InstanceSpec, Placement, PortRequest, Service,
-    ServiceSpec,
+    Affinity, AffinityKind, AffinityTarget, ApiError, ErrorCode, InstanceSpec, Placement, PortRequest,
+    Service, ServiceSpec,
 };
 use uuid::Uuid;
 
@@ -69,13 +69,56 @@ fn spread(counts: &BTreeMap<&str, usize>) -> Vec<Affinity> {
     named.map(away_from).collect()
 }
 
+/// The rules that keep a member from the sites at which it would cost more than `price`.
+fn no_dearer(service: &ServiceSpec, price: u32) -> impl Iterator<Item = Affinity> {
+    let prices = service.rent.iter().flat_map(|rent| &rent.prices);
+    prices
+        .filter(move |(_, there)| **there > price)
+        .map(|(name, _)| Affinity {
+            hard: true,
+            ..away_from(AffinityTarget::Site { name: name.clone() })
+        })
+}
+
+/// The least that one more member can cost. `counts` is how many there are at each site.
+///
+/// # Errors
+/// No machine can take it, or all members together would cost more than they may.
+fn least_price(
+    placer: &mut Placer<'_>,
+    service: &ServiceSpec,
+    member: &InstanceSpec,
+    counts: &BTreeMap<&str, usize>,
+    what: &str,
+) -> Result<u32, ApiError> {
+    let Some(rent) = &service.rent else { return Ok(0) };
+    placer.choose(member, what)?;
+    let prices: BTreeSet<u32> = rent.prices.values().copied().chain([0]).collect();
+    let has_room = |price: &u32| {
+        let mut ruled = member.clone();
+        ruled.placement.affinities.extend(no_dearer(service, *price));
+        placer.choose(&ruled, what).is_ok()
+    };
+    let price = prices.into_iter().find(has_room).unwrap_or(0);
+    let at_site = |(site, count): (&&str, &usize)| u64::from(service.price_at(Some(site))) * *count as u64;
+    let cost = counts.iter().map(at_site).sum::<u64>() + u64::from(price);
+    if price == 0 || cost <= rent.cost_max.into() {
+        return Ok(price);
+    }
+    let message = format!(
+        "only rented machines have room for {what}, and all would cost {cost} then; rent.cost_max is {}",
+        rent.cost_max
+    );
+    Err(ApiError::new(ErrorCode::PlacementRule, message).with("why", "rent"))
+}
+
 /// Finds a member its machine, and has it wish to stay far from the others, its `siblings`. `what` people call it in a refusal.
 ///
 /// The planner weighs a wish against how even the pool is, which is not what keeps a service alive. So here each is a rule as long as a machine with room
-/// keeps it: first the member's own wishes, then its site, then a machine without the others.
+/// keeps it: first the least price, then the member's own wishes, then its site, then a machine without the others.
 ///
 /// # Errors
-/// No machine can take it.
+/// No machine can take it, or none that the service can afford.
 pub fn place(
     placer: &mut Placer<'_>,
     service: &ServiceSpec,
@@ -85,11 +128,16 @@ pub fn place(
 ) -> Result<Uuid, ApiError> {
     let own = member.placement.affinities.clone();
     let most = usize::try_from(Placement::AFFINITIES.max).unwrap_or_default();
+    let mut counts = placer.count_by_site(siblings);
+    let price = least_price(placer, service, member, &counts, what)?;
+    // They stay its own, so that no move makes it dearer.
+    member.placement.affinities.extend(no_dearer(service, price));
     let mut apart = apart(service, siblings);
-    apart.truncate(most.saturating_sub(own.len()));
+    apart.truncate(most.saturating_sub(member.placement.affinities.len()));
     member.placement.affinities.extend(apart.iter().cloned());
     let sites = if service.sites.spread {
-        spread(&placer.count_by_site(siblings))
+        counts.retain(|site, _| service.price_at(Some(site)) <= price);
+        spread(&counts)
     } else {
         Vec::new()
     };
@@ -108,7 +156,7 @@ pub fn place(
 
 #[cfg(test)]
 pub(super) mod tests {
-    use api::{EventCursor, HostFacts, HostUsage, Mib, PoolPlace, ServiceScale, Snapshot};
+    use api::{EventCursor, HostFacts, HostUsage, Mib, PoolPlace, ServiceRent, ServiceScale, Snapshot};
 
     use super::*;
     use crate::admission::tests::facts;
@@ -211,6 +259,31 @@ pub(super) mod tests {
         ];
         let in_cellar = |count| placed(&pool, count, |spec| spec.sites.spread = true).unwrap()[3];
         assert_eq!([2, 4, 6].map(in_cellar), [1, 2, 2]);
+    }
+
+    #[test]
+    fn members_go_where_they_cost_least_and_none_is_made_that_would_cost_too_much() {
+        let pool = [
+            machine("dear", 64_000),
+            machine("cheap", 2_100),
+            machine("office", 1_100),
+            machine("cellar", 1_100),
+        ];
+        let paying = |cost_max| {
+            move |spec: &mut ServiceSpec| {
+                let prices = [("dear".to_owned(), 900), ("cheap".to_owned(), 400)].into();
+                (spec.rent, spec.sites.spread) = (Some(ServiceRent { prices, cost_max }), true);
+            }
+        };
+        assert_eq!(placed(&pool, 2, paying(0)).unwrap(), [0, 0, 1, 1]);
+        assert_eq!(placed(&pool, 4, paying(9_000)).unwrap(), [0, 2, 1, 1]);
+        assert_eq!(placed(&pool, 5, paying(1_700)).unwrap(), [1, 2, 1, 1]);
+        for (count, cost_max) in [(3, 0), (5, 1_699)] {
+            let refusal = placed(&pool, count, paying(cost_max)).unwrap_err();
+            assert!(refusal.message.contains("rent.cost_max"), "{refusal}");
+        }
+        let full = placed(&pool[1..], 5, paying(9_000)).unwrap_err();
+        assert_eq!(full.code, ErrorCode::InsufficientMemory, "no money would help");
     }
 
     #[test]

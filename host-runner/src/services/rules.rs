@@ -27,6 +27,8 @@ pub struct Member {
     pub id: Uuid,
     /// The machine that it is on.
     pub machine: Uuid,
+    /// What it costs there.
+    pub cost: u32,
     /// When it was made.
     pub created_at: Timestamp,
     /// Why it does not run; `None` for one that does, or is about to.
@@ -59,6 +61,10 @@ pub struct Demand {
     pub least: ServiceChangeReason,
     /// How many requests wait for a member, on all machines.
     pub waiting: u32,
+    /// How many of its instances are no members any more, and have not gone yet.
+    pub going: usize,
+    /// What all members may cost together; `None` where none costs anything.
+    pub cost_max: Option<u32>,
 }
 
 /// Another number of members, and what was measured as it was decided.
@@ -99,8 +105,8 @@ pub struct Memory {
     awaited: Option<(Uuid, Duration)>,
     /// Whether there is no room for one more member than there are to be while they are replaced.
     is_full: bool,
-    /// When each member has answered last, of those that ever have.
-    answered: BTreeMap<Uuid, Duration>,
+    /// When each member has answered last, of those that ever have; `None` before the first look.
+    answered: Option<BTreeMap<Uuid, Duration>>,
 }
 
 /// What to do next for a service.
@@ -183,16 +189,18 @@ impl Memory {
     /// does not help.
     fn hanging(&mut self, members: &[Member], now: Duration) -> Option<Uuid> {
         let last = |member: &Member| {
-            let at = if member.answers {
-                now
-            } else {
-                *self.answered.get(&member.id)?
+            let at = match &self.answered {
+                _ if member.answers => now,
+                Some(answered) => *answered.get(&member.id)?,
+                // Nobody here knows whether it has ever answered: it has the time of a first boot.
+                None => now + ANSWERS_WITHIN.saturating_sub(HANGS),
             };
             Some((member.id, at))
         };
-        self.answered = members.iter().filter_map(last).collect();
-        let (id, at) = self.answered.iter().min_by_key(|(_, at)| **at)?;
-        (self.answered.len() == members.len() && now.saturating_sub(*at) >= HANGS).then_some(*id)
+        let answered = members.iter().filter_map(last).collect();
+        let answered = self.answered.insert(answered);
+        let (id, at) = answered.iter().min_by_key(|(_, at)| **at)?;
+        (answered.len() == members.len() && now.saturating_sub(*at) >= HANGS).then_some(*id)
     }
 
     /// Whether none is started now, after one that did not.
@@ -332,6 +340,14 @@ fn more(had: u32, needed: Option<f64>, most: u32) -> u32 {
 
 /// Decides what to do next for a service: one thing at a time, so that what it leads to is seen before the next.
 pub fn next(demand: &Demand, members: &[Member], memory: &mut Memory, now: Duration) -> Option<Act> {
+    // A service of one member has two for a moment, or nobody would answer then.
+    let most = usize::try_from(demand.scale.members_max.max(2)).unwrap_or(usize::MAX);
+    let has_most = members.len().saturating_add(demand.going) >= most;
+    needed(demand, members, memory, now).filter(|act| !(has_most && *act == Act::Add))
+}
+
+/// What a service needs next.
+fn needed(demand: &Demand, members: &[Member], memory: &mut Memory, now: Duration) -> Option<Act> {
     let wanted = usize::try_from(memory.want(demand, members, now)).unwrap_or(usize::MAX);
     if members.len() != wanted || members.iter().any(|member| member.down.is_some()) {
         memory.whole_since = None;
@@ -349,6 +365,16 @@ pub fn next(demand: &Demand, members: &[Member], memory: &mut Memory, now: Durat
     }
     if is_rolling {
         return memory.roll(demand.scale, members, wanted, now);
+    }
+    let paid = within_rent(members, demand.cost_max.unwrap_or(u32::MAX));
+    if paid.iter().any(|member| member.is_outdated) {
+        return memory
+            .roll(demand.scale, &paid, wanted, now)
+            .map(|act| match act {
+                // What members are has not changed.
+                Act::GoBack(silent) => Act::Remove(silent),
+                other => other,
+            });
     }
     (memory.awaited, memory.is_full) = (None, false);
     if members.len() > wanted {
@@ -374,12 +400,26 @@ pub fn next(demand: &Demand, members: &[Member], memory: &mut Memory, now: Durat
     (!waits && !memory.is_paused(now)).then_some(Act::Add)
 }
 
-/// The member that is missed least: on the machine with the most of them, the youngest.
+/// The members, of which those count as outdated that cost more than is left once the cheaper and older ones are paid for.
+fn within_rent(members: &[Member], cost_max: u32) -> Vec<Member> {
+    let mut members = members.to_vec();
+    members.sort_by_key(|member| (member.cost, member.created_at, member.id));
+    let mut left = cost_max;
+    for member in &mut members {
+        match left.checked_sub(member.cost) {
+            Some(rest) => left = rest,
+            None => member.is_outdated = true,
+        }
+    }
+    members
+}
+
+/// The member that is missed least: of those that cost most, on the machine with the most of them, the youngest.
 fn surplus(members: &[Member]) -> Option<Uuid> {
     let on = |machine: Uuid| members.iter().filter(|other| other.machine == machine).count();
     let last = members
         .iter()
-        .max_by_key(|member| (on(member.machine), member.created_at, member.id));
+        .max_by_key(|member| (member.cost, on(member.machine), member.created_at, member.id));
     last.map(|member| member.id)
 }
 
@@ -397,6 +437,8 @@ mod tests {
             scale,
             least: ServiceChangeReason::Set,
             waiting,
+            going: 0,
+            cost_max: None,
         }
     }
 
@@ -411,6 +453,7 @@ mod tests {
         let member = |number| Member {
             id: Uuid::from_u128(number),
             machine: Uuid::from_u128(number % 2),
+            cost: 0,
             created_at: Timestamp::from_unix_ms(i64::try_from(number).unwrap()).unwrap(),
             down: None,
             answers: true,
@@ -423,6 +466,100 @@ mod tests {
 
     fn second(second: u64) -> Duration {
         Duration::from_secs(second)
+    }
+
+    /// Members that cost so much each, the oldest first.
+    fn costing(costs: &[u32]) -> Vec<Member> {
+        let all = members(costs.len() as u128, 0.0).into_iter().zip(costs);
+        all.map(|(member, &cost)| Member { cost, ..member }).collect()
+    }
+
+    #[test]
+    fn of_fewer_members_the_one_goes_that_costs_most() {
+        let all = costing(&[0, 900, 400, 0]);
+        let act = next(scale(3, 3, None), &all, &mut Memory::default(), second(0));
+        assert_eq!(act, Some(Act::Remove(all[1].id)));
+    }
+
+    #[test]
+    fn a_member_that_costs_too_much_goes_once_another_answers_in_its_place() {
+        let (mut all, mut memory) = (costing(&[400, 900, 0]), Memory::default());
+        let mut at = |now, cost_max, all: &[Member]| {
+            let demand = Demand {
+                cost_max: Some(cost_max),
+                ..demand(scale(2, 3, None), 0)
+            };
+            super::next(&demand, all, &mut memory, second(now))
+        };
+        assert_eq!(at(0, 1300, &all[..2]), None);
+        assert_eq!(at(1, 400, &all[..2]), Some(Act::Add));
+        all[2].answers = false;
+        assert_eq!(at(2, 400, &all), None);
+        assert_eq!(
+            at(602, 400, &all),
+            Some(Act::Remove(all[2].id)),
+            "another one may do better"
+        );
+        all[2].answers = true;
+        assert_eq!(at(603, 400, &all), Some(Act::Remove(all[1].id)));
+        assert_eq!(at(604, 400, &[all[0], all[2]]), None);
+    }
+
+    #[test]
+    fn those_that_are_being_deleted_count_against_the_maximum() {
+        let act = |members_max, there, going| {
+            let demand = Demand {
+                going,
+                ..demand(scale(members_max, members_max, None), 0)
+            };
+            super::next(&demand, &members(there, 0.0), &mut Memory::default(), second(0))
+        };
+        assert_eq!(
+            [act(3, 1, 1), act(3, 2, 1), act(3, 0, 3)],
+            [Some(Act::Add), None, None]
+        );
+        assert_eq!(
+            [act(1, 0, 1), act(1, 0, 2)],
+            [Some(Act::Add), None],
+            "one has two for a moment"
+        );
+    }
+
+    #[test]
+    fn who_takes_over_replaces_a_member_that_has_stopped_answering_before() {
+        let (mut memory, mut all) = (Memory::of_old(), members(2, 0.0));
+        all[1].answers = false;
+        let mut at = |now| next(scale(2, 2, None), &all, &mut memory, second(now));
+        assert_eq!([at(100), at(699)], [None, None], "it may be at its first boot");
+        assert_eq!(at(700), Some(Act::Remove(all[1].id)));
+    }
+
+    /// How many members a service of 1 to 8 that has 4 is to have in each second of an hour, where all together get so many requests then.
+    fn hour_of(requests_per_s: impl Fn(u64) -> Option<f64>) -> Vec<u32> {
+        let scale = ServiceScale {
+            requests_per_s: Some(10),
+            ..ServiceScale::of(1, 8)
+        };
+        let (mut memory, mut count) = (Memory::default(), 4);
+        let second = |now| {
+            let each = requests_per_s(now).map(|all| all / f64::from(count));
+            let mut all = members(count.into(), 0.0);
+            for member in &mut all {
+                member.requests_per_s = each;
+            }
+            count = memory.want(&demand(scale, 0), &all, second(now));
+            count
+        };
+        (0..3_600).map(second).collect()
+    }
+
+    #[test]
+    fn its_number_stays_where_nothing_is_measured_and_in_short_bursts_and_does_not_swing_with_the_load() {
+        assert!(hour_of(|_| None).iter().all(|count| *count == 4));
+        let bursts = hour_of(|now| Some(if now % 60 < 15 { 400.0 } else { 35.0 }));
+        assert!(bursts.iter().all(|count| *count == 4));
+        let swings = hour_of(|now| Some(if now % 240 < 120 { 58.0 } else { 2.0 }));
+        assert!(swings.is_sorted() && swings.last() == Some(&6), "it grows once");
     }
 
     #[test]

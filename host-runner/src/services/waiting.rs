@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpStream, UnixListener, UnixStream};
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Semaphore, watch};
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
@@ -36,7 +36,7 @@ const NOBODY: &[u8] =
 pub struct WaitingRooms {
     folder: PathBuf,
     rooms: Mutex<BTreeMap<Uuid, Room>>,
-    rang: Arc<Notify>,
+    bell: watch::Sender<()>,
 }
 
 #[derive(Debug)]
@@ -61,7 +61,7 @@ impl WaitingRooms {
             // HAProxy works as a user of its own, who finds no way into the folder with its configuration.
             folder: runtime_dir.join("waiting"),
             rooms: Mutex::default(),
-            rang: Arc::default(),
+            bell: watch::Sender::new(()),
         }
     }
 
@@ -109,7 +109,7 @@ impl WaitingRooms {
             places: told,
             is_http,
         };
-        let door = tokio::spawn(receive(listener, visit, Arc::clone(&self.rang)));
+        let door = tokio::spawn(receive(listener, visit, self.bell.clone()));
         Ok(Room {
             waiting,
             places,
@@ -124,13 +124,20 @@ impl WaitingRooms {
         room.map_or(0, |room| room.waiting.load(Ordering::Relaxed))
     }
 
-    /// Ends when somebody has come.
-    pub async fn rang(&self) {
-        self.rang.notified().await;
+    /// Changes whenever somebody has come.
+    pub fn bell(&self) -> watch::Receiver<()> {
+        self.bell.subscribe()
+    }
+
+    /// Tells those who wait for a service of a member that answers.
+    pub fn lead_to(&self, service: Uuid, place: SocketAddr) {
+        if let Some(room) = self.rooms().get(&service) {
+            room.places.send_replace(vec![place]);
+        }
     }
 }
 
-async fn receive(listener: UnixListener, visit: Visit, rang: Arc<Notify>) {
+async fn receive(listener: UnixListener, visit: Visit, bell: watch::Sender<()>) {
     let seats = Arc::new(Semaphore::new(VISITORS_MAX));
     loop {
         let Ok((near, _)) = listener.accept().await else {
@@ -142,7 +149,7 @@ async fn receive(listener: UnixListener, visit: Visit, rang: Arc<Notify>) {
         };
         let visit = visit.clone();
         visit.waiting.fetch_add(1, Ordering::Relaxed);
-        rang.notify_one();
+        bell.send_replace(());
         // Who has been led to a member stays with it, also when the service does not sleep any more.
         tokio::spawn(async move {
             visit.lead(near).await;
@@ -205,9 +212,10 @@ mod tests {
         let mut asleep = [backend(Vec::new())];
         rooms.keep(&mut asleep).unwrap();
         let room = asleep[0].waiting_room.as_ref().unwrap();
+        let mut bell = rooms.bell();
         let mut visitor = UnixStream::connect(room).await.unwrap();
         visitor.write_all(b"GET /").await.unwrap();
-        rooms.rang().await;
+        bell.changed().await.unwrap();
         assert_eq!(rooms.waiting(asleep[0].id), 1);
         (asleep[0].id, visitor)
     }
@@ -232,6 +240,17 @@ mod tests {
         let mut answer = String::new();
         visitor.read_to_string(&mut answer).await.unwrap();
         assert_eq!(answer, "hello");
+    }
+
+    #[tokio::test]
+    async fn who_waits_goes_on_to_a_member_of_which_the_balancer_has_not_heard_yet() {
+        let folder = tempfile::tempdir().unwrap();
+        let rooms = WaitingRooms::new(folder.path());
+        let (id, _visitor) = visit(&rooms).await;
+        let member = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        rooms.lead_to(id, member.local_addr().unwrap());
+        let (mut asked, _) = member.accept().await.unwrap();
+        assert_eq!(asked.read_u8().await.unwrap(), b'G');
     }
 
     #[tokio::test]

@@ -235,6 +235,11 @@ async fn run(app: &Arc<App>, context: &RequestContext, command: Command) -> Resu
             service,
             hours,
         } => json(services::set_hours(app, context, machine, service, hours).await?),
+        Command::ServiceRentSet {
+            machine,
+            service,
+            rent,
+        } => json(services::set_rent(app, context, machine, service, rent).await?),
         Command::ServiceRollOut {
             machine,
             service,
@@ -477,6 +482,7 @@ fn name(command: &Command) -> &'static str {
         Command::ServiceSet { .. } => "service_set",
         Command::ServiceScale { .. } => "service_scale",
         Command::ServiceHoursSet { .. } => "service_hours_set",
+        Command::ServiceRentSet { .. } => "service_rent_set",
         Command::ServiceCertificateSet { .. } => "service_certificate_set",
         Command::ServiceRollOut { .. } => "service_roll_out",
         Command::ServiceRollBack { .. } => "service_roll_back",
@@ -588,6 +594,7 @@ impl Subject {
             | Command::ServiceSet { .. }
             | Command::ServiceScale { .. }
             | Command::ServiceHoursSet { .. }
+            | Command::ServiceRentSet { .. }
             | Command::ServiceCertificateSet { .. }
             | Command::ServiceRollOut { .. }
             | Command::ServiceRollBack { .. }

@@ -3,8 +3,8 @@ use std::collections::BTreeMap;
 use api::{
     ApiError, AuditPage, Autostart, BackupPlace, BusyHours, ConsoleLogin, CreateToken, CreatedToken,
     DeletedInstance, DoorPort, DownloadImage, EngineRequest, FoundBackup, ImageDownload, Instance,
-    InstanceSpec, LogLine, Mib, NetworkSpec, PoolToken, PortRequest, PowerAction, Role, ServiceScale,
-    ServiceSpec, SetUpkeep, StackPlan, StackTemplate,
+    InstanceSpec, LogLine, Mib, NetworkSpec, PoolToken, PortRequest, PowerAction, Role, ServiceRent,
+    ServiceScale, ServiceSpec, SetUpkeep, StackPlan, StackTemplate,
 };
 use planner::placing::Preview;
 use serde::{Deserialize, Serialize};
@@ -513,6 +513,15 @@ pub enum Command {
         /// All of them from now on.
         hours: Vec<BusyHours>,
     },
+    /// Says what a service's members cost on rented machines, and may.
+    ServiceRentSet {
+        /// A machine that tells of it.
+        machine: Uuid,
+        /// The service.
+        service: Uuid,
+        /// Null where no machine costs anything.
+        rent: Option<ServiceRent>,
+    },
     /// Has a service's members be something else: they are replaced one after the other.
     ServiceRollOut {
         /// A machine that tells of it.
@@ -846,6 +855,7 @@ pub struct CommandResults {
     service_set: (),
     service_scale: (),
     service_hours_set: (),
+    service_rent_set: (),
     service_certificate_set: (),
     service_roll_out: (),
     service_roll_back: (),

@@ -1,6 +1,6 @@
 use api::{
     ApiError, CarriedPlan, CatalogueImage, HostFacts, HostUsage, Image, ImageDownload, ImageOrigin, Instance,
-    InstanceSpec, Timestamp,
+    InstanceSpec, ServiceChange, Timestamp,
 };
 use planner::placing::PolicyName;
 use serde::{Deserialize, Serialize};
@@ -188,6 +188,8 @@ pub enum ActivityKind {
     InstanceDeleted,
     /// A member of a service has gone, as that does not need it or has another in its place.
     MemberLeft,
+    /// A service is to have another number of members.
+    ServiceScaled,
     /// An instance is on another machine than before.
     InstanceMoved,
     /// The pool has started an instance from its copy, as its machine was lost.
@@ -209,12 +211,16 @@ pub struct ActivityEntry {
     pub kind: ActivityKind,
     /// The machine, as it was called then.
     pub machine: Option<String>,
-    /// The instance, as it was called then.
+    /// The instance or the service, as it was called then.
     pub instance: Option<String>,
     /// The instance's id, while the window can still open it.
     pub instance_id: Option<Uuid>,
     /// Milliseconds that it took, where that is of interest (boot time).
     pub took_ms: Option<u32>,
+    /// From how many members to how many, and why, for a service that was scaled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub change: Option<ServiceChange>,
     /// The error, for failures and refusals.
     pub error: Option<ApiError>,
     /// The id that finds the same request in the agent's log.

@@ -1,4 +1,4 @@
-use api::{ApiError, Timestamp};
+use api::{ApiError, ServiceChange, Timestamp};
 use sqlx::Row as _;
 use sqlx::sqlite::SqliteRow;
 use uuid::Uuid;
@@ -18,12 +18,14 @@ pub struct NewEntry {
     pub kind: ActivityKind,
     /// The machine, as it is called now.
     pub machine: Option<String>,
-    /// The instance, as it is called now.
+    /// The instance or the service, as it is called now.
     pub instance: Option<String>,
     /// The instance's id.
     pub instance_id: Option<Uuid>,
     /// Milliseconds that it took.
     pub took_ms: Option<u32>,
+    /// How a service was scaled.
+    pub change: Option<ServiceChange>,
     /// The error, for failures and refusals.
     pub error: Option<ApiError>,
     /// The id that finds the same request in the agent's log.
@@ -44,9 +46,11 @@ impl History {
             .map(serde_json::to_string)
             .transpose()
             .map_err(encode)?;
+        let change = entry.change.as_ref().map(serde_json::to_string);
+        let change = change.transpose().map_err(encode)?;
         let id: i64 = sqlx::query_scalar(
-            "INSERT INTO activity (at, kind, machine, instance, instance_id, took_ms, error, request_id) \
-             VALUES (?, ?, ?, ?, ?, ?, ?, ?) RETURNING id",
+            "INSERT INTO activity (at, kind, machine, instance, instance_id, took_ms, change, error, request_id) \
+             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?) RETURNING id",
         )
         .bind(entry.at.unix_ms())
         .bind(kind)
@@ -54,6 +58,7 @@ impl History {
         .bind(&entry.instance)
         .bind(entry.instance_id.map(|id| id.to_string()))
         .bind(entry.took_ms)
+        .bind(change)
         .bind(error)
         .bind(&entry.request_id)
         .fetch_one(&self.pool)
@@ -72,6 +77,7 @@ impl History {
             instance: entry.instance,
             instance_id: entry.instance_id,
             took_ms: entry.took_ms,
+            change: entry.change,
             error: entry.error,
             request_id: entry.request_id,
         })
@@ -79,10 +85,12 @@ impl History {
 
     /// The names of all instances that the list tells of.
     pub async fn instance_names(&self) -> Result<Vec<String>, HistoryError> {
-        sqlx::query_scalar("SELECT DISTINCT instance FROM activity WHERE instance IS NOT NULL")
-            .fetch_all(&self.pool)
-            .await
-            .map_err(cannot("read the names of instances"))
+        sqlx::query_scalar(
+            "SELECT DISTINCT instance FROM activity WHERE instance IS NOT NULL AND change IS NULL",
+        )
+        .fetch_all(&self.pool)
+        .await
+        .map_err(cannot("read the names of instances"))
     }
 
     /// At most `limit` lines older than `before` (all where absent), newest first.
@@ -110,6 +118,7 @@ fn entry(row: &SqliteRow) -> Result<ActivityEntry, HistoryError> {
     let at: i64 = row.try_get("at").map_err(read())?;
     let kind: String = row.try_get("kind").map_err(read())?;
     let instance_id: Option<String> = row.try_get("instance_id").map_err(read())?;
+    let change: Option<String> = row.try_get("change").map_err(read())?;
     let error: Option<String> = row.try_get("error").map_err(read())?;
     Ok(ActivityEntry {
         id: u32::try_from(id).map_err(damaged("activity", "id"))?,
@@ -124,6 +133,10 @@ fn entry(row: &SqliteRow) -> Result<ActivityEntry, HistoryError> {
             .transpose()
             .map_err(damaged("activity", "instance_id"))?,
         took_ms: row.try_get("took_ms").map_err(read())?,
+        change: change
+            .map(|change| serde_json::from_str(&change))
+            .transpose()
+            .map_err(damaged("activity", "change"))?,
         error: error
             .map(|error| serde_json::from_str(&error))
             .transpose()

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::names::NamesHad;
 use super::usage::Pasts;
 use super::whereabouts::{LastSeen, Whereabouts};
-use crate::activity::{Observed, observe, observe_deleted, observe_moved};
+use crate::activity::{Observed, observe, observe_deleted, observe_moved, observe_services};
 use crate::contract::{Link, PlacedInstance, PoolChange, PoolMachine, PoolPicture};
 
 /// How many machines and instances that were only measured a change carries at most: about 400 KiB of JSON, which a window reads
@@ -532,9 +532,8 @@ impl LivePicture {
             let before = self.offered.insert(image.name.clone(), image.clone());
             self.offers_news |= before.is_none_or(|before| before != image);
         }
-        self.show_host(id, snapshot.host);
+        let mut observed = self.put_host(id, snapshot.host);
 
-        let mut observed = Vec::new();
         let kept: BTreeSet<Uuid> = snapshot.instances.iter().map(|instance| instance.id).collect();
         let reset: BTreeSet<Uuid> = snapshot
             .instances
@@ -593,10 +592,7 @@ impl LivePicture {
                 }
                 Vec::new()
             }
-            EventBody::HostChanged { host } => {
-                self.show_host(id, host);
-                Vec::new()
-            }
+            EventBody::HostChanged { host } => self.put_host(id, host),
             EventBody::ImagesChanged { images } => {
                 if let Some(seen) = self.seen_mut(id) {
                     seen.machine.images = images;
@@ -621,6 +617,14 @@ impl LivePicture {
             // The client passes over it.
             EventBody::Unknown => Vec::new(),
         }
+    }
+
+    /// [Shows](Self::show_host) it, and answers what there is to tell about its services.
+    fn put_host(&mut self, id: Uuid, host: HostFacts) -> Vec<Observed> {
+        let before = self.machine(id).and_then(|machine| machine.host.as_ref());
+        let observed = before.map(|before| observe_services(&before.services, &host.services));
+        self.show_host(id, host);
+        observed.unwrap_or_default()
     }
 
     /// Shows what a machine says that it is; whether it takes new instances is part of that, where its agent knows.

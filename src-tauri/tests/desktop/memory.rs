@@ -38,6 +38,14 @@ fn entry(number: u32) -> NewEntry {
         instance: None,
         instance_id: Some(Uuid::from_u128(u128::from(number))),
         took_ms: Some(number),
+        change: Some(api::ServiceChange {
+            at: at(0),
+            from: 1,
+            to: number,
+            why: api::ServiceChangeReason::Busy,
+            cpu_percent: Some(80),
+            requests_per_s: None,
+        }),
         error: Some(api::ApiError::new(api::ErrorCode::DiskFull, "full").with("path", "/var")),
         request_id: Some("click-1".into()),
     }

@@ -418,7 +418,7 @@ fn a_reset_is_told_as_one_whether_it_was_watched_or_missed() {
         let seen = picture.apply_snapshot(id, with(&anew), connected(), now());
         observed.extend(seen.expect("shown"));
         let told: Vec<_> = observed.iter().map(|one| (one.kind, one.instance_id)).collect();
-        assert_eq!(told, [(ActivityKind::InstanceReset, anew.id)]);
+        assert_eq!(told, [(ActivityKind::InstanceReset, Some(anew.id))]);
     }
 }
 

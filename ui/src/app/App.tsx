@@ -54,6 +54,8 @@ const MachineDoor = lazy(async () => ({ default: (await import('../features/door
 const BeDoor = lazy(async () => ({ default: (await import('../features/doors/BeDoor')).BeDoor }));
 const OpenToInternet = lazy(async () => ({ default: (await import('../features/doors/OpenToInternet')).OpenToInternet }));
 const ScaleService = lazy(async () => ({ default: (await import('../features/services/ScaleService')).ScaleService }));
+const MakeServiceOfTemplate = lazy(async () => ({ default: (await import('../features/services/MakeService')).MakeServiceOfTemplate }));
+const RentedMachines = lazy(async () => ({ default: (await import('../features/services/RentedMachines')).RentedMachines }));
 const BusyHours = lazy(async () => ({ default: (await import('../features/services/BusyHours')).BusyHours }));
 const Certificate = lazy(async () => ({ default: (await import('../features/services/Certificate')).Certificate }));
 const PoolAddress = lazy(async () => ({ default: (await import('../features/address/PoolAddress')).PoolAddress }));
@@ -255,6 +257,10 @@ function Dialogs() {
       return <ScaleService key={dialog.id} id={dialog.id} />;
     case 'busy_hours':
       return <BusyHours key={dialog.id} id={dialog.id} />;
+    case 'make_service_of':
+      return <MakeServiceOfTemplate template={dialog.template} machine={dialog.machine} />;
+    case 'rented_machines':
+      return <RentedMachines key={dialog.id} id={dialog.id} />;
     case 'pool_address':
       return <SetAddress />;
     case 'end_service':

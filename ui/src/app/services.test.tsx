@@ -1,4 +1,4 @@
-import { screen, waitFor, within } from '@testing-library/react';
+import { fireEvent, screen, waitFor, within } from '@testing-library/react';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import { startWords } from '../i18n';
@@ -62,6 +62,52 @@ it('has more members at certain hours, until somebody takes that back', async ()
   await user.click(await screen.findByLabelText('More members at certain hours'));
   await user.click(screen.getByRole('button', { name: 'Keep it so' }));
   await waitFor(() => expect(asked()).toMatchObject({ args: { hours: [] } }));
+});
+
+it('says what a service costs on rented machines, and takes other prices or none', async () => {
+  const { user, platform, shop } = await serving();
+  expect(shop.getByText('Its members cost 4.50 a month on rented machines, of at most 20.00')).toBeVisible();
+  const open = () => user.click(shop.getByRole('button', { name: 'Rented machines…' }));
+  const asked = () => platform.asked.findLast(({ name }) => name === 'service_rent_set');
+  await open();
+  const most = await screen.findByLabelText('All members together, a month at most');
+  await user.clear(most);
+  await user.click(screen.getByRole('button', { name: 'Keep it so' }));
+  expect(asked()).toBeUndefined();
+  await user.type(most, '9,5{Enter}');
+  await waitFor(() => expect(asked()).toMatchObject({ args: { rent: { prices: { cellar: 450 }, cost_max: 950 } } }));
+  await open();
+  await user.clear(await screen.findByLabelText('One member at cellar, a month'));
+  await user.click(screen.getByRole('button', { name: 'Keep it so' }));
+  await waitFor(() => expect(asked()).toMatchObject({ args: { rent: null } }));
+});
+
+it('has as many members as somebody drags its number to, once that is let go', async () => {
+  const { platform } = await serving();
+  const queue = screen.getByText('queue', { selector: 'b' }).closest('li');
+  if (!queue) throw new Error('there is no other service');
+  const slider = within(queue).getByRole('slider');
+  const asked = () => platform.asked.filter(({ name }) => name === 'service_scale');
+  fireEvent.input(slider, { target: { value: '5' } });
+  expect(within(queue).getByText('5')).toBeVisible();
+  expect(asked()).toEqual([]);
+  fireEvent.change(slider);
+  expect(asked()).toMatchObject([{ args: { scale: { members_min: 5, members_max: 5 } } }]);
+});
+
+it('makes a service of a template, whose members are asked for a page that somebody names', async () => {
+  const { user, platform } = await serving();
+  await waitFor(() => expect(session.templates.getState().templates).not.toEqual([]));
+  const [template] = session.templates.getState().templates;
+  if (!template) throw new Error('there is no template');
+  session.view.getState().openDialog({ kind: 'make_service_of', template, machine: session.pool.getState().pool.order[0] ?? '' });
+  const page = await screen.findByLabelText('The page that each member is asked for');
+  await user.type(page, 'are you well');
+  expect(page).toBeInvalid();
+  await user.clear(page);
+  await user.type(page, '/health{Enter}');
+  const spec = { name: template.name_prefix, check_path: '/health', member: { image: template.spec.image } };
+  await waitFor(() => expect(platform.asked.find(({ name }) => name === 'service_set')).toMatchObject({ args: { spec } }));
 });
 
 it('says what a service has to do, and has one grow with its requests', async () => {

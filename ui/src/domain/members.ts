@@ -53,6 +53,7 @@ export function troubleText(pool: Pick<Pool, 'machines'>, problem: ApiError, mac
   if (code === 'port_taken') return words.t('services.port_taken', { machine });
   // What stands in HAProxy's way is told as it is: most often its package is missing.
   if (code === 'internal') return words.t('services.balancer', { machine, why: problem.message });
+  if (details['why'] === 'rent') return words.t('services.rent.spent');
   if (details['name'] !== undefined) {
     const name = String(details['name']);
     if (details['why'] === 'member_at_rest') return words.t('stacks.problem.at_rest', { name });

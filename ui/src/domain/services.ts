@@ -1,4 +1,5 @@
 import type { Image, PoolMachine, PoolUpkeep, ServiceChange, ServiceScale, ServiceState, Template } from '../api/generated/contract';
+import type { Words } from '../i18n/useWords';
 import type { Pool } from './pool';
 
 /** How many members a service has. */
@@ -62,6 +63,14 @@ export function changesOf(pool: Pick<Pool, 'machines'>, id: string): readonly Se
   );
   const all = [...new Map(told.map((change) => [change.at, change])).values()];
   return all.sort((one, other) => Date.parse(other.at) - Date.parse(one.at)).slice(0, 3);
+}
+
+/** Why a service got another number of members, with what was measured then, behind `lead`: the time, or its name. */
+export function changeText(lead: string, { from, to, why, cpu_percent: cpu, requests_per_s: requests }: ServiceChange, words: Words): string {
+  const reason = words.t(`services.why.${why}`, {
+    load: requests === undefined ? words.t('services.load.cpu', { percent: cpu ?? 0 }) : words.t('services.load.requests', { rate: requests }),
+  });
+  return words.t('services.change', { at: lead, from, count: to, reason });
 }
 
 /** After how long one that may sleep does so, in seconds. */

@@ -34,12 +34,16 @@ export type OpenDialog =
   | { readonly kind: 'begin_failover' }
   | { readonly kind: 'end_failover' }
   | { readonly kind: 'make_service'; readonly id: string }
+  /** The same of a template. */
+  | { readonly kind: 'make_service_of'; readonly template: Template; readonly machine: string }
   /** A machine is to be a door to the Internet. */
   | { readonly kind: 'be_door'; readonly machine: string }
   /** An instance or a service is to be reached through one. */
   | { readonly kind: 'open_to_internet'; readonly id: string }
   /** A service is to have more members at certain hours. */
   | { readonly kind: 'busy_hours'; readonly id: string }
+  /** It is to be said what a service's members cost on rented machines. */
+  | { readonly kind: 'rented_machines'; readonly id: string }
   /** It is to be said how many members a service has. */
   | { readonly kind: 'scale_service'; readonly id: string }
   /** A service is to speak TLS. */

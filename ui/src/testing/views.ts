@@ -370,6 +370,10 @@ export const VIEWS: Readonly<Record<string, View>> = {
     scene: 'serving',
     open: ({ session }) => dialog(session, { kind: 'busy_hours', id: servicesOf(session.pool.getState().pool)[0]?.service.id ?? '' }),
   },
+  'rented machines of a service': {
+    scene: 'serving',
+    open: ({ session }) => dialog(session, { kind: 'rented_machines', id: servicesOf(session.pool.getState().pool)[1]?.service.id ?? '' }),
+  },
   'members of a service': {
     scene: 'serving',
     open: ({ session }) => dialog(session, { kind: 'scale_service', id: servicesOf(session.pool.getState().pool)[0]?.service.id ?? '' }),

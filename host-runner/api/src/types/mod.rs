@@ -78,10 +78,10 @@ pub use pool::{
     STORE_MACHINES_MAX, STORE_MACHINES_MIN, SetUpkeep,
 };
 pub use service::{
-    BUSY_HOURS_MAX, BusyHours, SERVICE_CPU_PERCENT, SERVICE_MEMBERS, SERVICE_REQUESTS_PER_S,
-    SERVICE_SLEEPS_AFTER_S, SERVICE_SLEEPS_AFTER_S_DEFAULT, SERVICES_MAX, Service, ServiceChange,
-    ServiceChangeReason, ServiceMember, ServiceRevision, ServiceScale, ServiceSites, ServiceSpec,
-    ServiceState, SetService,
+    BUSY_HOURS_MAX, BusyHours, RENTED_SITES_MAX, SERVICE_CPU_PERCENT, SERVICE_MEMBERS,
+    SERVICE_REQUESTS_PER_S, SERVICE_SLEEPS_AFTER_S, SERVICE_SLEEPS_AFTER_S_DEFAULT, SERVICES_MAX, Service,
+    ServiceChange, ServiceChangeReason, ServiceMember, ServiceRent, ServiceRevision, ServiceScale,
+    ServiceSites, ServiceSpec, ServiceState, SetService,
 };
 pub use stack::{
     PlannedMember, ROLE_SECRETS_MAX, Role, RoleState, RoleTemplate, STACK_ROLES_MAX, STACK_TEMPLATE_VERSION,

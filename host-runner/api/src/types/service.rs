@@ -1,3 +1,5 @@
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 use utoipa::ToSchema;
@@ -13,6 +15,8 @@ pub const SERVICES_MAX: usize = 100;
 pub const SERVICE_MEMBERS: Bounds = Bounds { min: 1, max: 50 };
 /// The most busy hours that a service has.
 pub const BUSY_HOURS_MAX: usize = 24;
+/// The most sites that have a price for one service.
+pub const RENTED_SITES_MAX: usize = 4;
 /// From how busy its members' processors are on it grows, in percent.
 pub const SERVICE_CPU_PERCENT: Bounds = Bounds { min: 10, max: 95 };
 /// After how many seconds without a request a service sleeps that may.
@@ -69,6 +73,10 @@ pub struct ServiceSpec {
     #[ts(as = "Option<ServiceSites>", optional)]
     #[schema(required = false)]
     pub sites: ServiceSites,
+    /// What its members cost on rented machines, and may; absent where no machine costs anything.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub rent: Option<ServiceRent>,
     /// How many members there are.
     pub scale: ServiceScale,
     /// When there are more members than that.
@@ -95,6 +103,7 @@ impl ServiceSpec {
             sticky: false,
             certificate: None,
             sites: ServiceSites::default(),
+            rent: None,
             scale,
             hours: Vec::new(),
             member,
@@ -104,6 +113,16 @@ impl ServiceSpec {
     /// Whether what it serves is HTTP.
     pub fn is_http(&self) -> bool {
         self.check_path.is_some() && self.check_port.is_none()
+    }
+
+    /// What one member costs on a machine at this site, or at none.
+    pub fn price_at(&self, site: Option<&str>) -> u32 {
+        let price = self
+            .rent
+            .as_ref()
+            .zip(site)
+            .and_then(|(rent, site)| rent.prices.get(site));
+        price.copied().unwrap_or(0)
     }
 
     /// What its member with this number is called, from 1.
@@ -128,6 +147,17 @@ impl ServiceSites {
     fn is_indifferent(&self) -> bool {
         *self == Self::default()
     }
+}
+
+/// What may run on rented machines. Each new member goes where it costs least, and none is made that would cost too much.
+///
+/// Amounts are for a month, in hundredths of any one currency.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+pub struct ServiceRent {
+    /// What one member costs at each site whose machines are rented, by the site's name. Elsewhere it costs nothing.
+    pub prices: BTreeMap<String, u32>,
+    /// What all members may cost together; with 0 none runs at those sites.
+    pub cost_max: u32,
 }
 
 /// Hours at which a service has more members than usual.
@@ -327,6 +357,10 @@ pub struct ServiceState {
     #[ts(as = "Option<Vec<BusyHours>>", optional)]
     #[schema(required = false)]
     pub hours: Vec<BusyHours>,
+    /// What its members cost on rented machines, and may.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub rent: Option<ServiceRent>,
     /// Those that there are.
     pub members: Vec<ServiceMember>,
     /// How many requests wait on this machine until a member has started.
@@ -377,6 +411,11 @@ pub struct ServiceMember {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub response_ms: Option<u32>,
+    /// What it costs a month where it is, by its service's `rent`.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    #[ts(as = "Option<u32>", optional)]
+    #[schema(required = false)]
+    pub cost: u32,
     /// Whether it is of an earlier revision. It is going to be replaced then, unless it keeps data.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[ts(as = "Option<bool>", optional)]

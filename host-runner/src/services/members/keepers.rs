@@ -54,13 +54,14 @@ impl Services {
                     return;
                 }
                 let name = service.spec.member_name(number);
-                let refusal = self.add(service, name, members, snapshots, minded, now).await.err();
-                match &refusal {
-                    None => {
+                let added = self.add(service, name, members, snapshots, minded, now).await;
+                match &added {
+                    Ok(None) => {}
+                    Ok(Some(_)) => {
                         minded.memories.remove(&service.id);
                         self.note_made(service, number);
                     }
-                    Some(error) => {
+                    Err(error) => {
                         tracing::warn!(service = service.spec.name, %error, "it lacks a member");
                         minded.memories.entry(service.id).or_default().failed(now);
                         if is_about_room(error) {
@@ -68,7 +69,7 @@ impl Services {
                         }
                     }
                 }
-                refusal
+                added.err()
             }
         };
         self.note_problem(service, problem);

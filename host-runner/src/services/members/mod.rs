@@ -26,7 +26,7 @@ use super::state::is_silent;
 use crate::instance_error::InstanceError;
 use crate::instances::OnlyIf;
 use crate::ledger::{Login, Record, now};
-use crate::pool_view::Placer;
+use crate::pool_view::{Placer, site};
 use crate::registry::Records;
 use crate::sleepers;
 
@@ -39,7 +39,7 @@ const DRAIN: Duration = Duration::from_secs(10);
 const GOES_WITHIN: Duration = Duration::from_secs(60);
 /// How old a member is at least, in milliseconds, that is removed as nobody knows its service.
 const ORPHAN_MS: i64 = 120_000;
-/// How long it waits for others after somebody has asked for a service that sleeps.
+/// How long it is at least from one look to the next, however many ask for a service that sleeps.
 const TOGETHER: Duration = Duration::from_millis(200);
 /// How often it is noted how many members services need.
 const NOTED_EVERY: Duration = Duration::from_secs(60);
@@ -47,6 +47,8 @@ const NOTED_EVERY: Duration = Duration::from_secs(60);
 const CHANGES_MAX: usize = 5;
 /// How long a machine is asked for no more members that has refused one.
 const REFUSED_FOR: Duration = Duration::from_secs(300);
+/// How long a machine may take to wake up, before a member goes to a rented one after all.
+const WAKES_WITHIN: Duration = Duration::from_secs(120);
 
 /// What is remembered from one look to the next.
 #[derive(Debug)]
@@ -58,6 +60,8 @@ struct Minded {
     going: BTreeMap<Uuid, Duration>,
     /// The machines that have refused a member, and when.
     refused: BTreeMap<Uuid, Duration>,
+    /// Since when a member waits for a machine to wake up.
+    called_at: Option<Duration>,
     foresight: Foresight,
     /// When it was noted last what services need.
     noted: Option<Duration>,
@@ -72,11 +76,13 @@ impl Services {
             memories: BTreeMap::new(),
             going: BTreeMap::new(),
             refused: BTreeMap::new(),
+            called_at: None,
             foresight: Foresight::open(&self.state_dir),
             noted: None,
         };
+        let mut bell = self.waiting_rooms.bell();
         loop {
-            let all = self.book.list();
+            let (all, together) = (self.book.list(), tokio::time::sleep(TOGETHER));
             let is_due = all.iter().any(|service| !service.ended) || looks % LOOKS_AFTER_ALL == 0;
             if is_due && !all.is_empty() {
                 tokio::select! {
@@ -91,8 +97,7 @@ impl Services {
             tokio::select! {
                 () = cancel.cancelled() => return,
                 _ = changes.changed() => looks = 0,
-                // Many may come at once.
-                () = self.waiting_rooms.rang() => tokio::time::sleep(TOGETHER).await,
+                Ok(()) = bell.changed() => together.await,
                 () = tokio::time::sleep(LOOK) => {}
             }
         }
@@ -135,6 +140,7 @@ impl Services {
             .filter(|member| member.answers)
             .map(|member| member.instance)
             .collect();
+        minded.called_at = minded.called_at.filter(|_| sleepers::is_one_called(&self.facts));
         minded.going.retain(|_, at| now.saturating_sub(*at) < GOES_WITHIN);
         minded
             .refused
@@ -175,7 +181,9 @@ impl Services {
         now: Duration,
     ) {
         let memory = minded.memories.entry(service.id).or_default();
-        let demand = demand(service, snapshots, &mut minded.foresight);
+        let mut demand = demand(service, members, snapshots, &mut minded.foresight);
+        // Who has come just now is in no snapshot yet.
+        demand.waiting = demand.waiting.max(self.waiting_rooms.waiting(service.id));
         let act = next(&demand, members, memory, now);
         if let Some(change) = memory.take_change() {
             self.note_change(service, change);
@@ -297,7 +305,7 @@ impl Services {
         minded.going.insert(member.id, now);
     }
 
-    /// Starts one more member, where the planner would have it.
+    /// Starts one more member, where the planner would have it; none while a machine wakes up that may take it for nothing.
     async fn add(
         &self,
         service: &Service,
@@ -306,7 +314,7 @@ impl Services {
         snapshots: &[Snapshot],
         minded: &mut Minded,
         now: Duration,
-    ) -> Result<(), ApiError> {
+    ) -> Result<Option<Uuid>, ApiError> {
         let siblings: Vec<Uuid> = siblings.iter().map(|member| member.id).collect();
         let (id, mut spec) = (Uuid::now_v7(), member_spec(service, name));
         tell(&mut spec, service, &self.list());
@@ -319,6 +327,10 @@ impl Services {
             &siblings,
             "another member",
         )?;
+        let there = snapshots.iter().find(|said| said.host.id == machine);
+        if service.spec.price_at(there.and_then(site)) > 0 && self.waits_for_sleeper(minded, now).await {
+            return Ok(None);
+        }
         let member = CreateInstance {
             generation: 1,
             spec,
@@ -339,7 +351,16 @@ impl Services {
         if added.is_err() {
             minded.refused.insert(machine, now);
         }
-        added
+        added.map(|()| Some(id))
+    }
+
+    /// Wakes a machine before anything is rented. Returns whether one is about to be there.
+    async fn waits_for_sleeper(&self, minded: &mut Minded, now: Duration) -> bool {
+        let is_called = sleepers::call_one(&self.facts).await;
+        minded.called_at = is_called.then(|| minded.called_at.unwrap_or(now));
+        minded
+            .called_at
+            .is_some_and(|at| now.saturating_sub(at) < WAKES_WITHIN)
     }
 
     /// Starts a member on this machine.
@@ -367,17 +388,23 @@ impl Services {
 
     /// Removes a member from this machine, once it has ended what it has begun. None there is as good.
     pub async fn remove_member(&self, id: Uuid) {
-        let is_member = self.instances.registry.get(id).await;
-        let is_member =
-            is_member.is_some_and(|record| record.spec.placement.service.is_some() && !record.live.leaves);
-        if !is_member {
+        let held = self.instances.registry.get(id).await;
+        let Some(member) =
+            held.filter(|record| record.spec.placement.service.is_some() && !record.live.leaves)
+        else {
             return;
-        }
+        };
+        // One that does not run has begun nothing, and the next one waits for its place.
+        let drain = if member.to_api().state == RunState::Running {
+            DRAIN
+        } else {
+            Duration::ZERO
+        };
         let leaves = |record: &mut Record| record.live.leaves = true;
         self.instances.registry.note(id, leaves).await;
         let instances = Arc::clone(&self.instances);
         tokio::spawn(async move {
-            tokio::time::sleep(DRAIN).await;
+            tokio::time::sleep(drain).await;
             match instances.delete(id).await {
                 Ok(_) | Err(InstanceError::NotFound { .. }) => {}
                 Err(error) => {
@@ -455,7 +482,12 @@ fn is_about_room(error: &ApiError) -> bool {
 }
 
 /// What is asked of a service now: by its spec, by the clock, by what was usual on other days, and by those who wait.
-fn demand(service: &Service, snapshots: &[Snapshot], foresight: &mut Foresight) -> Demand {
+fn demand(
+    service: &Service,
+    members: &[Member],
+    snapshots: &[Snapshot],
+    foresight: &mut Foresight,
+) -> Demand {
     let now = jiff::Timestamp::now();
     let (mut scale, is_busy_hour) = scale_at(&service.spec, now);
     let mut least = if is_busy_hour {
@@ -474,10 +506,14 @@ fn demand(service: &Service, snapshots: &[Snapshot], foresight: &mut Foresight) 
         .filter(|told| told.id == service.id)
         .map(|told| told.waiting)
         .sum();
+    let own = instances(snapshots).filter(|instance| instance.spec.placement.service == Some(service.id));
+    let is_member = |id: Uuid| members.iter().any(|member| member.id == id);
     Demand {
+        going: own.filter(|instance| !is_member(instance.id)).count(),
         scale,
         least,
         waiting,
+        cost_max: service.spec.rent.as_ref().map(|rent| rent.cost_max),
     }
 }
 
@@ -504,14 +540,15 @@ fn note_needs(foresight: &mut Foresight, all: &[Service], snapshots: &[Snapshot]
 fn seen(service: &Service, snapshots: &[Snapshot], answering: &BTreeSet<Uuid>) -> Vec<Member> {
     let all = snapshots
         .iter()
-        .flat_map(|said| said.instances.iter().map(|instance| (said.host.id, instance)));
+        .flat_map(|said| said.instances.iter().map(move |instance| (said, instance)));
     let members = all.filter(|(_, instance)| {
         instance.spec.placement.service == Some(service.id) && instance.state != RunState::Deleting
     });
     members
-        .map(|(machine, instance)| Member {
+        .map(|(said, instance)| Member {
             id: instance.id,
-            machine,
+            machine: said.host.id,
+            cost: service.spec.price_at(site(said)),
             created_at: instance.created_at,
             down: match instance.state {
                 RunState::Failed => Some(Down::Failed),

@@ -120,6 +120,7 @@ mod tests {
         assert_eq!(awaited(&all[0], &all, &[]), [""; 0]);
         assert_eq!(awaited(&all[1], &all, &[]), ["etcd"]);
         let member = |answers| ServiceMember {
+            cost: 0,
             instance: Uuid::now_v7(),
             name: String::new(),
             machine: Uuid::nil(),

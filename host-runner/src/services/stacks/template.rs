@@ -99,6 +99,7 @@ pub fn spec(
         keeps_data: role.keeps_data,
         certificate: held.and_then(|held| held.certificate.clone()),
         sites: held.map(|held| held.sites).unwrap_or_default(),
+        rent: held.and_then(|held| held.rent.clone()),
         role: Some(Role {
             stack: stack.to_owned(),
             name: role.name.clone(),

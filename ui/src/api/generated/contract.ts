@@ -22,7 +22,7 @@ kind: ActivityKind,
  */
 machine: string | null, 
 /**
- * The instance, as it was called then.
+ * The instance or the service, as it was called then.
  */
 instance: string | null, 
 /**
@@ -33,6 +33,10 @@ instance_id: string | null,
  * Milliseconds that it took, where that is of interest (boot time).
  */
 took_ms: number | null, 
+/**
+ * From how many members to how many, and why, for a service that was scaled.
+ */
+change?: ServiceChange, 
 /**
  * The error, for failures and refusals.
  */
@@ -45,7 +49,7 @@ request_id: string | null, };
 /**
  * What an entry of the activity list is about.
  */
-export type ActivityKind = "machine_added" | "machine_removed" | "machine_connected" | "machine_unreachable" | "machine_restarts" | "machine_asleep" | "instance_created" | "instance_started" | "instance_ready" | "instance_stopped" | "instance_failed" | "instance_reset" | "instance_deleted" | "member_left" | "instance_moved" | "instance_recovered" | "snapshot_taken" | "command_refused";
+export type ActivityKind = "machine_added" | "machine_removed" | "machine_connected" | "machine_unreachable" | "machine_restarts" | "machine_asleep" | "instance_created" | "instance_started" | "instance_ready" | "instance_stopped" | "instance_failed" | "instance_reset" | "instance_deleted" | "member_left" | "service_scaled" | "instance_moved" | "instance_recovered" | "snapshot_taken" | "command_refused";
 
 /**
  * A page of the activity list.
@@ -1000,7 +1004,19 @@ service: string,
 /**
  * All of them from now on.
  */
-hours: Array<BusyHours>, } } | { "name": "service_roll_out", "args": { 
+hours: Array<BusyHours>, } } | { "name": "service_rent_set", "args": { 
+/**
+ * A machine that tells of it.
+ */
+machine: string, 
+/**
+ * The service.
+ */
+service: string, 
+/**
+ * Null where no machine costs anything.
+ */
+rent: ServiceRent | null, } } | { "name": "service_roll_out", "args": { 
 /**
  * A machine that tells of it.
  */
@@ -1318,7 +1334,7 @@ instance_act: Instance | null, instance_change: Instance, image_download: ImageD
 /**
  * `null` where its image has users of its own, and before its first start.
  */
-console_login_get: ConsoleLogin | null, machine_add: AddMachineOutcome, machine_remove: null, machine_storage: string | null, machine_backups: BackupStanding, backups_find: Array<FoundBackup>, machine_drain_set: PoolMachine, machine_reconnect: LoginQuestions | null, login_answer: AddMachineOutcome | null, machine_install: AddMachineOutcome | null, machine_install_cancel: boolean, machine_upgrade: AddMachineOutcome | null, machine_leave: LeaveOutcome, machine_site_set: null, machine_audit: AuditPage, machine_switch: null, machine_wake: null, machines_link: Array<MachineOutcome>, machine_unlink: null, service_set: null, service_scale: null, service_hours_set: null, service_certificate_set: null, service_roll_out: null, service_roll_back: null, service_end: null, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_secrets: Array<Role>, stack_end: null, door_open: null, door_ports_set: null, door_close: null, failover_begin: null, failover_end: null, upkeep_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, plan_apply: string, moves_apply: string, plan_steer: null, instance_travel: Instance, copy_start: null, machine_log: Array<LogLine>, notifications_set: Array<MachineOutcome>, notifications_test: Array<MachineOutcome>, machine_suggest: Array<MachineSuggestion>, port_open: OpenPort, deleted_list: Array<KeptInstance>, instance_snapshot: Instance, file_send: FileSending, file_send_cancel: boolean, deleted_restore: Instance, deleted_remove: null, activity_list: ActivityPage, plan_make: MadePlan, plan_check: PlanStanding, recovery_check: FailureCheck, inventory_save: SavedFile, settings_set: Settings, versions_look: Published, machine_chart: string, };
+console_login_get: ConsoleLogin | null, machine_add: AddMachineOutcome, machine_remove: null, machine_storage: string | null, machine_backups: BackupStanding, backups_find: Array<FoundBackup>, machine_drain_set: PoolMachine, machine_reconnect: LoginQuestions | null, login_answer: AddMachineOutcome | null, machine_install: AddMachineOutcome | null, machine_install_cancel: boolean, machine_upgrade: AddMachineOutcome | null, machine_leave: LeaveOutcome, machine_site_set: null, machine_audit: AuditPage, machine_switch: null, machine_wake: null, machines_link: Array<MachineOutcome>, machine_unlink: null, service_set: null, service_scale: null, service_hours_set: null, service_rent_set: null, service_certificate_set: null, service_roll_out: null, service_roll_back: null, service_end: null, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_secrets: Array<Role>, stack_end: null, door_open: null, door_ports_set: null, door_close: null, failover_begin: null, failover_end: null, upkeep_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, plan_apply: string, moves_apply: string, plan_steer: null, instance_travel: Instance, copy_start: null, machine_log: Array<LogLine>, notifications_set: Array<MachineOutcome>, notifications_test: Array<MachineOutcome>, machine_suggest: Array<MachineSuggestion>, port_open: OpenPort, deleted_list: Array<KeptInstance>, instance_snapshot: Instance, file_send: FileSending, file_send_cancel: boolean, deleted_restore: Instance, deleted_remove: null, activity_list: ActivityPage, plan_make: MadePlan, plan_check: PlanStanding, recovery_check: FailureCheck, inventory_save: SavedFile, settings_set: Settings, versions_look: Published, machine_chart: string, };
 
 /**
  * What a guest was at when a snapshot of its disks was taken.
@@ -4529,9 +4545,28 @@ requests_per_min?: number,
  */
 response_ms?: number, 
 /**
+ * What it costs a month where it is, by its service's `rent`.
+ */
+cost?: number, 
+/**
  * Whether it is of an earlier revision. It is going to be replaced then, unless it keeps data.
  */
 outdated?: boolean, };
+
+/**
+ * What may run on rented machines. Each new member goes where it costs least, and none is made that would cost too much.
+ *
+ * Amounts are for a month, in hundredths of any one currency.
+ */
+export type ServiceRent = { 
+/**
+ * What one member costs at each site whose machines are rented, by the site's name. Elsewhere it costs nothing.
+ */
+prices: { [key in string]: number }, 
+/**
+ * What all members may cost together; with 0 none runs at those sites.
+ */
+cost_max: number, };
 
 /**
  * How many members a service has. Body of `PATCH /v1/services/{id}`.
@@ -4623,6 +4658,10 @@ certificate?: string,
  */
 sites?: ServiceSites, 
 /**
+ * What its members cost on rented machines, and may; absent where no machine costs anything.
+ */
+rent?: ServiceRent, 
+/**
  * How many members there are.
  */
 scale: ServiceScale, 
@@ -4675,6 +4714,10 @@ scale: ServiceScale,
  * When there are more.
  */
 hours?: Array<BusyHours>, 
+/**
+ * What its members cost on rented machines, and may.
+ */
+rent?: ServiceRent, 
 /**
  * Those that there are.
  */

@@ -5,6 +5,7 @@ import { errorWords } from '../../domain/errors';
 import { formatClock, formatDuration, formatMoment } from '../../domain/format';
 import { calledNamer, ownNameIn } from '../../domain/naming';
 import { calledNow } from '../../domain/pool';
+import { changeText } from '../../domain/services';
 import { entryText, placeOnLine, weightOf } from '../../domain/timeline';
 import { useWords } from '../../i18n/useWords';
 import { Button, IconButton } from '../../primitives/Button';
@@ -74,6 +75,7 @@ function useWhat(): (entry: ActivityEntry) => string {
     };
     return (entry) => {
       const { instance, instance_id: id } = entry;
+      if (entry.change && instance !== null) return changeText(instance, entry.change, words);
       const called = instance === null || id === null ? instance : calledNow(session.pool.getState().pool, id, instance);
       return words.say(entryText({ ...entry, instance: called }, names));
     };

@@ -1,6 +1,6 @@
 import { useState } from 'react';
 
-import type { Instance, InstanceSpec, PoolMachine } from '../../api/generated/contract';
+import type { InstanceSpec, PoolMachine, Template } from '../../api/generated/contract';
 import { isInstanceName } from '../../domain/naming';
 import { findInstance } from '../../domain/pool';
 import { SERVICE_CPU_PERCENT, SERVICE_MEMBERS, SERVICE_REQUESTS_PER_S, sitesOf, wholeNumber } from '../../domain/services';
@@ -11,6 +11,8 @@ import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
 
 const PORT_MAX = 65_535;
+/** What members can be asked for. */
+const CHECK_PATH = /^\/(?:(?!["'\\#`$])[!-~]){0,199}$/;
 
 /** What a member is that is like an instance: neither its ports nor its place are for two. */
 function memberLike(spec: InstanceSpec): InstanceSpec {
@@ -25,19 +27,25 @@ export function MakeService({ id }: { id: string }) {
   const session = useSession();
   const machine = session.pool((state) => findInstance(state.pool, id)?.machine);
   const instance = session.pool((state) => findInstance(state.pool, id)?.instance);
-  return machine && instance ? <Form machine={machine} instance={instance} /> : null;
+  return machine && instance ? <Form machine={machine} spec={instance.spec} isInstance /> : null;
 }
 
-function Form({ machine, instance }: { machine: PoolMachine; instance: Instance }) {
+/** A service whose members are what a template says. `machine` is told of it first. */
+export function MakeServiceOfTemplate({ template, machine: id }: { template: Template; machine: string }) {
+  const machine = useSession().pool((state) => state.pool.machines.get(id));
+  return machine ? <Form machine={machine} spec={{ ...template.spec, name: template.name_prefix }} isInstance={false} /> : null;
+}
+
+function Form({ machine, spec, isInstance }: { machine: PoolMachine; spec: InstanceSpec; isInstance: boolean }) {
   const session = useSession();
   const words = useWords();
-  const { spec } = instance;
   const guestPort = spec.ports.find(({ guest }) => guest !== 22)?.guest ?? 80;
   const [name, setName] = useState(spec.name.replace(/-\d+$/, ''));
   const [members, setMembers] = useState('2');
   const [port, setPort] = useState(String(guestPort < 1024 ? 8000 + guestPort : guestPort));
   const [memberPort, setMemberPort] = useState(String(guestPort));
   const [isWeb, setWeb] = useState(true);
+  const [checkPath, setCheckPath] = useState('/');
   const [scales, setScales] = useState(false);
   const [requests, setRequests] = useState('');
   const [isSticky, setSticky] = useState(false);
@@ -62,7 +70,7 @@ function Form({ machine, instance }: { machine: PoolMachine; instance: Instance 
           name,
           port: outer,
           member_port: inner,
-          ...(isWeb && { check_path: '/' }),
+          ...(isWeb && { check_path: checkPath.trim() }),
           ...(isSticky && { sticky: true }),
           ...(bySite && { sites: { spread: true, nearest_first: !sleeps } }),
           scale: {
@@ -84,20 +92,21 @@ function Form({ machine, instance }: { machine: PoolMachine; instance: Instance 
   };
   const [outer, inner] = ports;
   const misnamed = isInstanceName(name) ? undefined : words.t('error.invalid_name.remedy');
-  const isWhole = misnamed === undefined && count !== undefined && outer !== undefined && inner !== undefined && isNumber && !isBusy;
+  const noPath = isWeb && !CHECK_PATH.test(checkPath.trim()) ? words.t('services.check.bad') : undefined;
+  const isWhole = misnamed === undefined && noPath === undefined && count !== undefined && outer !== undefined && inner !== undefined && isNumber && !isBusy;
   return (
     <FormDialog
       title={words.t('services.ask', { name: spec.name })}
-      line={words.row(words.t('services.ask.line'), words.t('services.ask.stays', { name: spec.name }))}
+      line={isInstance ? words.row(words.t('services.ask.line'), words.t('services.ask.stays', { name: spec.name })) : words.t('services.ask.line')}
       closeLabel={words.t('dialog.close')}
       cancel={words.t('dialog.cancel')}
-      submit={{ label: words.t('services.yes'), why: isWhole ? undefined : (misnamed ?? wrong(count, SERVICE_MEMBERS.max) ?? wrong(outer ?? inner, PORT_MAX) ?? wrong(each, SERVICE_REQUESTS_PER_S.max)) }}
+      submit={{ label: words.t('services.yes'), why: isWhole ? undefined : (misnamed ?? noPath ?? wrong(count, SERVICE_MEMBERS.max) ?? wrong(outer ?? inner, PORT_MAX) ?? wrong(each, SERVICE_REQUESTS_PER_S.max)) }}
       onClose={close}
       onSubmit={() => {
         if (isWhole) void submit(count, outer, inner);
       }}
     >
-      {spec.disks.length > 0 && <p>{words.t('services.ask.disk', { image: spec.image })}</p>}
+      {isInstance && spec.disks.length > 0 && <p>{words.t('services.ask.disk', { image: spec.image })}</p>}
       <Field label={words.t('services.name')} value={name} onValue={setName} problem={misnamed} />
       <Field
         label={words.t('services.members')}
@@ -110,6 +119,7 @@ function Form({ machine, instance }: { machine: PoolMachine; instance: Instance 
       <Field label={words.t('services.port')} value={port} onValue={setPort} inputMode="numeric" problem={wrong(outer, PORT_MAX)} />
       <Field label={words.t('services.member_port')} value={memberPort} onValue={setMemberPort} inputMode="numeric" problem={wrong(inner, PORT_MAX)} />
       <Check label={words.t('services.web')} checked={isWeb} onCheck={setWeb} hint={words.t('services.web.hint')} />
+      {isWeb && <Field label={words.t('services.check')} value={checkPath} onValue={setCheckPath} problem={noPath} />}
       <Check label={words.t('services.sticky')} checked={isSticky} onCheck={setSticky} hint={words.t('services.sticky.hint')} />
       {hasSites && (
         <Check label={words.t('services.sites')} checked={bySite} onCheck={setBySite} hint={sleeps ? undefined : words.t('services.sites.hint')} />

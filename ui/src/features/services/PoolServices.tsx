@@ -1,16 +1,16 @@
 import type { ReactNode } from 'react';
 
-import type { ServiceChange } from '../../api/generated/contract';
 import { formatClock, formatDuration, formatRate } from '../../domain/format';
 import { canSleep } from '../../domain/members';
-import { changesOf, isAsleep, loadOfService, type Served, servicesOf, sleepsAfterS } from '../../domain/services';
+import { changesOf, changeText, isAsleep, loadOfService, type Served, servicesOf, sleepsAfterS } from '../../domain/services';
 import { stacksOf } from '../../domain/stacks';
-import { useWords, type Words } from '../../i18n/useWords';
+import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
 import { Actions, Section } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
-import { Members, Reach, rescale, Resize, Troubles } from './parts';
+import { MemberCount } from './MemberCount';
+import { Members, Reach, RentButton, RentLine, rescale, Resize, Troubles } from './parts';
 import styles from './Services.module.css';
 import { StackCard } from './StackCard';
 
@@ -48,14 +48,6 @@ export function PoolServices({ internet }: { internet: (service: string) => Reac
       )}
     </div>
   );
-}
-
-/** When and why a service got another number of members, with what was measured then. */
-function changeWords({ at, from, to, why, cpu_percent: cpu, requests_per_s: requests }: ServiceChange, words: Words): string {
-  const reason = words.t(`services.why.${why}`, {
-    load: requests === undefined ? words.t('services.load.cpu', { percent: cpu ?? 0 }) : words.t('services.load.requests', { rate: requests }),
-  });
-  return words.t('services.change', { at: formatClock(new Date(at), words.locale), from, count: to, reason });
 }
 
 function Service({ served, internet }: { served: Served; internet: ReactNode }) {
@@ -99,13 +91,15 @@ function Service({ served, internet }: { served: Served; internet: ReactNode }) 
       {min === 0 && !isAsleep(service) && <p>{words.t('services.sleeps.now', { time: formatDuration(sleepsAfterS(scale) * 1000, words.locale) })}</p>}
       {changesOf(pool, id).map((one) => (
         <p key={one.at} className={styles.change}>
-          {changeWords(one, words)}
+          {changeText(formatClock(new Date(one.at), words.locale), one, words)}
         </p>
       ))}
       {(service.hours ?? []).map(({ days, from, until, members_min: count }) => (
         <p key={`${from}-${until}`}>{words.t(days.length === 5 ? 'services.hours.workdays' : 'services.hours.daily', { from, until, count })}</p>
       ))}
+      <RentLine served={served} />
       <Troubles served={served} />
+      {!isScaled && !keepsData && <MemberCount served={served} />}
       <Actions>
         {!isScaled && <Resize served={served} />}
         {canSleep(service) && (
@@ -119,6 +113,7 @@ function Service({ served, internet }: { served: Served; internet: ReactNode }) 
             <Button onClick={() => session.view.getState().openDialog({ kind: 'busy_hours', id })}>{words.t('services.hours')}</Button>
           </>
         )}
+        <RentButton served={served} />
         {port !== undefined && (
           <Button onClick={() => session.view.getState().openDialog({ kind: 'certificate', id })}>{words.t('services.certificate')}</Button>
         )}

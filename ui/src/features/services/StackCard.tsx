@@ -5,7 +5,7 @@ import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
 import { Actions } from '../../primitives/Panel';
 import { useSession } from '../../session';
-import { Members, Reach, Resize, Troubles } from './parts';
+import { Members, Reach, RentButton, RentLine, Resize, Troubles } from './parts';
 import styles from './Services.module.css';
 
 /** A stack as one thing: its roles in the order in which they start. */
@@ -37,12 +37,14 @@ export function StackCard({ stack, internet }: { stack: Stack; internet: (servic
               <span>{words.say(roleText(cast, words.locale))}</span>
             </p>
             {cast.service.members.length > 0 && <Members served={cast} />}
+            <RentLine served={cast} />
             <Troubles served={cast} />
             {cast.role.waits_for.length === 0 && (
               <>
                 {canResize(stack, cast) && (
                   <Actions>
                     <Resize served={cast} />
+                    <RentButton served={cast} />
                   </Actions>
                 )}
                 <Reach served={cast} internet={internet(cast.service.id)} />

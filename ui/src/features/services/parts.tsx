@@ -7,7 +7,8 @@ import { formatList } from '../../domain/format';
 import { lacksPrimary, type MemberStanding, standingOfMember, troubleText } from '../../domain/members';
 import { machineOfHost } from '../../domain/moves';
 import { addressOf, machineNamer, namesText } from '../../domain/naming';
-import { askedOf, isAsleep, machinesOf, membersSet, SERVICE_MEMBERS, type Served } from '../../domain/services';
+import { amountText, canRent, costOf } from '../../domain/rent';
+import { askedOf, isAsleep, machinesOf, membersSet, SERVICE_MEMBERS, type Served, sitesOf } from '../../domain/services';
 import { loginOf, shortName } from '../../domain/stacks';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
@@ -22,6 +23,11 @@ export function rescale({ platform, toasts }: Session, { service, machine }: Ser
   platform
     .call('service_scale', { machine: machine.id, service: service.id, scale: { ...service.scale, ...to } })
     .catch((thrown: unknown) => tellRefusal(toasts, thrown));
+}
+
+/** Has a service whose number stays have so many members while it is awake. */
+export function resize(session: Session, served: Served, to: number): void {
+  rescale(session, served, { members_min: served.service.scale.members_min === 0 ? 0 : to, members_max: to });
 }
 
 /** A service's members: where each is, and what it does. */
@@ -116,18 +122,40 @@ export function Resize({ served }: { served: Served }) {
   const words = useWords();
   const { id, scale, role, keeps_data: keepsData = false } = served.service;
   const count = membersSet(scale);
-  const resize = (to: number) => rescale(session, served, { members_min: scale.members_min === 0 ? 0 : to, members_max: to });
   return (
     <>
-      <Button why={count >= SERVICE_MEMBERS.max ? words.t('services.most') : undefined} onClick={() => resize(count + 1)}>
+      <Button why={count >= SERVICE_MEMBERS.max ? words.t('services.most') : undefined} onClick={() => resize(session, served, count + 1)}>
         {words.t('services.more')}
       </Button>
       <Button
         why={count <= SERVICE_MEMBERS.min ? words.t(role ? 'stacks.least' : 'services.least') : undefined}
-        onClick={() => (keepsData ? session.view.getState().openDialog({ kind: 'fewer_members', id }) : resize(count - 1))}
+        onClick={() => (keepsData ? session.view.getState().openDialog({ kind: 'fewer_members', id }) : resize(session, served, count - 1))}
       >
         {words.t(keepsData ? 'stacks.fewer' : 'services.fewer')}
       </Button>
     </>
   );
+}
+
+/** What a service costs on rented machines; nothing for one without prices. */
+export function RentLine({ served: { service } }: { served: Served }) {
+  const words = useWords();
+  const sites = sitesOf(useSession().pool((state) => state.pool));
+  if (!service.rent) return null;
+  const unknown = Object.keys(service.rent.prices).filter((site) => !sites.has(site));
+  return (
+    <>
+      <p>{words.t('services.rent.now', { cost: amountText(costOf(service)), most: amountText(service.rent.cost_max) })}</p>
+      {unknown.length > 0 && <Notice tone="warn">{words.t('services.rent.unknown', { sites: formatList(unknown, words.locale) })}</Notice>}
+    </>
+  );
+}
+
+/** The way to say what it may cost, where that can matter. */
+export function RentButton({ served: { service } }: { served: Served }) {
+  const session = useSession();
+  const words = useWords();
+  const isOffered = session.pool((state) => service.rent !== undefined || canRent(state.pool));
+  if (!isOffered) return null;
+  return <Button onClick={() => session.view.getState().openDialog({ kind: 'rented_machines', id: service.id })}>{words.t('services.rent')}</Button>;
 }

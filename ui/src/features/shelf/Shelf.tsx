@@ -227,6 +227,7 @@ function StartMenu({ menu, onClose }: { menu: OpenMenu; onClose: () => void }) {
     template.title === undefined
       ? []
       : [
+          ...(preview.best === null ? [] : [{ id: 'service', label: words.t('services.open') }]),
           { id: 'export', label: words.t('shelf.export') },
           { id: 'remove', label: words.t('shelf.remove') },
         ];
@@ -240,6 +241,7 @@ function StartMenu({ menu, onClose }: { menu: OpenMenu; onClose: () => void }) {
       onClose={onClose}
       onChoose={(id) => {
         if (id === more.id) session.view.getState().openDialog({ kind: 'new_instance', template });
+        else if (id === 'service' && preview.best !== null) session.view.getState().openDialog({ kind: 'make_service_of', template, machine: preview.best });
         else if (id === 'export') void exportTemplate(session, template);
         else if (id === 'remove') void removeTemplate(session, template);
         else void session.instances.create(requestOf(template), id);

@@ -24,6 +24,7 @@ export const activity = {
   'activity.instance_deleted': '{{instance}} deleted',
   'activity.instance_reset': '{{instance}} was reset',
   'activity.member_left': '{{instance}} went, as its service does not need it now',
+  'activity.service_scaled': '{{instance}} is to have another number of members',
   'activity.instance_recovered': '{{instance}} started again on {{machine}}, as its own machine did not answer',
   'activity.snapshot_taken': 'A snapshot of {{instance}} was taken',
   'activity.instance_moved': '{{instance}} moved to {{machine}}',

@@ -525,8 +525,9 @@ export const SCENES: Readonly<Record<string, () => PoolPicture>> = {
         scale: { members_min: 2, members_max: 6, cpu_percent: 60 },
         members: [
           { ...member(1, 'shop-1', atlas, true), outdated: true, requests_per_min: 240, response_ms: 18 },
-          { ...member(2, 'shop-2', borea, true), requests_per_min: 120, response_ms: 12 },
+          { ...member(2, 'shop-2', borea, true), requests_per_min: 120, response_ms: 12, cost: 450 },
         ],
+        rent: { prices: { cellar: 450 }, cost_max: 2000 },
         changes: [
           { at: minutesAgo(4), from: 3, to: 2, why: 'idle', cpu_percent: 21 },
           { at: minutesAgo(55), from: 2, to: 3, why: 'foreseen', cpu_percent: 30 },

@@ -330,6 +330,7 @@ export class ScriptedPlatform implements Platform {
       case 'service_scale':
       case 'service_end':
       case 'service_hours_set':
+      case 'service_rent_set':
       case 'service_certificate_set':
       case 'service_roll_out':
       case 'service_roll_back':

@@ -1,0 +1,69 @@
+//! Finds the first member that answers, while somebody [waits](super::waiting) for one.
+//!
+//! The balancer looks once a second, and a connection that a starting guest has missed is tried again a second later. A member starts in less.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use api::Service;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use tokio::time::MissedTickBehavior;
+use uuid::Uuid;
+
+use super::Services;
+use super::backend::{Backend, Server};
+use super::balancer::takes_work;
+
+/// How often each member is asked anew. Earlier questions stay open until their own deadline, which bounds their number.
+const KNOCK: Duration = Duration::from_millis(100);
+
+impl Services {
+    /// Leads those who wait to the first member that answers, for ever.
+    pub(super) async fn knock(&self) {
+        let (mut bell, mut knocks) = (self.waiting_rooms.bell(), FuturesUnordered::new());
+        let mut pace = tokio::time::interval(KNOCK);
+        pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while bell.changed().await.is_ok() {
+            loop {
+                tokio::select! {
+                    Some(answer) = knocks.next() => {
+                        if let Some((service, place)) = answer {
+                            self.waiting_rooms.lead_to(service, place);
+                        }
+                    }
+                    _ = pace.tick() => {
+                        let Some(awaited) = self.awaited_backends().await else { break };
+                        knocks.extend(awaited.iter().flat_map(ask_members));
+                    }
+                }
+            }
+            knocks.clear();
+        }
+    }
+
+    /// The services that somebody waits for, with their members that have started; `None` where nobody waits.
+    async fn awaited_backends(&self) -> Option<Vec<Backend>> {
+        let mut services = self.list();
+        services.retain(|service| self.waiting_rooms.waiting(service.id) > 0);
+        if services.is_empty() {
+            return None;
+        }
+        let members = self.members().await;
+        let backend = |service: &Service| Backend::of_service(service, &members, &BTreeSet::new());
+        Some(services.iter().map(backend).collect())
+    }
+}
+
+/// A question to each member. Where one answers, that ends with its service and its place.
+fn ask_members(backend: &Backend) -> Vec<impl Future<Output = Option<(Uuid, SocketAddr)>> + use<>> {
+    let ask = |&member: &Server| {
+        let (service, path) = (backend.id, backend.check_path.clone());
+        async move {
+            let answers = takes_work(member.asked_at, path.as_deref()).await;
+            answers.then_some((service, member.place))
+        }
+    };
+    backend.members.iter().map(ask).collect()
+}

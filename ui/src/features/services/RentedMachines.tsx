@@ -1,0 +1,73 @@
+import { useState } from 'react';
+
+import { amountText, hundredths, RENTED_SITES_MAX } from '../../domain/rent';
+import { type Served, servicesOf, sitesOf } from '../../domain/services';
+import { useWords } from '../../i18n/useWords';
+import { Field } from '../../primitives/Field';
+import { FormDialog } from '../../primitives/FormDialog';
+import { useSession } from '../../session';
+import { useOrder } from '../../session/useOrder';
+
+/** What a service's members cost on rented machines, and may. */
+export function RentedMachines({ id }: { id: string }) {
+  const pool = useSession().pool((state) => state.pool);
+  const served = servicesOf(pool).find(({ service }) => service.id === id);
+  return served ? <Form served={served} sites={sitesOf(pool)} /> : null;
+}
+
+function Form({ served: { service, machine }, sites }: { served: Served; sites: ReadonlySet<string> }) {
+  const session = useSession();
+  const words = useWords();
+  const { rent } = service;
+  const [typed, setTyped] = useState(() => new Map(Object.entries(rent?.prices ?? {}).map(([site, price]) => [site, amountText(price)])));
+  const [most, setMost] = useState(rent ? amountText(rent.cost_max) : '');
+  const { isBusy, close, order } = useOrder();
+  const rented = [...typed].filter(([, text]) => text.trim() !== '');
+  const problem = (text: string) => (text.trim() === '' || hundredths(text) !== undefined ? undefined : words.t('services.rent.bad'));
+  const costMax = hundredths(most);
+  const whyNot = () => {
+    if (rented.length > RENTED_SITES_MAX) return words.t('services.rent.too_many', { max: RENTED_SITES_MAX });
+    if (rented.some(([, text]) => problem(text) !== undefined)) return words.t('services.rent.bad');
+    return rented.length > 0 && costMax === undefined ? words.t('services.rent.most.missing') : undefined;
+  };
+  const submit = async () => {
+    const prices = Object.fromEntries(rented.map(([site, text]) => [site, hundredths(text) ?? 0]));
+    const next = rented.length > 0 ? { prices, cost_max: costMax ?? 0 } : null;
+    await order(session.platform.call('service_rent_set', { machine: machine.id, service: service.id, rent: next }));
+  };
+  return (
+    <FormDialog
+      title={words.t('services.rent.ask', { name: service.name })}
+      line={words.t('services.rent.line')}
+      closeLabel={words.t('dialog.close')}
+      cancel={words.t('dialog.cancel')}
+      submit={{ label: words.t('services.hours.yes'), why: whyNot() }}
+      onClose={close}
+      onSubmit={() => {
+        if (!isBusy) void submit();
+      }}
+    >
+      {[...new Set([...sites, ...typed.keys()])].sort().map((site) => (
+        <Field
+          key={site}
+          label={words.t('services.rent.price', { site })}
+          value={typed.get(site) ?? ''}
+          onValue={(text) => setTyped(new Map(typed).set(site, text))}
+          inputMode="decimal"
+          placeholder={words.t('services.rent.own')}
+          problem={problem(typed.get(site) ?? '')}
+        />
+      ))}
+      {rented.length > 0 && (
+        <Field
+          label={words.t('services.rent.most')}
+          value={most}
+          onValue={setMost}
+          inputMode="decimal"
+          hint={words.t(service.keeps_data === true ? 'services.rent.most.hint.keeps' : 'services.rent.most.hint')}
+          problem={problem(most)}
+        />
+      )}
+    </FormDialog>
+  );
+}
