@@ -2,7 +2,7 @@
 //!
 //! Run in release mode, as root, with `host-runner` built beside it: `make bench SUITE=services`. The guests are emulated and share this computer's processors, so a
 //! request holds its member for 100 ms without computing, and a member answers one at a time. How soon a new member answers is measured in the lab, on KVM:
-//! `bench-services scaling` does that alone.
+//! `bench-services scaling` does that alone, and `bench-services simulated` what needs no guests.
 #![expect(
     clippy::expect_used,
     clippy::panic,
@@ -17,6 +17,7 @@ mod guest_console;
 mod linked;
 #[path = "../integration/pool_scene.rs"]
 mod pool_scene;
+mod simulated;
 mod visitors;
 
 use std::error::Error;
@@ -60,11 +61,16 @@ async fn main() -> Outcome<()> {
     match arguments.as_slice() {
         ["answer"] => return visitors::answer(),
         ["scaling"] => return scaling(),
+        ["simulated"] => {
+            simulate();
+            return Ok(());
+        }
         ["visit", port, rate, seconds] => {
             return visitors::visit(port.parse()?, rate.parse()?, seconds.parse()?).await;
         }
         _ => {}
     }
+    simulate();
     let (atlas, borea) = (Scene::new(), Scene::new());
     for scene in [&atlas, &borea] {
         make_image(scene)?;
@@ -87,6 +93,19 @@ async fn main() -> Outcome<()> {
     drop((atlas, borea));
     peak().await?;
     scaling()
+}
+
+fn simulate() {
+    simulated::day();
+    simulated::peak(by_requests(), PEAK, PEAK_LASTS);
+}
+
+/// That of the service that grows with the peak.
+fn by_requests() -> ServiceScale {
+    ServiceScale {
+        requests_per_s: Some(FOR_EACH),
+        ..ServiceScale::of(1, 8)
+    }
 }
 
 /// How long the first request to a service without members waits, where its member begins with a saved state and where it boots.
@@ -246,17 +265,13 @@ async fn peak() -> Outcome<()> {
     let scene = Scene::new();
     make_image(&scene)?;
     let (fixed, grows) = (Uuid::now_v7(), Uuid::now_v7());
-    let by_requests = ServiceScale {
-        requests_per_s: Some(FOR_EACH),
-        ..ServiceScale::of(1, 8)
-    };
     set(
         &scene,
         fixed,
         service("fixed", 8081, 1, ServiceScale::of(1, 1), 128),
     )
     .await?;
-    set(&scene, grows, service("grows", 8082, 1, by_requests, 128)).await?;
+    set(&scene, grows, service("grows", 8082, 1, by_requests(), 128)).await?;
     for id in [fixed, grows] {
         until_there_are(&scene, id, 1).await?;
     }
