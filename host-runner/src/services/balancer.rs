@@ -16,6 +16,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use rustix::process::{Signal, kill_process};
@@ -54,6 +55,8 @@ const TOLD_WITHIN: Duration = Duration::from_secs(2);
 /// How long it may take until it works as it was told last, and how often it is asked.
 const TAKEN_WITHIN: Duration = Duration::from_secs(5);
 const ASK: Duration = Duration::from_millis(100);
+/// How long a reload may take before it is asked for again.
+const RELOADS_WITHIN: Duration = Duration::from_millis(1_500);
 
 /// Why some of them have no port on this machine.
 pub type Refused = BTreeMap<Uuid, ServiceError>;
@@ -64,6 +67,8 @@ struct Row {
     proxy: String,
     server: String,
     is_up: bool,
+    /// Whether it has not been asked since the last reload.
+    is_unasked: bool,
     requests: u64,
     response_ms: Option<u32>,
     is_busy: bool,
@@ -92,6 +97,8 @@ pub struct Balancer {
     folder: PathBuf,
     /// Whether it works as its file says. Where an agent was ended as it told it, it may not have read that.
     has_read: AtomicBool,
+    /// What it said of its work last.
+    last_rows: Mutex<Vec<Row>>,
 }
 
 impl Balancer {
@@ -100,6 +107,7 @@ impl Balancer {
         Self {
             folder: runtime_dir.join("services"),
             has_read: AtomicBool::new(false),
+            last_rows: Mutex::default(),
         }
     }
 
@@ -147,6 +155,8 @@ impl Balancer {
         private_dir(&self.folder)?;
         cap_log(&self.file("haproxy.log"));
         let text = self.told(&backends);
+        let digest = short_digest(&text);
+        let text = format!("global\n  description {digest}\n{text}");
         if told == text && self.has_read.load(Ordering::Relaxed) {
             return Ok(refused);
         }
@@ -164,13 +174,10 @@ impl Balancer {
         write_private(&self.file("haproxy.state"), down.as_bytes())?;
         rename(&next, &path)?;
         match process {
-            Some(process) => {
-                // It begins anew with what it is told now, and those that work for it end what they have begun. Source: haproxy's management guide, "master-worker".
-                let _gone = kill_process(process, Signal::USR2);
-            }
+            Some(_) => self.reload(),
             None => self.start(&path).await?,
         }
-        self.wait_for(&backends, &path).await?;
+        self.wait_for(&digest, &path).await?;
         self.forget_certificates(&backends)?;
         self.has_read.store(true, Ordering::Relaxed);
         Ok(refused)
@@ -178,8 +185,7 @@ impl Balancer {
 
     /// The file with a backend's certificate, named after what is in it: another one is a change of what is told.
     fn certificate(&self, backend: &Backend) -> Option<PathBuf> {
-        let digest = Sha256::digest(backend.certificate.as_ref()?.as_bytes());
-        let name = hex(digest.get(..16).unwrap_or_default());
+        let name = short_digest(backend.certificate.as_ref()?);
         Some(self.file(&format!("{name}{CERTIFICATE}")))
     }
 
@@ -198,32 +204,25 @@ impl Balancer {
         Ok(())
     }
 
-    /// Waits until it works as it was told. One that cannot goes on as before, and says so in its log alone.
-    async fn wait_for(&self, backends: &[Backend], path: &Path) -> Result<(), ServiceError> {
-        let members = backends.iter().flat_map(|backend| &backend.members);
-        let members = members.map(|member| member.id.to_string());
-        let rooms = backends
-            .iter()
-            .filter(|backend| backend.waiting_room.is_some())
-            .map(|_| WAITING_ROOM.to_owned());
-        let expected: BTreeSet<String> = backends
-            .iter()
-            .filter_map(frontend)
-            .chain(members)
-            .chain(rooms)
-            .collect();
-        let taken = async {
-            loop {
-                let rows = self.rows().await.unwrap_or_default().into_iter();
-                let names = rows.filter_map(|row| match row.server.as_str() {
-                    "FRONTEND" => Some(row.proxy),
-                    "BACKEND" => None,
-                    _ => Some(row.server),
-                });
-                if names.collect::<BTreeSet<String>>() == expected {
-                    return;
-                }
+    /// Has its process begin anew with what it is told now; those that work for it end what they have begun. Source: haproxy's management guide, "master-worker".
+    fn reload(&self) {
+        if let Some(process) = self.daemon().process() {
+            let _gone = kill_process(process, Signal::USR2);
+        }
+    }
+
+    /// Waits until it works by the configuration with this digest. One that cannot goes on as before, and says so in its log alone.
+    async fn wait_for(&self, digest: &str, path: &Path) -> Result<(), ServiceError> {
+        let has_it = async || {
+            let is_it = |line: &str| line.strip_prefix("description: ") == Some(digest);
+            while !(self.ask("show info").await).is_some_and(|told| told.lines().any(is_it)) {
                 tokio::time::sleep(ASK).await;
+            }
+        };
+        let taken = async {
+            // It drops the signal while it is still busy with the one before.
+            while tokio::time::timeout(RELOADS_WITHIN, has_it()).await.is_err() {
+                self.reload();
             }
         };
         if tokio::time::timeout(TAKEN_WITHIN, taken).await.is_ok() {
@@ -279,7 +278,10 @@ impl Balancer {
 
     /// The members that answer, each behind the backend that it is of.
     pub async fn answering(&self) -> Vec<Work> {
-        work(&self.rows().await.unwrap_or_default())
+        let rows = self.rows().await.unwrap_or_default();
+        let mut last = self.last_rows.lock().unwrap_or_else(PoisonError::into_inner);
+        *last = as_last_asked(rows, &last);
+        work(&last)
     }
 
     /// What it says of its work; `None` where it does not answer, as while it starts.
@@ -425,6 +427,15 @@ fn tell_backend(text: &mut String, backend: &Backend) {
     }
 }
 
+/// The rows, of which those that were not asked since a reload are as they were before it.
+fn as_last_asked(mut rows: Vec<Row>, before: &[Row]) -> Vec<Row> {
+    for row in rows.iter_mut().filter(|row| row.is_unasked) {
+        row.is_up =
+            (before.iter()).any(|was| was.is_up && was.proxy == row.proxy && was.server == row.server);
+    }
+    rows
+}
+
 /// Who answers, of all that it tells of.
 fn work(rows: &[Row]) -> Vec<Work> {
     let behind = |kind: &'static str| {
@@ -513,6 +524,7 @@ fn rows(told: &str) -> Vec<Row> {
             server: (*values.get(server)?).to_owned(),
             // One that was never asked is called up, too.
             is_up: values.get(status)?.starts_with("UP") && values.get(check)?.ends_with("OK"),
+            is_unasked: values.get(status)?.starts_with("UP") && values.get(check)?.ends_with("INI"),
             requests: requests
                 .and_then(|place| values.get(place)?.parse().ok())
                 .unwrap_or_default(),
@@ -523,6 +535,10 @@ fn rows(told: &str) -> Vec<Row> {
         })
     });
     rows.collect()
+}
+
+fn short_digest(text: &str) -> String {
+    hex(Sha256::digest(text).get(..16).unwrap_or_default())
 }
 
 fn last_line(text: &str) -> String {
@@ -568,6 +584,18 @@ mod tests {
     }
 
     #[test]
+    fn a_reload_silences_nobody_and_makes_no_newcomer_answer() {
+        let said = |lines: &str| rows(&format!("# pxname,svname,status,check_status,\n{lines}"));
+        let before = said("b,old,UP,L7OK,\nb,dying,UP,L7OK,");
+        let after = as_last_asked(
+            said("b,old,UP,INI,\nb,dying,UP 1/2,L4TOUT,\nb,new,UP,* INI,"),
+            &before,
+        );
+        let up: Vec<bool> = after.iter().map(|row| row.is_up).collect();
+        assert_eq!(up, [true, false, false]);
+    }
+
+    #[test]
     fn whoever_answers_beside_a_primary_stands_by() {
         let [service, primary, replica, lost] = [1, 2, 3, 4].map(Uuid::from_u128);
         let told = [
@@ -583,6 +611,44 @@ mod tests {
             .map(|one| (one.member, one.stands_by, one.requests))
             .collect();
         assert_eq!(work, [(primary, false, 41), (replica, true, 0)]);
+    }
+
+    /// A balancer that ends with its test, however that ends.
+    struct Running(Balancer);
+
+    impl Drop for Running {
+        fn drop(&mut self) {
+            if let Some(process) = self.0.daemon().process() {
+                let _gone = rustix::process::kill_process_group(process, Signal::KILL);
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn of_changes_in_quick_succession_the_last_one_counts_though_all_names_stay() {
+        let folder = tempfile::tempdir().unwrap();
+        let balancer = Running(Balancer::new(folder.path()));
+        let member = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let server = Server::at(Uuid::from_u128(2), member.local_addr().unwrap());
+        let free = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).unwrap();
+        let port = free.local_addr().unwrap().port();
+        drop(free);
+        for is_far in [false, true].repeat(3) {
+            let backend = Backend {
+                members: vec![Server { is_far, ..server }],
+                ..Backend::new(Uuid::from_u128(1), "web", Some(port))
+            };
+            balancer.0.serve(vec![backend]).await.unwrap();
+        }
+        let is_in_reserve = async {
+            // The 20th and 21st column: how many of a backend's servers are active, and how many in reserve.
+            let is_it =
+                |line: &str| line.contains("BACKEND") && line.split(',').skip(19).take(2).eq(["0", "1"]);
+            while !(balancer.0.ask("show stat").await).is_some_and(|told| told.lines().any(is_it)) {
+                tokio::time::sleep(ASK).await;
+            }
+        };
+        tokio::time::timeout(TAKEN_WITHIN, is_in_reserve).await.unwrap();
     }
 
     #[test]
