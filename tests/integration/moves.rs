@@ -431,12 +431,24 @@ async fn moves_though(from: &mut Scene, to: &mut Scene, server: Uuid, step: Move
     begun.unwrap_or_else(|err| panic!("{case}: {err:?}"));
     let reached = wait_until_async("the move comes to its step", BOOT_DEADLINE, async || {
         match from.client.instance(&from.context, server).await {
-            Ok(seen) => seen.moving.filter(|moving| moving.step == step).map(drop),
+            Ok(Instance { moving, .. }) => {
+                let moving = moving?;
+                let (source, target) = (&from.agent, &to.agent);
+                assert_ne!(
+                    moving.step,
+                    MoveStep::Failed,
+                    "{case}: {moving:?}\n{}\n{}",
+                    source.log(),
+                    target.log()
+                );
+                (moving.step == step).then_some(())
+            }
             // It was quicker.
             Err(_) => Some(()),
         }
     });
-    reached.await.unwrap_or_else(|err| panic!("{case}: {err}"));
+    let reached = reached.await;
+    reached.unwrap_or_else(|err| panic!("{case}: {err}\n{}\n{}", from.agent.log(), to.agent.log()));
     let victim = match dies {
         Dies::Source => &mut *from,
         Dies::Target => &mut *to,

@@ -266,7 +266,7 @@ impl Qmp {
         self.nodes(operation).await
     }
 
-    async fn nodes(&mut self, operation: &'static str) -> Result<Vec<Node>, EngineError> {
+    pub(super) async fn nodes(&mut self, operation: &'static str) -> Result<Vec<Node>, EngineError> {
         let query = json!({ "execute": "query-named-block-nodes", "arguments": { "flat": true } });
         self.call(operation, &query, None).await
     }

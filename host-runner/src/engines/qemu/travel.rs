@@ -148,14 +148,11 @@ impl Qmp {
         loop {
             let jobs = self.copying().await?;
             if jobs.is_empty() {
-                return failed.map_or(Ok(()), |error: String| Err(said(OPERATION, error)));
+                break;
             }
             for job in jobs.into_iter().filter(|job| job.status == "concluded") {
                 failed = failed.or(job.error.filter(|_| !by_force));
-                let far = job.id.replacen(COPYING, FAR, 1);
                 self.do_it(OPERATION, "job-dismiss", json!({ "id": job.id }))
-                    .await?;
-                self.do_it(OPERATION, "blockdev-del", json!({ "node-name": far }))
                     .await?;
             }
             if began.elapsed() > LET_GO {
@@ -163,6 +160,13 @@ impl Qmp {
             }
             sleep(POLL).await;
         }
+        // Also those without a job, which an agent has left that died between the two: their names are needed for the next move.
+        let nodes = self.nodes(OPERATION).await?;
+        for far in nodes.iter().filter(|node| node.name.starts_with(FAR)) {
+            self.do_it(OPERATION, "blockdev-del", json!({ "node-name": far.name }))
+                .await?;
+        }
+        failed.map_or(Ok(()), |error: String| Err(said(OPERATION, error)))
     }
 
     /// Ends whatever was to bring the guest elsewhere, or has brought it here, and has it run.
