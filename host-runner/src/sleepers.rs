@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::{MemberAsleep, PoolIdentity, magic_packet};
+use api::{ApiError, ErrorCode, MemberAsleep, PoolIdentity, magic_packet};
 use uuid::Uuid;
 
 use crate::host::PresentFacts;
@@ -61,6 +61,19 @@ pub async fn call_one(facts: &PresentFacts) -> bool {
         Some((machine, false)) => call(facts, *machine).await,
         None => false,
     }
+}
+
+/// Whether a machine with more room would have taken it.
+pub fn is_about_room(error: &ApiError) -> bool {
+    matches!(
+        error.code,
+        ErrorCode::InsufficientMemory | ErrorCode::InsufficientDisk | ErrorCode::PlacementRule
+    )
+}
+
+/// Has one of those that sleep wake up, where that may help against a refusal. Returns whether one will.
+pub async fn call_for(facts: &PresentFacts, refusal: &ApiError) -> bool {
+    is_about_room(refusal) && call_one(facts).await
 }
 
 /// Whether a machine has been called, and is not awake yet.

@@ -4,8 +4,8 @@ use std::collections::HashSet;
 
 use api::{
     AffinityTarget, ApiError, Bounds, CreateInstance, DISK_SNAPSHOT_NAME_CHARS_MAX, DiskSpec, EngineRequest,
-    ErrorCode, FirstBoot, InstanceSpec, Mib, Mobility, NOTE_CHARS_MAX, NetworkSpec, Placement, SPEC_BOUNDS,
-    STOP_DEADLINE_MS, StopInstance, StopMode, TakeSnapshot,
+    ErrorCode, FirstBoot, InstanceSpec, Mib, Mobility, NOTE_CHARS_MAX, NetworkSpec, POOL_TEXT_CHARS_MAX,
+    Placement, SPEC_BOUNDS, STOP_DEADLINE_MS, StopInstance, StopMode, TakeSnapshot,
 };
 
 use crate::user_data::{self, UserDataFault};
@@ -286,7 +286,13 @@ fn nothing_unknown(spec: &InstanceSpec) -> Result<(), RuleBroken> {
     }
 }
 
+/// Whether a site can be called so: people name them in their own words.
+pub fn is_site(name: &str) -> bool {
+    (1..=POOL_TEXT_CHARS_MAX).contains(&name.chars().count()) && !name.contains(char::is_control)
+}
+
 fn placement(wishes: &Placement) -> Result<(), RuleBroken> {
+    const TARGET: &str = "placement.affinities.target.name";
     if let Some(group) = &wishes.group {
         label("placement.group", group)?;
     }
@@ -294,8 +300,14 @@ fn placement(wishes: &Placement) -> Result<(), RuleBroken> {
     for affinity in &wishes.affinities {
         match &affinity.target {
             AffinityTarget::Instance { id: _ } | AffinityTarget::Unknown => {}
-            AffinityTarget::Group { name } | AffinityTarget::Tag { name } | AffinityTarget::Site { name } => {
-                label("placement.affinities.target.name", name)?;
+            AffinityTarget::Group { name } | AffinityTarget::Tag { name } => label(TARGET, name)?,
+            AffinityTarget::Site { name } if is_site(name) => {}
+            AffinityTarget::Site { name } => {
+                return Err(RuleBroken::Name {
+                    field: TARGET,
+                    given: name.clone(),
+                    rule: "one line, no longer than the name of a pool",
+                });
             }
         }
     }
@@ -726,7 +738,9 @@ mod tests {
         for target in [
             AffinityTarget::Group { name: bad() },
             AffinityTarget::Tag { name: bad() },
-            AffinityTarget::Site { name: bad() },
+            AffinityTarget::Site {
+                name: "two\nlines".to_owned(),
+            },
         ] {
             let code = broken_by(|body| body.spec.placement.affinities = vec![apart_from(target)]);
             assert_eq!(code, ErrorCode::InvalidName);

@@ -56,6 +56,7 @@ fn live(scale: ServiceScale, seconds: u32, requests_per_s: impl Fn(u32) -> f64) 
         waiting: 0,
         going: 0,
         cost_max: None,
+        revision: None,
     };
     let mut members: Vec<Member> = (0..scale.members_min).map(|_| made(-STARTS_S)).collect();
     let (mut memory, mut sums) = (Memory::default(), Sums::default());

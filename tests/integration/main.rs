@@ -29,6 +29,7 @@ mod pool_network;
 mod pool_scene;
 mod real_window;
 mod services;
+mod sleepers;
 mod ssh_config;
 mod ssh_host_keys;
 mod ssh_keys;

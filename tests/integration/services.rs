@@ -13,6 +13,9 @@ use crate::linked::{link, stand_at, until_it_hears};
 use crate::pool_scene::{BOOT_DEADLINE, SOON, Scene};
 
 const PORT: u16 = 8080;
+/// Sites, as people call them.
+const OFFICE: &str = "Head office";
+const CELLAR: &str = "地下室";
 
 fn scale(members: u32) -> ServiceScale {
     ServiceScale::of(members, members)
@@ -149,7 +152,7 @@ async fn members_share_their_work_on_two_machines_and_one_that_is_stopped_is_rep
 
 /// The two machines come to stand at two sites, and the nearer member is to have the work.
 async fn each_site_is_answered_by_its_own(atlas: &Scene, borea: &Scene, id: Uuid) {
-    stand_at(&[(atlas, "office"), (borea, "cellar")]).await;
+    stand_at(&[(atlas, OFFICE), (borea, CELLAR)]).await;
     let mut near = web(3, scale(2), "tiny-linux", Mib(128));
     near.spec.sites = ServiceSites {
         spread: true,
@@ -183,9 +186,9 @@ async fn what_may_cost_nothing_leaves_the_rented_machine(atlas: &Scene, borea: &
         .members[0]
         .clone();
     let site = if was.machine == atlas.facts().await.id {
-        "office"
+        OFFICE
     } else {
-        "cellar"
+        CELLAR
     };
     let rent = async |generation, site: &str, cost_max| {
         let mut asked = web(generation, scale(1), "tiny-linux", Mib(128));

@@ -119,6 +119,15 @@ fn events(scene: &Scene, token: &str) -> impl Iterator<Item = PoolEvent> + use<>
     events
 }
 
+/// A script that runs twice makes nothing twice, on whichever machine the planner would have it.
+async fn takes_no_name_of_another_machine(scene: &Scene) {
+    let token = token(scene, &[TokenRight::Change], &[]).await;
+    let path = format!("/v1/instances/{}", Uuid::now_v7());
+    let body = r#"{"generation":1,"spec":{"name":"mail","image":"tiny-linux"}}"#;
+    let (status, said) = ask(scene, Some(&token.secret), "PUT", &path, body);
+    assert!(status == 409 && said.contains("name_taken"), "{status}: {said}");
+}
+
 /// However a request is written that a machine would take.
 async fn makes_nothing_outside_its_group(scene: &Scene) {
     let token = token(scene, &[TokenRight::Change], &["class"]).await;
@@ -175,6 +184,7 @@ async fn who_has_a_token_reaches_all_machines_through_one_and_does_what_it_allow
     let (status, body) = ask(&borea, shown, "GET", "/v1/instances?nmae=mail", "");
     assert_eq!(status, 400, "a slip is no wish for all: {body}");
 
+    takes_no_name_of_another_machine(&borea).await;
     reaches_its_console(&atlas, &borea, pupil, &limited.secret).await;
     makes_nothing_outside_its_group(&borea).await;
 

@@ -24,6 +24,12 @@ pub enum BackupError {
         /// It.
         folder: String,
     },
+    /// The folder is another user's.
+    #[error("the user that host-runner runs as on this machine may not write in {folder}")]
+    Denied {
+        /// It.
+        folder: String,
+    },
     /// What was there before is not.
     #[error("the backups are not at {}: their disk is not attached, or their share not mounted", path.display())]
     Away {
@@ -99,6 +105,9 @@ impl BackupError {
         };
         match self {
             Self::NoRestic => with_remedy("install it: `sudo apt-get install restic`"),
+            Self::Denied { .. } => {
+                with_remedy("give this machine's backups a folder of their own, which that user may write in")
+            }
             Self::Rule { field, .. } => ApiError::new(ErrorCode::OutOfRange, message).with("field", *field),
             Self::Copy(error) => error.to_api(),
             Self::File(error) => error.to_api(),

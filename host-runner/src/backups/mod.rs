@@ -24,6 +24,7 @@ mod way;
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -219,7 +220,14 @@ impl Backups {
             Stock::Empty | Stock::NoFolder => {
                 if let Shelf::Folder(place) = &shelf {
                     let place = place.clone();
-                    answers(move || fs::create_dir_all(&place).map_err(failed("make", &place))).await??;
+                    let folder = keep.folder.clone();
+                    let make = move || match fs::create_dir_all(&place) {
+                        Err(err) if err.kind() == ErrorKind::PermissionDenied => {
+                            Err(BackupError::Denied { folder })
+                        }
+                        made => Ok(made.map_err(failed("make", &place))?),
+                    };
+                    answers(make).await??;
                 }
                 repository.begin().await?;
             }

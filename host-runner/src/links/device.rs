@@ -15,11 +15,15 @@ use super::LinkError;
 use super::keys::Key;
 use super::search::KEEPALIVE_S;
 use crate::apart::apart;
+use crate::distribution::Program;
 use crate::network::{LINK, LinkEnd, MTU, NETWORK6, NetworkError, command, first6, is_taken, pool_of};
 
 /// Where wireguard-go has a socket for each interface. Source: wireguard.com/xplatform.
 const SOCKETS: &str = "/var/run/wireguard";
-const PROCESS: &str = "wireguard-go";
+const PROCESS: Program = Program {
+    name: "wireguard-go",
+    debian: "wireguard-go",
+};
 /// The kernel's routes: an interface, and a network as a number in the machine's own byte order.
 const ROUTES: &str = "/proc/net/route";
 
@@ -50,9 +54,13 @@ pub async fn make() -> Result<(), LinkError> {
     }
     let kernels = command::run("ip", &["link", "add", "dev", LINK, "type", "wireguard"], "").await;
     let made = match kernels {
-        Err(NetworkError::Refused { .. }) if command::is_installed(PROCESS) => {
-            command::run(PROCESS, &[LINK], "").await
-        }
+        Err(kernels @ NetworkError::Refused { .. }) => match PROCESS.ensure().await {
+            Ok(()) => command::run(PROCESS.name, &[LINK], "").await,
+            Err(said) => {
+                tracing::debug!(said, "wireguard-go cannot be had");
+                Err(kernels)
+            }
+        },
         made => made,
     };
     made.map(drop).map_err(LinkError::NoWireGuard)

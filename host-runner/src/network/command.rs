@@ -55,7 +55,11 @@ pub async fn run(program: &'static str, arguments: &[&str], input: &str) -> Resu
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     let said = String::from_utf8_lossy(&output.stderr);
-    let line = said.lines().find(|line| !line.trim().is_empty());
+    // wireguard-go begins with an advertisement in a frame.
+    let is_framed = |line: &str| line.starts_with(['┌', '│', '└']);
+    let line = said
+        .lines()
+        .find(|line| !line.trim().is_empty() && !is_framed(line));
     Err(NetworkError::Refused {
         program,
         said: line.unwrap_or("it does not say why").trim().to_owned(),
@@ -71,7 +75,10 @@ mod tests {
         assert_eq!(run("cat", &[], "one\ntwo\n").await.unwrap(), "one\ntwo\n");
         let refused = run(
             "sh",
-            &["-c", "echo >&2; echo 'no such thing' >&2; exit 3"],
+            &[
+                "-c",
+                "printf '\\n┌──┐\\n│ hi │\\n└──┘\\n' >&2; echo 'no such thing' >&2; exit 3",
+            ],
             "unheard",
         );
         let refused = refused.await.unwrap_err().to_string();

@@ -7,7 +7,7 @@ use std::fs::File;
 use super::address::PORTS;
 use super::command::is_installed;
 use super::filters::{self, ClosedFilter, DOCKERS_ROOM};
-use super::{NetworkError, command, walls};
+use super::{NetworkError, command, port, walls};
 
 /// What it is made with, and the package that has it.
 const PROGRAMS: [(&str, &str); 3] = [
@@ -53,6 +53,13 @@ impl Standing {
             return Self::Hindered {
                 reason: format!("/dev/net/tun does not open: {err}"),
                 remedy: "load the module with `sudo modprobe tun`; a container has to be given the device"
+                    .to_owned(),
+            };
+        }
+        if let Err(err) = port::may_set() {
+            return Self::Hindered {
+                reason: format!("the settings below /proc/sys/net cannot be changed: {err}"),
+                remedy: "a container has to be given a network of its own, and the right to change them"
                     .to_owned(),
             };
         }

@@ -83,6 +83,12 @@ pub fn no_ipv6(interface: &str) -> Result<(), NetworkError> {
     if path.exists() { set(&path, "1") } else { Ok(()) }
 }
 
+/// Whether the kernel's settings can be changed, as each port needs it. Nothing is.
+pub fn may_set() -> std::io::Result<()> {
+    let setting = Path::new(SETTINGS).join(FORWARD);
+    fs::File::options().write(true).open(setting).map(drop)
+}
+
 /// Whether the machine has IPv6.
 pub fn has_ipv6() -> bool {
     fs::read_to_string(Path::new(SETTINGS).join("ipv6/conf/all/disable_ipv6"))

@@ -1,9 +1,9 @@
 //! What a service must be. Pure.
 
 use api::{
-    BUSY_HOURS_MAX, CreateInstance, InstanceSpec, POOL_TEXT_CHARS_MAX, Placement, RENTED_SITES_MAX,
-    ROLE_SECRETS_MAX, Role, SERVICE_CPU_PERCENT, SERVICE_MEMBERS, SERVICE_REQUESTS_PER_S,
-    SERVICE_SLEEPS_AFTER_S, STACK_ROLES_MAX, Service, ServiceScale, ServiceSpec,
+    BUSY_HOURS_MAX, CreateInstance, InstanceSpec, Placement, RENTED_SITES_MAX, ROLE_SECRETS_MAX, Role,
+    SERVICE_CPU_PERCENT, SERVICE_MEMBERS, SERVICE_REQUESTS_PER_S, SERVICE_SLEEPS_AFTER_S, STACK_ROLES_MAX,
+    Service, ServiceScale, ServiceSpec,
 };
 use jiff::civil::Time;
 use rustls::pki_types::pem::PemObject as _;
@@ -11,7 +11,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 
 use super::ServiceError;
-use crate::spec_rules::{check_create, check_name, is_name};
+use crate::spec_rules::{check_create, check_name, is_name, is_site};
 
 /// The longest name of a time zone.
 const ZONE_CHARS_MAX: usize = 64;
@@ -118,10 +118,7 @@ fn check_rent(spec: &ServiceSpec) -> Result<(), ServiceError> {
     let Some(rent) = &spec.rent else { return Ok(()) };
     let affinities = spec.member.placement.affinities.len() + rent.prices.len();
     let have_room = u32::try_from(affinities).is_ok_and(|count| count <= Placement::AFFINITIES.max);
-    let is_site = |name: &String| {
-        (1..=POOL_TEXT_CHARS_MAX).contains(&name.chars().count()) && !name.chars().any(char::is_control)
-    };
-    if have_room && rent.prices.len() <= RENTED_SITES_MAX && rent.prices.keys().all(is_site) {
+    if have_room && rent.prices.len() <= RENTED_SITES_MAX && rent.prices.keys().all(|name| is_site(name)) {
         return Ok(());
     }
     Err(ServiceError::Unfit {

@@ -65,6 +65,20 @@ pub struct Demand {
     pub going: usize,
     /// What all members may cost together; `None` where none costs anything.
     pub cost_max: Option<u32>,
+    /// Which revision members are to be, where there is an earlier one to go back to.
+    pub revision: Option<u32>,
+}
+
+/// What is known of whether members work as they are to be now.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Proof {
+    /// Nothing, before the first look.
+    #[default]
+    Unseen,
+    /// This revision has answered, or was there before the first look.
+    Given(Option<u32>),
+    /// None of a new revision has answered yet.
+    Owed,
 }
 
 /// Another number of members, and what was measured as it was decided.
@@ -107,6 +121,9 @@ pub struct Memory {
     is_full: bool,
     /// When each member has answered last, of those that ever have; `None` before the first look.
     answered: Option<BTreeMap<Uuid, Duration>>,
+    proof: Proof,
+    /// The service's generation at the last look.
+    generation: u32,
 }
 
 /// What to do next for a service.
@@ -138,6 +155,29 @@ impl Memory {
     fn is_sound(&self, now: Duration) -> bool {
         self.whole_since
             .is_some_and(|since| now.saturating_sub(since) >= SETTLE)
+    }
+
+    /// Whether a new revision is on its way. That needs no member of the earlier one: a service that sleeps has none.
+    pub fn is_rolling(&self, members: &[Member]) -> bool {
+        self.proof == Proof::Owed || members.iter().any(|member| member.is_outdated)
+    }
+
+    fn note_proof(&mut self, revision: Option<u32>, members: &[Member]) {
+        let is_proven = revision.is_none()
+            || [Proof::Unseen, Proof::Given(revision)].contains(&self.proof)
+            || members.iter().any(|member| member.answers && !member.is_outdated);
+        self.proof = if is_proven {
+            Proof::Given(revision)
+        } else {
+            Proof::Owed
+        };
+    }
+
+    /// Notes the service's generation. Returns whether it is another: what kept members from starting may be mended then, and is tried at once.
+    pub fn note_generation(&mut self, generation: u32) -> bool {
+        let is_new = std::mem::replace(&mut self.generation, generation) != generation;
+        self.pause.take_if(|_| is_new);
+        is_new
     }
 
     /// A member did not start.
@@ -229,7 +269,11 @@ impl Memory {
             self.change = Some(Change {
                 from: had,
                 to: next,
-                why: if had == 0 { ServiceChangeReason::Woken } else { why },
+                why: if had == 0 && demand.waiting > 0 {
+                    ServiceChangeReason::Woken
+                } else {
+                    why
+                },
                 cpu_percent,
                 requests_per_s,
             });
@@ -247,9 +291,9 @@ impl Memory {
         // A member of which nobody has counted anything yet may have all to do.
         let is_at_work = |member: &Member| member.requests_per_s.is_none_or(|requests| requests > 0.0);
         let is_asked = demand.waiting > 0 || members.iter().any(is_at_work);
-        // A new one shows that it works, and whoever takes over one that sleeps lets it.
+        // A new one shows that it works, as does a new revision, and whoever takes over one that sleeps lets it.
         let is_new = self.asked_at.is_none() && !(members.is_empty() && self.was_whole);
-        if is_asked || is_new {
+        if is_asked || is_new || self.proof == Proof::Owed {
             self.asked_at = Some(now);
         }
         let after = demand
@@ -348,12 +392,13 @@ pub fn next(demand: &Demand, members: &[Member], memory: &mut Memory, now: Durat
 
 /// What a service needs next.
 fn needed(demand: &Demand, members: &[Member], memory: &mut Memory, now: Duration) -> Option<Act> {
+    memory.note_proof(demand.revision, members);
     let wanted = usize::try_from(memory.want(demand, members, now)).unwrap_or(usize::MAX);
     if members.len() != wanted || members.iter().any(|member| member.down.is_some()) {
         memory.whole_since = None;
     }
     let hanging = memory.hanging(members, now);
-    let is_rolling = members.iter().any(|member| member.is_outdated);
+    let is_rolling = memory.is_rolling(members);
     if let Some(down) = members.iter().find(|member| member.down.is_some()) {
         // The next one of its kind would come to the same.
         let is_bad = is_rolling && down.down == Some(Down::Failed) && !down.is_outdated;
@@ -439,6 +484,7 @@ mod tests {
             waiting,
             going: 0,
             cost_max: None,
+            revision: None,
         }
     }
 
@@ -612,6 +658,18 @@ mod tests {
         assert!(!memory.is_sound(second(99)));
         assert_eq!(next(scale, &members(1, 0.0), &mut memory, second(100)), None);
         assert!(memory.is_sound(second(100)));
+    }
+
+    #[test]
+    fn a_service_that_was_changed_is_tried_again_at_once() {
+        let mut memory = Memory::default();
+        memory.note_generation(1);
+        memory.failed(second(0));
+        let mut paused_at = |generation| {
+            memory.note_generation(generation);
+            memory.is_paused(second(1))
+        };
+        assert_eq!([paused_at(1), paused_at(2)], [true, false]);
     }
 
     #[test]
@@ -796,6 +854,41 @@ mod tests {
         );
         let asked = super::next(&demand(may_sleep, 1), &[], &mut later, second(12));
         assert_eq!(asked, Some(Act::Add));
+    }
+
+    #[test]
+    fn one_that_sleeps_tries_its_new_revision_at_once_and_takes_a_bad_one_back() {
+        // What is done in the second hour, at whose beginning it gets a revision whose members come to this.
+        let acts = |down: Option<Down>, answers: bool| {
+            let (mut memory, mut all, mut acts) = (Memory::of_old(), Vec::new(), Vec::new());
+            for now in 0..7_200 {
+                let demand = Demand {
+                    revision: (now >= 3_600).then_some(2),
+                    ..demand(ServiceScale::of(0, 1), 0)
+                };
+                let act = super::next(&demand, &all, &mut memory, second(now));
+                acts.extend(act.map(|act| (now, act)));
+                match act {
+                    Some(Act::Add) => all.push(Member {
+                        down,
+                        answers,
+                        requests_per_s: Some(0.0),
+                        ..members(1, 0.0)[0]
+                    }),
+                    Some(Act::Remove(_)) => all.clear(),
+                    Some(Act::GoBack(_)) => break,
+                    None => {}
+                }
+            }
+            acts
+        };
+        let (first, tried) = (Uuid::from_u128(1), (3_600, Act::Add));
+        assert_eq!(acts(None, true), [tried, (3_900, Act::Remove(first))]);
+        assert_eq!(acts(None, false), [tried, (4_201, Act::GoBack(first))]);
+        assert_eq!(
+            acts(Some(Down::Failed), false),
+            [tried, (3_601, Act::GoBack(first))]
+        );
     }
 
     #[test]

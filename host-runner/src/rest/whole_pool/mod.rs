@@ -8,7 +8,7 @@ mod secrets;
 
 use api::client::{Client, PassedOn, RequestContext};
 use api::{
-    ApiError, CONSOLE_PROTOCOL, CONTRACT, CONTRACT_HEADER, CreateInstance, ErrorCode, Instance,
+    ApiError, CONSOLE_PROTOCOL, CONTRACT, CONTRACT_HEADER, CreateInstance, ErrorCode, Instance, InstanceSpec,
     ON_BEHALF_HEADER, PoolToken, PooledInstance, PooledMachine, SCREEN_PROTOCOL, Snapshot, TokenRight,
 };
 use axum::Json;
@@ -33,6 +33,7 @@ use super::upgrade;
 use crate::instance_error::InstanceError;
 use crate::ledger::now;
 use crate::pool_view::place;
+use crate::sleepers;
 
 /// What leads into an instance, with the protocol that is spoken there.
 const WAYS_IN: [(&str, &str); 2] = [("console", CONSOLE_PROTOCOL), ("screen", SCREEN_PROTOCOL)];
@@ -301,6 +302,24 @@ impl Whole {
         client.ok_or_else(|| ApiError::new(ErrorCode::Unreachable, "its machine is out of reach").into())
     }
 
+    /// Where a new instance goes. Waking takes longer than programs wait, so they are told to ask again.
+    async fn place(&self, spec: &InstanceSpec, told: &[Snapshot]) -> Result<Uuid, ApiError> {
+        // Each machine knows only its own names.
+        if (told.iter().flat_map(|said| &said.instances)).any(|other| other.spec.name == spec.name) {
+            let name = spec.name.clone();
+            return Err(InstanceError::NameTaken { name }.to_api());
+        }
+        match place(spec, told, |_| true, &spec.name) {
+            Err(mut refusal) if sleepers::call_for(&self.api.instances.starts.facts, &refusal).await => {
+                refusal
+                    .message
+                    .push_str("; a machine that sleeps is being woken: ask again in a minute");
+                Err(refusal.with("why", "waking"))
+            }
+            placed => placed,
+        }
+    }
+
     /// Has the machine answer that has the instance; a new one comes to the machine where the planner would have it.
     async fn instance(
         &self,
@@ -320,7 +339,7 @@ impl Whole {
         }
         let machine = match (found, asked) {
             (Some((machine, _)), _) => machine,
-            (None, Some(asked)) => place(&asked.spec, &told, |_| true, &asked.spec.name)?,
+            (None, Some(asked)) => self.place(&asked.spec, &told).await?,
             (None, None) => return Err(InstanceError::NotFound { id }.into()),
         };
         let answered = if machine == self.api.instances.starts.facts.now().id {

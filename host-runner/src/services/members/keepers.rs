@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::{ApiError, ErrorCode, Instance, RunState, Service, Snapshot};
 use uuid::Uuid;
 
-use super::{Minded, instance, instances, is_about_room, unready};
+use super::{Minded, instance, instances, unready};
 use crate::services::Services;
 use crate::services::keeping::{self, Holder, Standing, Step, number_of};
 use crate::services::rules::Member;
@@ -64,9 +64,7 @@ impl Services {
                     Err(error) => {
                         tracing::warn!(service = service.spec.name, %error, "it lacks a member");
                         minded.memories.entry(service.id).or_default().failed(now);
-                        if is_about_room(error) {
-                            sleepers::call_one(&self.facts).await;
-                        }
+                        sleepers::call_for(&self.facts, error).await;
                     }
                 }
                 added.err()

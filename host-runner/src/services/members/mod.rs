@@ -28,7 +28,7 @@ use crate::instances::OnlyIf;
 use crate::ledger::{Login, Record, now};
 use crate::pool_view::{Placer, site};
 use crate::registry::Records;
-use crate::sleepers;
+use crate::sleepers::{self, is_about_room};
 
 /// How often it is looked how many there are, and how often where services have ended.
 const LOOK: Duration = Duration::from_secs(3);
@@ -158,6 +158,10 @@ impl Services {
                 self.problems().remove(&service.id);
                 continue;
             }
+            let memory = minded.memories.entry(service.id).or_default();
+            if memory.note_generation(service.generation) {
+                minded.refused.clear();
+            }
             if members.is_empty() && !awaited(service, all, &facts.services).is_empty() {
                 continue;
             }
@@ -214,7 +218,7 @@ impl Services {
                 if let Err(error) = self
                     .add(
                         service,
-                        free_name(service, snapshots),
+                        self.free_name(service, snapshots),
                         members,
                         snapshots,
                         minded,
@@ -223,20 +227,34 @@ impl Services {
                     .await
                 {
                     let memory = minded.memories.entry(service.id).or_default();
-                    let is_rolling = members.iter().any(|member| member.is_outdated);
+                    let is_rolling = memory.is_rolling(members);
                     if is_rolling && is_about_room(&error) && memory.found_no_room(members) {
                         return;
                     }
                     tracing::warn!(service = service.spec.name, %error, "it lacks a member");
                     memory.failed(now);
                     // A machine that slept may have room soon.
-                    let has_hope = is_about_room(&error) && sleepers::call_one(&self.facts).await;
+                    let has_hope = sleepers::call_for(&self.facts, &error).await;
                     if !is_rolling || has_hope || !self.go_back(service, &error) {
                         self.problems().insert(service.id, error);
                     }
                 }
             }
         }
+    }
+
+    /// The first name for a member that nothing has, also on a machine that is silent. A role takes a lost member's, by which the others know it.
+    fn free_name(&self, service: &Service, snapshots: &[Snapshot]) -> String {
+        let remembered = self.links.others();
+        let remembered = remembered.iter().filter(|_| service.spec.role.is_none());
+        let names: BTreeSet<&str> = instances(snapshots)
+            .map(|instance| instance.spec.name.as_str())
+            .chain(remembered.map(|(_, other)| other.name.as_str()))
+            .collect();
+        let mut numbered = (1_u32..).map(|number| service.spec.member_name(number));
+        numbered
+            .find(|name| !names.contains(name.as_str()))
+            .unwrap_or_default()
     }
 
     fn note_problem(&self, service: &Service, problem: Option<ApiError>) {
@@ -435,17 +453,6 @@ fn instance(id: Uuid, snapshots: &[Snapshot]) -> Option<&Instance> {
     instances(snapshots).find(|instance| instance.id == id)
 }
 
-/// The first name for a member that nothing has.
-fn free_name(service: &Service, snapshots: &[Snapshot]) -> String {
-    let names: BTreeSet<&str> = instances(snapshots)
-        .map(|instance| instance.spec.name.as_str())
-        .collect();
-    let mut numbered = (1_u32..).map(|number| service.spec.member_name(number));
-    numbered
-        .find(|name| !names.contains(name.as_str()))
-        .unwrap_or_default()
-}
-
 /// Why a member has failed, where it has.
 fn failure_of(id: Uuid, snapshots: &[Snapshot]) -> Option<ApiError> {
     let failure = instance(id, snapshots)?.failure.as_ref()?;
@@ -471,14 +478,6 @@ fn unready(members: &[Member], snapshots: &[Snapshot]) -> Option<ApiError> {
 fn silent(service: &Service, id: Uuid, snapshots: &[Snapshot]) -> ApiError {
     let name = instance(id, snapshots).map_or("a member", |instance| &instance.spec.name);
     is_silent(name, service.spec.member_port)
-}
-
-/// Whether a machine with more room would have taken it.
-fn is_about_room(error: &ApiError) -> bool {
-    matches!(
-        error.code,
-        ErrorCode::InsufficientMemory | ErrorCode::InsufficientDisk | ErrorCode::PlacementRule
-    )
 }
 
 /// What is asked of a service now: by its spec, by the clock, by what was usual on other days, and by those who wait.
@@ -514,6 +513,7 @@ fn demand(
         least,
         waiting,
         cost_max: service.spec.rent.as_ref().map(|rent| rent.cost_max),
+        revision: service.before.is_some().then_some(service.revision),
     }
 }
 
