@@ -148,6 +148,14 @@ fn others(app: &App, machine: Uuid, holder: Option<Uuid>) -> Vec<Uuid> {
     });
     let mut others = connected(app);
     others.retain(|other| *other != machine && Some(*other) != holder);
+    app.pool().read(|picture| {
+        let is_roots =
+            |id| (picture.machine(id).and_then(|one| one.host.as_ref())).is_some_and(|host| host.privileged);
+        // What root has made in a folder is closed to a user's agent. Where that has nothing to lose, it is no news.
+        if holder.is_none() && is_roots(machine) {
+            others.retain(|other| is_roots(*other) || picture.has_instances_on(*other));
+        }
+    });
     others
 }
 

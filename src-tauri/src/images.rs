@@ -19,6 +19,7 @@ use uuid::Uuid;
 use crate::app::App;
 use crate::contract::{Link, MachineAddress, PoolMachine};
 use crate::error::AppError;
+use crate::typed_path::typed_path;
 
 /// How often it is looked at whether a machine needs help.
 const LOOK: Duration = Duration::from_secs(3);
@@ -182,7 +183,7 @@ fn begin(app: &Arc<App>, relay: For, work: Work) {
 /// Sends a disk of this computer to a machine.
 pub(crate) async fn send_own(app: &Arc<App>, machine: Uuid, image: &str, path: &str) -> Result<(), AppError> {
     app.machines().client(machine)?;
-    let path = PathBuf::from(path);
+    let path = typed_path(path);
     let unusable = |err| AppError::ReadFile {
         path: path.clone(),
         err,

@@ -18,6 +18,7 @@ use crate::deleted;
 use crate::error::AppError;
 use crate::own_login;
 use crate::pool::{LivePicture, PastCarried, numbered};
+use crate::power;
 
 /// How often a create is sent to one machine when the connection breaks under it.
 const TRIES_MAX: u32 = 3;
@@ -261,6 +262,7 @@ async fn put(app: &App, context: &RequestContext, creation: &Creation) -> Result
         spec: creation.spec.clone(),
         start: true,
     };
+    power::until_awake(app, creation.machine).await?;
     let mut tries = 0;
     loop {
         tries += 1;

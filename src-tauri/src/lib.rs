@@ -48,3 +48,4 @@ mod suggestions;
 mod template_files;
 pub mod templates;
 mod tokens;
+mod typed_path;

@@ -9,6 +9,9 @@ use crate::contract::{MachineAddress, MachineOutcome};
 use crate::error::AppError;
 use crate::membership;
 
+/// How often a machine is asked that does not answer in time: it may be installing wireguard-go.
+const TRIES_MAX: u32 = 6;
+
 /// Links machines with each other and with those that are linked, and tells all of them.
 pub(crate) async fn link(app: &App, context: &RequestContext, machines: &[Uuid]) -> Vec<MachineOutcome> {
     let linked = machines.iter().map(async |&machine| MachineOutcome {
@@ -29,8 +32,13 @@ async fn link_one(app: &App, context: &RequestContext, machine: Uuid) -> Result<
         .pool()
         .read(|picture| picture.machine(machine).map(|machine| machine.address.clone()));
     let hosts = address.iter().filter_map(found_at).collect();
-    let linked = client.link(context, &LinkHost { hosts }).await;
-    linked.map(drop).map_err(|err| app.agent_error(machine, err))
+    let (asked, mut tries) = (LinkHost { hosts }, 1);
+    loop {
+        match client.link(context, &asked).await {
+            Err(err) if err.is_late() && tries < TRIES_MAX => tries += 1,
+            linked => return linked.map(drop).map_err(|err| app.agent_error(machine, err)),
+        }
+    }
 }
 
 /// Ends a machine's links, and tells the others.

@@ -1,5 +1,7 @@
 //! Switching machines off and on.
 
+use std::time::Duration;
+
 use api::client::{ClientError, RequestContext};
 use api::{PowerAction, magic_packet};
 use uuid::Uuid;
@@ -7,6 +9,10 @@ use uuid::Uuid;
 use crate::app::App;
 use crate::clock;
 use crate::error::AppError;
+use crate::pool::LivePicture;
+
+/// How long a machine may take from being woken until it answers.
+const WAKES_WITHIN: Duration = Duration::from_secs(180);
 
 /// Switches a machine off, has it sleep, or restarts it. From then on it is known why it does not answer.
 pub(crate) async fn switch(
@@ -36,12 +42,28 @@ pub(crate) async fn switch(
 
 /// Wakes a machine of this computer's own network.
 pub(crate) async fn wake(app: &App, machine: Uuid) -> Result<(), AppError> {
+    call(app, machine).await?;
+    app.pool().change(|picture| picture.note_woken(machine));
+    Ok(())
+}
+
+/// Wakes a machine where it sleeps, and waits for it. It counts as asleep meanwhile, so that all who need it wait, and as lost where it does not come.
+pub(crate) async fn until_awake(app: &App, machine: Uuid) -> Result<(), AppError> {
+    let sleeps = |picture: &LivePicture| picture.machine(machine).is_some_and(|seen| seen.asleep);
+    if !app.pool().read(sleeps) {
+        return Ok(());
+    }
+    call(app, machine).await?;
+    let reached = app.machines().client_within(machine, WAKES_WITHIN).await;
+    app.pool().change(|picture| picture.note_woken(machine));
+    reached.map(drop)
+}
+
+async fn call(app: &App, machine: Uuid) -> Result<(), AppError> {
     let cards = app.pool().read(|picture| {
         let host = picture.machine(machine)?.host.as_ref()?;
         Some(host.wakes_on.clone())
     });
     let cards = cards.ok_or(AppError::UnknownMachine { id: machine })?;
-    magic_packet::wake(&cards).await.map_err(AppError::Wake)?;
-    app.pool().change(|picture| picture.note_woken(machine));
-    Ok(())
+    magic_packet::wake(&cards).await.map_err(AppError::Wake)
 }

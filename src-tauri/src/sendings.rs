@@ -18,6 +18,7 @@ use crate::app::App;
 use crate::contract::{FileSending, SendingEnd, WindowEvent};
 use crate::error::AppError;
 use crate::guest_login::{self, GuestLogin, last_words, unreadable};
+use crate::typed_path::typed_path;
 
 /// The most files on their way at a time.
 const SENDINGS_MAX: usize = 16;
@@ -50,7 +51,7 @@ struct Sending {
 
 /// Begins to send a file to a server whose SSH port is published; windows are told how it goes.
 pub(crate) async fn begin(app: &Arc<App>, instance: Uuid, path: &str) -> Result<FileSending, AppError> {
-    let path = PathBuf::from(path);
+    let path = typed_path(path);
     let metadata = std::fs::metadata(&path).map_err(|err| unreadable(&path, err))?;
     let name = path.file_name().filter(|_| metadata.is_file());
     let name = name

@@ -89,6 +89,8 @@ pub struct PoolMachine {
     pub asleep: bool,
     /// True where it was restarted from here and does not answer yet, for as long as a restart may take.
     pub restarts: bool,
+    /// The instances that run on it, though the picture has them on another machine: each of them runs twice.
+    pub doubles: Vec<Instance>,
     /// How long a question to its agent and the answer take, in milliseconds; absent while that is not known.
     pub delay_ms: Option<u32>,
     /// How far its clock is ahead of this computer's, in seconds; negative behind, and 0 where both are right within a minute.

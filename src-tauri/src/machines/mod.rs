@@ -94,6 +94,7 @@ impl Machines {
                 keeps_deleted: false,
                 asleep: false,
                 restarts: false,
+                doubles: Vec::new(),
                 delay_ms: None,
                 clock_ahead_s: 0,
             });

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 
 use api::{
     CatalogueImage, Event, EventBody, HostFacts, HostUsage, Image, ImageDownload, Instance, InstanceUsage,
-    PowerAction, Snapshot, Timestamp,
+    PowerAction, RunState, Snapshot, Timestamp,
 };
 use catalogue::Catalogue;
 use serde::{Deserialize, Serialize};
@@ -236,6 +236,11 @@ impl LivePicture {
         let mut placed: Vec<&PlacedInstance> = self.instances.values().collect();
         placed.sort_unstable_by_key(|placed| placed.instance.id);
         placed.into_iter()
+    }
+
+    /// Whether a machine has any.
+    pub fn has_instances_on(&self, machine: Uuid) -> bool {
+        self.instances.values().any(|placed| placed.machine == machine)
     }
 
     /// The names of all instances, in no order.
@@ -515,6 +520,7 @@ impl LivePicture {
         seen.machine.clock_ahead_s = ahead_s(seen.machine.clock_ahead_s, snapshot.usage.sampled_at, at);
         seen.machine.usage = Some(snapshot.usage);
         seen.machine.images = snapshot.images;
+        seen.machine.doubles.clear();
         seen.machine.downloads = snapshot.downloads;
         seen.machine.plans = snapshot.plans;
         seen.machine.fetches = snapshot
@@ -571,6 +577,10 @@ impl LivePicture {
             EventBody::InstanceDeleted { id: gone } => {
                 let ours = self.is_on(gone, id);
                 let dropped = if ours { self.drop_instance(gone) } else { None };
+                self.note_double(id, gone, None);
+                if ours {
+                    self.show_double(gone, at);
+                }
                 dropped
                     .and_then(|placed| observe_deleted(&placed.instance))
                     .into_iter()
@@ -667,6 +677,7 @@ impl LivePicture {
             && placed.instance.moves >= instance.moves
         {
             tracing::debug!(%machine, holder = %placed.machine, instance = %id, "two machines claim one instance");
+            self.note_double(machine, id, Some(instance));
             return Vec::new();
         }
         if before.is_some_and(|placed| placed.instance == instance) {
@@ -680,7 +691,11 @@ impl LivePicture {
             self.unsaved.insert(placed.machine);
         }
         self.names_had.note(&instance.spec.name);
-        self.instances.insert(id, PlacedInstance { machine, instance });
+        let left = self.instances.insert(id, PlacedInstance { machine, instance });
+        if let Some(left) = left.filter(|_| has_moved) {
+            self.note_double(left.machine, id, Some(left.instance));
+        }
+        self.note_double(machine, id, None);
         self.pending.removed_instances.remove(&id);
         self.pending.instances.insert(id);
         self.unsaved.insert(machine);
@@ -691,6 +706,39 @@ impl LivePicture {
             self.whereabouts.saw(id, host, at);
         }
         observed
+    }
+
+    /// Notes what a machine has of an instance that is shown on another one. One that is being handed over is on both for a moment, and runs once.
+    fn note_double(&mut self, machine: Uuid, id: Uuid, there: Option<Instance>) {
+        let Some(seen) = self.seen_mut(machine) else {
+            return;
+        };
+        let (doubles, runs) = (
+            &mut seen.machine.doubles,
+            there.filter(|there| there.state == RunState::Running && there.moving.is_none()),
+        );
+        let is_news = runs.is_some() || doubles.iter().any(|double| double.id == id);
+        doubles.retain(|double| double.id != id);
+        doubles.extend(runs);
+        if is_news {
+            self.pending.machines.insert(machine);
+        }
+    }
+
+    /// Shows an instance where it still runs, once the one that was shown is gone.
+    fn show_double(&mut self, id: Uuid, at: Timestamp) {
+        let found = self
+            .machines()
+            .filter(|machine| matches!(machine.link, Link::Connected { .. }))
+            .find_map(|machine| {
+                Some((
+                    machine.id,
+                    machine.doubles.iter().find(|double| double.id == id)?.clone(),
+                ))
+            });
+        if let Some((machine, double)) = found {
+            self.put_instance(machine, double, at);
+        }
     }
 
     fn drop_instance(&mut self, id: Uuid) -> Option<PlacedInstance> {

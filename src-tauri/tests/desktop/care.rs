@@ -1,6 +1,6 @@
 //! Looking after machines: who hears of their problems, and their power.
 
-use api::{Health, PoolPlace, PowerAction};
+use api::{Health, Instance, PoolPlace, PowerAction};
 use millpond::contract::{
     ActivityKind, AddMachineOutcome, BackupAction, BackupStanding, Command, KeptBackups, Link,
     MachineOutcome, PoolPicture,
@@ -8,7 +8,7 @@ use millpond::contract::{
 use uuid::Uuid;
 
 use crate::agent::ScriptedAgent;
-use crate::desk::{add, bench, kinds};
+use crate::desk::{add, bench, create, kinds};
 
 /// An agent that can tell of its problems, in the pool of the others.
 fn that_tells(agent: ScriptedAgent) -> ScriptedAgent {
@@ -73,20 +73,9 @@ async fn one_address_hears_of_all_machines_also_of_those_that_were_away_when_it_
         .await;
 }
 
-#[tokio::test]
-async fn backups_asked_for_everywhere_are_made_on_each_machine_and_one_key_opens_them_all() {
-    let bench = bench().await;
-    let mut machines = Vec::new();
-    for (number, name) in [(2, "boreas"), (3, "castor")] {
-        let agent = ScriptedAgent::start(bench.folder.path(), name, number);
-        bench.dial.know(name, &agent);
-        let added = bench.desk.ask::<AddMachineOutcome>(add(name, None)).await;
-        assert!(matches!(added, Ok(AddMachineOutcome::Added { .. })), "{added:?}");
-        machines.push(agent);
-    }
-    let boreas = bench.desk.connected("boreas").await.id;
-    let keep = |everywhere, holder| Command::MachineBackups {
-        machine: boreas,
+fn keep_on_nas(machine: Uuid, everywhere: bool, holder: Option<Uuid>) -> Command {
+    Command::MachineBackups {
+        machine,
         action: BackupAction::Keep {
             folder: "/mnt/nas".to_owned(),
             holder,
@@ -99,7 +88,22 @@ async fn backups_asked_for_everywhere_are_made_on_each_machine_and_one_key_opens
             only: None,
             everywhere,
         },
-    };
+    }
+}
+
+#[tokio::test]
+async fn backups_asked_for_everywhere_are_made_on_each_machine_and_one_key_opens_them_all() {
+    let bench = bench().await;
+    let mut machines = Vec::new();
+    for (number, name) in [(2, "boreas"), (3, "castor")] {
+        let agent = ScriptedAgent::start(bench.folder.path(), name, number);
+        bench.dial.know(name, &agent);
+        let added = bench.desk.ask::<AddMachineOutcome>(add(name, None)).await;
+        assert!(matches!(added, Ok(AddMachineOutcome::Added { .. })), "{added:?}");
+        machines.push(agent);
+    }
+    let boreas = bench.desk.connected("boreas").await.id;
+    let keep = |everywhere, holder| keep_on_nas(boreas, everywhere, holder);
     let key_of = |agent: &ScriptedAgent| {
         let script = agent.script();
         script.backups.as_ref().map(|keep| keep.recovery_key.clone())
@@ -195,4 +199,46 @@ async fn a_machine_that_the_pool_has_sent_to_sleep_is_not_lost() {
         machine.is_some_and(|machine| machine.asleep && matches!(machine.link, Link::Unreachable { .. }))
     };
     bench.desk.until("castor sleeps", sleeps).await;
+}
+
+#[tokio::test]
+async fn a_sleeping_machine_that_is_to_take_an_instance_is_woken_first() {
+    let bench = bench().await;
+    let mut boreas = bench.with_boreas().await;
+    let machine = bench.desk.connected("boreas").await.id;
+    let action = PowerAction::Sleep;
+    let asked = bench.desk.ask::<()>(Command::MachineSwitch { machine, action });
+    asked.await.expect("asked");
+    boreas.stop().await;
+    let sleeps = |picture: &PoolPicture| picture.machines.iter().any(|machine| machine.asleep);
+    bench.desk.until("boreas sleeps", sleeps).await;
+
+    // It has no card that could be called.
+    let refused = bench.desk.ask::<Instance>(create(Some(machine))).await;
+    let refused = refused.expect_err("nothing wakes it").error;
+    assert_eq!(refused.details.get("why"), Some(&"wake".into()), "{refused:?}");
+}
+
+#[tokio::test]
+async fn an_agent_of_a_user_without_instances_is_not_sent_to_the_folder_of_roots_backups() {
+    let bench = bench().await;
+    let agent = ScriptedAgent::start(bench.folder.path(), "boreas", 2);
+    agent.script().host.privileged = true;
+    bench.dial.know("boreas", &agent);
+    let added = bench.desk.ask::<AddMachineOutcome>(add("boreas", None)).await;
+    added.expect("it joins");
+    let machine = bench.desk.connected("boreas").await.id;
+    let here = bench.desk.this_computer().await.id;
+    let others = async || {
+        let kept = bench.desk.ask::<BackupStanding>(keep_on_nas(machine, true, None));
+        let others = kept.await.expect("asked").others;
+        others.iter().map(|other| other.machine).collect::<Vec<Uuid>>()
+    };
+    assert_eq!(others().await, Vec::<Uuid>::new());
+    bench
+        .desk
+        .ask::<Instance>(create(Some(here)))
+        .await
+        .expect("made");
+    assert_eq!(others().await, [here], "now it has something to lose");
 }

@@ -286,6 +286,7 @@ pub fn unseen(id: Uuid, name: &str) -> PoolMachine {
         keeps_deleted: false,
         asleep: false,
         restarts: false,
+        doubles: Vec::new(),
         delay_ms: None,
         clock_ahead_s: 0,
     }

@@ -219,6 +219,30 @@ fn two_machines_that_claim_one_instance_leave_it_with_the_first() {
 }
 
 #[test]
+fn an_instance_that_runs_twice_is_named_on_the_machine_that_does_not_show_it() {
+    let (shop, [lost, other]) = (Uuid::from_u128(100), [1, 2].map(Uuid::from_u128));
+    // Whichever of the two this desktop hears first.
+    for order in [[1, 2], [2, 1]] {
+        let mut live = LivePicture::default();
+        for number in order {
+            live.add_machine(machine(number));
+            let mut claimed = instance(100, RunState::Running);
+            claimed.moves = u32::from(number == 2);
+            let seen = snapshot(number, vec![claimed]);
+            live.apply_snapshot(Uuid::from_u128(number), seen, connected(), now())
+                .expect("two hosts");
+        }
+        let seen = |live: &LivePicture| {
+            let doubles = [lost, other].map(|id| live.machine(id).expect("a machine").doubles.len());
+            (live.instance(shop).map(|placed| placed.machine), doubles)
+        };
+        assert_eq!(seen(&live), (Some(other), [1, 0]));
+        live.apply_event(other, event(EventBody::InstanceDeleted { id: shop }), now());
+        assert_eq!(seen(&live), (Some(lost), [0, 0]), "the one that is left is shown");
+    }
+}
+
+#[test]
 fn one_host_under_two_addresses_is_told_apart_from_two_hosts() {
     let mut live = LivePicture::default();
     live.add_machine(machine(1));

@@ -46,7 +46,7 @@ for (const theme of ['Light', 'Dark'] as const) {
     await expect(window.machine('This computer')).toHaveAttribute('data-standing', 'best');
     expect(await violations(page), 'a drag that fits').toEqual([]);
     await window.drop();
-    await expect(window.panel('Instance').getByText(/^Ready in /)).toBeVisible({ timeout: 60_000 });
+    await expect(window.panel('Instance').getByText(/^It took .* to boot$/)).toBeVisible({ timeout: 60_000 });
     expect(await violations(page), 'an instance').toEqual([]);
     await window.panel('Instance').getByRole('tab', { name: 'Console' }).click();
     await expect(window.consoleText()).toContainText('login:');

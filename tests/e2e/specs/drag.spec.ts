@@ -13,7 +13,7 @@ test('drag, boot, console, stop: the main job with the pointer', async ({ window
   const heading = instance.getByRole('heading', { name: /^tiny-\d+$/ });
   await expect(heading).toBeVisible();
   const name = await heading.innerText();
-  await expect(instance.getByText(/^Ready in /)).toBeVisible({ timeout: 60_000 });
+  await expect(instance.getByText(/^It took .* to boot$/)).toBeVisible({ timeout: 60_000 });
   await expect(instance.getByText('emulated').or(instance.getByText('running')).first()).toBeVisible();
   await expect(window.blocks().filter({ hasText: name })).toHaveAttribute('data-phase', 'ready');
 

@@ -16,7 +16,7 @@ test('the form takes every number, and how fast the disk and the network may be'
   await form.getByRole('button', { name: 'Start' }).click();
 
   const instance = window.panel('Instance');
-  await expect(instance.getByText(/^Ready in /)).toBeVisible({ timeout: 60_000 });
+  await expect(instance.getByText(/^It took .* to boot$/)).toBeVisible({ timeout: 60_000 });
   await expect(instance.getByText('At most 20 MiB a second')).toBeVisible();
   await window.deleteOpenInstance();
   await expect(window.blocks()).toHaveCount(0);

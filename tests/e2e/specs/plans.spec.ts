@@ -34,7 +34,7 @@ test('two machines: a drain is planned and grows stale; three that keep apart fi
     await window.dragOver('Tiny Linux', 'This computer');
     await window.drop();
     const instance = window.panel('Instance');
-    await expect(instance.getByText(/^Ready in /)).toBeVisible({ timeout: 60_000 });
+    await expect(instance.getByText(/^It took .* to boot$/)).toBeVisible({ timeout: 60_000 });
     name = await instance.getByRole('heading', { name: /^tiny-\d+$/ }).innerText();
     // Stopped, it needs no CPU: whether boreas has any to spare depends on what else runs here.
     await instance.getByRole('button', { name: 'Stop', exact: true }).click();

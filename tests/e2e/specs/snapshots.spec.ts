@@ -27,7 +27,7 @@ test('a server goes back to a snapshot and forward again, and an image is made o
   await form.getByLabel('Disk, MiB').fill('64');
   await form.getByRole('button', { name: 'Start' }).click();
   const instance = window.panel('Instance');
-  await expect(instance.getByText(/^Ready in /)).toBeVisible();
+  await expect(instance.getByText(/^It took .* to boot$/)).toBeVisible();
 
   await run(window, page, 'echo old >/data/note; sync; echo $((40+2)) written', '42 written');
   const snapshots = instance.getByRole('region', { name: 'Snapshots' });

@@ -161,7 +161,7 @@ export class PoolWindow {
   async start(template: string): Promise<void> {
     await this.dragOver(template, 'This computer');
     await this.drop();
-    await expect(this.panel('Instance').getByText(/^Ready in /)).toBeVisible({ timeout: 60_000 });
+    await expect(this.panel('Instance').getByText(/^It took .* to boot$/)).toBeVisible({ timeout: 60_000 });
   }
 
   /** Answers the question that every delete begins with. */

@@ -286,7 +286,7 @@ function Dialogs() {
     case 'remove_machine':
       return <RemoveMachine id={dialog.machine} />;
     case 'backups':
-      return <Backups machine={dialog.machine} />;
+      return <Backups machine={dialog.machine} lost={dialog.lost} />;
     case 'recovery_key':
       // The same component: the dialog that it was made in turns into it.
       return <Backups machine={dialog.machine} made={dialog} />;
@@ -323,7 +323,7 @@ function Dialogs() {
     case 'what_if':
       return <WhatIf />;
     case 'new_instance':
-      return <NewInstance template={dialog.template} />;
+      return <NewInstance template={dialog.template} firstImage={dialog.image} />;
     case undefined:
       return null;
   }

@@ -96,7 +96,7 @@ it.each([
   await screen.findByLabelText('As it was');
   expect(screen.queryByLabelText('Comes back as') !== null).toBe(isOffered);
   if (isOffered) {
-    await user.selectOptions(screen.getByLabelText('Comes back as'), 'Itself, with its name and address');
+    await user.selectOptions(screen.getByLabelText('Comes back as'), 'Itself, with its name and its address in the pool');
     expect(screen.getByText(/^Only if atlas is off\./)).toBeVisible();
   }
   await user.click(screen.getByRole('button', { name: 'Bring it back' }));

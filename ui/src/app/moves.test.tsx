@@ -1,5 +1,6 @@
 import { act, screen, waitFor, within } from '@testing-library/react';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { userEvent } from '@testing-library/user-event';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 
 import type { Instance, PoolMachine } from '../api/generated/contract';
 import { uncopiedIn } from '../domain/pool';
@@ -97,5 +98,48 @@ it('keeps second copies of several servers with one answer', async () => {
 it('leads from a server whose machine is lost to the backups of one that answers', async () => {
   const { instance } = await served('copied', 'web');
   act(() => session.view.getState().select({ kind: 'instance', id: instance.id, tab: 'overview' }));
-  expect(await screen.findByRole('button', { name: 'Backups on borea…' })).toBeInTheDocument();
+  await userEvent.click(await screen.findByRole('button', { name: 'Bring it back on borea…' }));
+  expect(await screen.findByLabelText('Recovery key')).toBeVisible();
+});
+
+it('shows a move, and where others find an instance, before all that can be done to it', async () => {
+  const { platform, instance, machine } = await served('rack', 'shop');
+  const to = [...session.pool.getState().pool.machines.values()].find(({ id, host }) => id !== machine && host)?.host?.id ?? '';
+  const spec = { ...instance.spec, ports: [{ guest: 80, host: 80, open: true }] };
+  act(() => platform.change({ instances: [{ machine, instance: { ...instance, spec, moving: { machine: to, step: 'copying' } } }] }));
+  act(() => session.view.getState().select({ kind: 'instance', id: instance.id, tab: 'overview' }));
+  await screen.findByText(/^Moves to .*: its disk is copied\.$/);
+  const headings = screen.getAllByRole('heading').map(({ textContent }) => textContent);
+  expect(headings.filter((text) => ['Move', 'Where others find it', 'Actions'].includes(text))).toEqual(['Move', 'Where others find it', 'Actions']);
+  expect(document.querySelector(`[data-map-stop][data-instance-id="${instance.id}"]`)).toHaveAttribute('data-moving', 'true');
+});
+
+it('leads from an instance that serves nothing to its ports', async () => {
+  const { platform, user, instance, machine } = await served('rack', 'shop');
+  act(() => platform.change({ instances: [{ machine, instance: { ...instance, ports: [], spec: { ...instance.spec, ports: [] } } }] }));
+  act(() => session.view.getState().select({ kind: 'instance', id: instance.id, tab: 'overview' }));
+  await user.click(await screen.findByRole('button', { name: 'Open a port…' }));
+  expect(within(await screen.findByRole('dialog')).getByLabelText('Open ports')).toHaveValue('');
+});
+
+it('says what is away with a lost machine, also where nothing can start elsewhere', async () => {
+  const { platform, machine } = await served('copied', 'web');
+  const held = session.pool.getState().pool.instances.get(machine) ?? [];
+  const uncopied = held.map((instance) => ({ ...instance }));
+  for (const instance of uncopied) delete instance.copy;
+  act(() => platform.change({ instances: uncopied.map((instance) => ({ machine, instance })) }));
+  act(() => session.view.getState().select({ kind: 'machine', id: machine }));
+  expect(await screen.findByText(/out of reach with it.* second copy that could start elsewhere\./)).toBeVisible();
+});
+
+it('says that an instance runs twice, and stops the one that is not shown', async () => {
+  const { platform, user, instance, machine } = await served('rack', 'shop');
+  const other = [...session.pool.getState().pool.machines.values()].find(({ id, link }) => id !== machine && link.state === 'connected');
+  if (!other) throw new Error('there is no other machine');
+  act(() => platform.change({ machines: [{ ...other, doubles: [instance] }] }));
+  act(() => session.view.getState().select({ kind: 'machine', id: other.id }));
+  expect(await screen.findAllByText('shop runs twice')).not.toHaveLength(0);
+  const call = vi.spyOn(session.platform, 'call');
+  await user.click(screen.getByRole('button', { name: 'Stop it here' }));
+  expect(call).toHaveBeenCalledWith('instance_act', { machine: other.id, instance: instance.id, action: 'stop' });
 });

@@ -250,7 +250,7 @@ describe('members that keep data', () => {
   it('neither sleep nor follow their work, and stay when they are outdated', async () => {
     const user = open('stacked');
     const { entry, offered } = await alone('postgresql-db');
-    expect(offered).toEqual(['One more', 'One less…', 'Certificate…', 'End the service…']);
+    expect(offered).toEqual(['One more', 'One less…', 'Rented machines…', 'Certificate…', 'End the service…']);
     expect(entry).toHaveTextContent('they stay until somebody deletes them');
     await user.click(within(entry).getByRole('button', { name: 'End the service…' }));
     const dialog = await screen.findByRole('dialog');
@@ -261,7 +261,7 @@ describe('members that keep data', () => {
   it('of a service without a port have nothing said of ports or certificates', async () => {
     open('stacked');
     const { entry, offered } = await alone('postgresql-etcd');
-    expect(offered).toEqual(['One more', 'One less…', 'End the service…']);
+    expect(offered).toEqual(['One more', 'One less…', 'Rented machines…', 'End the service…']);
     expect(entry).not.toHaveTextContent('port');
   });
 

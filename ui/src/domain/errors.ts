@@ -108,8 +108,8 @@ const FOR_EXPERTS: readonly ErrorCode[] = ['unreachable', 'authentication_failed
 export function errorWords(error: ApiError, words: Catalogue): ErrorWords {
   const { code, details } = error;
   const readsEnglish = words.locale.startsWith('en');
-  // An address that is taken lies in no range.
-  const complete = details['why'] === 'address_taken' || FACTS[code].every((fact) => details[fact] !== undefined);
+  // An address that is taken lies in no range, and a connection that breaks names none.
+  const complete = details['why'] === 'address_taken' || details['why'] === 'broken' || FACTS[code].every((fact) => details[fact] !== undefined);
   // Some codes have several reasons, or are about a field that people fill in: each has a sentence and perhaps a remedy of its own.
   const why = `error.${code}.${String(details['why'] ?? details['field'])}`;
   if (!complete) {

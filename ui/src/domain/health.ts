@@ -1,4 +1,4 @@
-import type { PoolMachine, Problem } from '../api/generated/contract';
+import type { Instance, PoolMachine, Problem } from '../api/generated/contract';
 import { formatDay, formatDuration } from './format';
 import type { Message } from './message';
 import { littleRoom } from './room';
@@ -15,6 +15,8 @@ export interface Trouble {
   readonly waits: boolean;
   /** The instance that it is about: its block says so, too. */
   readonly instance?: string;
+  /** The instance that is to be stopped on this machine to end it. */
+  readonly toStop?: string;
 }
 
 /** All that is wrong with a machine, the most urgent first; nothing is known of one that does not answer. */
@@ -22,14 +24,25 @@ export function troublesOf(machine: PoolMachine, locale: string): readonly Troub
   if (machine.link.state !== 'connected') return [];
   const { health } = machine.host ?? {};
   const told = health ? health.problems.map((problem) => troubleOf(problem, locale)) : ofOlderAgent(machine);
-  const more = [silenceOf(health?.notifications.failure), clockOf(machine.clock_ahead_s, locale)];
-  return [...told, ...more.filter((trouble) => trouble !== undefined)];
+  const more = [linksOf(machine), silenceOf(health?.notifications.failure), clockOf(machine.clock_ahead_s, locale)];
+  return [...machine.doubles.map(doubleOf), ...told, ...more.filter((trouble) => trouble !== undefined)];
 }
 
 /** An older agent says how full its disk is, and nothing else. */
 function ofOlderAgent({ usage }: PoolMachine): Trouble[] {
   const little = littleRoom(usage);
   return little === undefined ? [] : [troubleOf({ kind: 'disk_almost_full', folder: '/', free_gib: Math.floor(little / 1024) }, '')];
+}
+
+/** The picture has it once, on the other machine. */
+function doubleOf({ id, spec: { name } }: Instance): Trouble {
+  return { ...plain(`double ${id}`, { key: 'problem.double', values: { name } }, { key: 'problem.double.line' }), toStop: id };
+}
+
+/** Moves, copies and services all rest on the links. */
+function linksOf({ host }: PoolMachine): Trouble | undefined {
+  const why = host?.links?.trouble;
+  return why === undefined ? undefined : plain('links', { key: 'problem.links' }, { key: 'problem.links.line', values: { why } });
 }
 
 /** Whoever relies on messages has to know that none arrive. */

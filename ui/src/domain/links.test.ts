@@ -2,7 +2,9 @@ import { expect, it } from 'vitest';
 
 import type { HostFacts, PoolMachine } from '../api/generated/contract';
 import { machineOf } from '../platform/testing/scenes';
-import { canLink, linkingOf, linkRemedy, unlinkedText } from './links';
+import { pressing, troublesOf } from './health';
+import { canLink, linkingOf, linkRemedy, linksText, unaddedNames, unlinkedText } from './links';
+import { homeOfService } from './services';
 
 const machine = machineOf({ number: 1, name: 'atlas', gib: 8 });
 const withFacts = (facts: Partial<HostFacts>): PoolMachine => ({ ...machine, host: machine.host && { ...machine.host, ...facts } });
@@ -38,4 +40,29 @@ it('a machine without WireGuard is given the command that brings it, where its s
   expect(linkRemedy(error, withFacts({ os: 'Debian GNU/Linux 13 (trixie)' }))).toBe('sudo apt install wireguard-go');
   expect(linkRemedy(error, withFacts({ os: 'Something else' }))).toBeUndefined();
   expect(linkRemedy({ ...error, details: {} }, withFacts({ os: 'Debian GNU/Linux 13 (trixie)' }))).toBeUndefined();
+});
+
+it('the pool is not called linked without a word of the machines whose links fail, or that cannot have any', () => {
+  const links = { address: '10.77.255.1', port: 7766, machines: [] };
+  const linked = withFacts({ network: 'pool', links });
+  const broken = { ...withFacts({ network: 'pool', links: { ...links, trouble: 'no interface' } }), name: 'borea' };
+  const laptop = { ...withFacts({ network: 'user' }), name: 'laptop' };
+  const said = (...machines: PoolMachine[]) => linksText(machines, (some) => some.map(({ name }) => name).join());
+  expect(said(linked, linked)).toEqual([{ key: 'links.all' }]);
+  expect(said(linked, broken)).toEqual([{ key: 'links.broken', values: { machines: 'borea' } }]);
+  expect(said(linked, linked, laptop)).toEqual([{ key: 'links.all' }, { key: 'links.outside', values: { machines: 'laptop' } }]);
+  expect(pressing(troublesOf(broken, 'en')).map(({ id }) => id)).toEqual(['links']);
+});
+
+it('a second desktop is told of the machines that it has not added', () => {
+  const peer = (id: string, name: string) => ({ machine: id, name, state: 'up' }) as const;
+  const links = { address: '10.77.255.1', port: 7766, machines: [peer('b', 'borea'), peer('c', 'ceres')] };
+  expect(unaddedNames([withFacts({ id: 'a', links }), withFacts({ id: 'b', links })])).toEqual(['ceres']);
+});
+
+it('a service whose example is on a laptop lives on the linked machines, where those can have its image', () => {
+  const laptop = withFacts({ network: 'user' });
+  const linked = { ...withFacts({ links: { address: '10.77.255.1', port: 7766, machines: [] } }), id: 'linked', images: [], fetches: ['debian-13'] };
+  expect(homeOfService([laptop, linked], laptop, 'debian-13')).toBe(linked);
+  expect(homeOfService([laptop, linked], laptop, 'own-shop')).toBe(laptop);
 });

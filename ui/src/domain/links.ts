@@ -17,6 +17,24 @@ export function canLink(machines: Iterable<PoolMachine>): boolean {
   return all.includes('ready') && all.filter((linking) => linking === 'ready' || linking === 'linked').length > 1;
 }
 
+/** The names of the machines that these are linked with, and that this desktop has not added. */
+export function unaddedNames(machines: readonly PoolMachine[]): readonly string[] {
+  const known = new Set(machines.map(({ host }) => host?.id));
+  const peers = machines.flatMap(({ host, link }) => (link.state === 'connected' ? (host?.links?.machines ?? []) : []));
+  return [...new Map(peers.filter(({ machine, state }) => state === 'up' && !known.has(machine)).map(({ machine, name }) => [machine, name])).values()];
+}
+
+/** How the pool is linked, in sentences: what does not work comes first, and no machine is passed over. */
+export function linksText(machines: readonly PoolMachine[], list: (some: readonly PoolMachine[]) => string): readonly Message[] {
+  const having = (linking: Linking) => machines.filter((machine) => linkingOf(machine) === linking);
+  const about = (key: 'links.broken' | 'links.some' | 'links.outside', some: readonly PoolMachine[]): Message[] =>
+    some.length === 0 ? [] : [{ key, values: { machines: list(some) } }];
+  if (having('linked').length === 0) return [{ key: 'links.apart' }];
+  const broken = about('links.broken', machines.filter(({ host, link }) => link.state === 'connected' && host?.links?.trouble !== undefined));
+  const said = [...broken, ...about('links.some', having('ready'))];
+  return [...(said.length > 0 ? said : [{ key: 'links.all' } as const]), ...about('links.outside', having('no_addresses'))];
+}
+
 /** Why nothing can go from a machine to another over a link, and what to do about it where something can be done. */
 export function unlinkedText(machines: Iterable<PoolMachine>, from: PoolMachine): Message {
   const others = [...machines].filter(({ id }) => id !== from.id).map(linkingOf);

@@ -1,8 +1,6 @@
 import type { Instance, PoolMachine } from '../api/generated/contract';
 import type { Pool } from './pool';
-
-/** Where SSH listens in a guest. */
-const SSH_PORT = 22;
+import { SSH_PORT } from './ports';
 
 /**
  * What to type for a shell on an instance; undefined where its SSH cannot be reached. Through the instance's machine, where that is another one: to

@@ -121,3 +121,13 @@ export function upkeepOf(pool: Pick<Pool, 'machines'>): PoolUpkeep | undefined {
   const told = [...pool.machines.values()].flatMap(({ host }) => host?.pool?.upkeep ?? []);
   return told.reduce<PoolUpkeep | undefined>((last, one) => (last && last.generation >= one.generation ? last : one), undefined);
 }
+
+/**
+ * The machine that is told of a new service, which decides where it can live: one that is linked with none has it alone. So it is a linked one
+ * where that can have the members' image, also where the example is on a laptop.
+ */
+export function homeOfService(machines: Iterable<PoolMachine>, from: PoolMachine, image: string): PoolMachine {
+  const isFit = ({ host, link, images, fetches }: PoolMachine) =>
+    host?.links !== undefined && link.state === 'connected' && (fetches.includes(image) || images.some(({ name }) => name === image));
+  return from.host?.links ? from : ([...machines].find(isFit) ?? from);
+}

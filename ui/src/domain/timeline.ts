@@ -85,3 +85,10 @@ export function placeOnLine(at: string, nowMs: number, spanMs: number): number |
   // A clock that runs ahead puts its events at now, not outside the line.
   return 1 - Math.max(0, age) / spanMs;
 }
+
+/** At most so many of the entries, which are newest first. Trouble is kept before all else: a busy minute must not make the hour look clean. */
+export function toMark<Entry extends Pick<ActivityEntry, 'kind'>>(entries: readonly Entry[], most: number): readonly Entry[] {
+  const isTrouble = ({ kind }: Entry) => weightOf(kind) === 'trouble';
+  const kept = new Set([...entries.filter(isTrouble), ...entries.filter((entry) => !isTrouble(entry))].slice(0, most));
+  return entries.filter((entry) => kept.has(entry));
+}

@@ -68,11 +68,12 @@ export function startSession(platform: Platform, settings: Settings, first?: Ope
   const drag = dragStore();
   // The window shows it even where the choice could not be written down.
   const showList = () => void keeper.choose({ view: 'list' }).catch(() => undefined);
-  const instances = instanceActions({ platform, toasts, view, drag, showList });
   const nameOf = (id: string) => {
     const machine = feed.store.getState().pool.machines.get(id);
     return machine ? nameOfMachine(machine, i18next.t('machine.this_computer.within')) : id;
   };
+  const sleeper = (id: string) => (feed.store.getState().pool.machines.get(id)?.asleep ? nameOf(id) : null);
+  const instances = instanceActions({ platform, toasts, view, drag, showList, sleeper });
   const trial = trialKeeper({ platform, pool: feed.store, view, toasts });
   const stacks = stackKeeper({ platform, pool: feed.store, drag, toasts, view, trial });
   const readAll = () => {

@@ -26,6 +26,8 @@ interface Needs {
   readonly drag: DragStore;
   /** Shows the pool as a list. */
   readonly showList: () => void;
+  /** What a machine is called, where it sleeps. */
+  readonly sleeper: (machine: string) => string | null;
 }
 
 /** Says why something was not done. */
@@ -35,7 +37,7 @@ export function tellRefusal(toasts: ToastStore, thrown: unknown): void {
   toasts.getState().show({ kind: 'error', error, machine, requestId });
 }
 
-export function instanceActions({ platform, toasts, view, drag, showList }: Needs): Instances {
+export function instanceActions({ platform, toasts, view, drag, showList, sleeper }: Needs): Instances {
   return {
     create: async (request, machine) => {
       const id = uuidV7();
@@ -46,6 +48,8 @@ export function instanceActions({ platform, toasts, view, drag, showList }: Need
         memoryMib: request.spec.memory_mib,
       };
       drag.setState((state) => ({ landings: [...state.landings, landing] }));
+      const woken = machine && sleeper(machine);
+      if (woken) toasts.getState().show({ kind: 'said', message: { key: 'power.woken', values: { machine: woken } } });
       try {
         await platform.call('instance_create', { id, machine, request });
         view.getState().follow({ kind: 'instance', id, tab: 'overview' });

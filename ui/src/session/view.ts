@@ -88,7 +88,7 @@ export type OpenDialog =
   /** A file is to go to an instance. */
   | { readonly kind: 'send_file'; readonly id: string }
   /** The backups of a machine's servers. */
-  | { readonly kind: 'backups'; readonly machine: string }
+  | { readonly kind: 'backups'; readonly machine: string; readonly lost?: string }
   /** A new recovery key of the pool's backups, and why a machine may not have taken it. */
   | { readonly kind: 'recovery_key'; readonly machine: string; readonly key: string; readonly problem: ApiError | undefined; readonly others?: readonly MachineOutcome[] }
   /** A machine is to keep disks in another folder, too. */
@@ -99,7 +99,7 @@ export type OpenDialog =
   | { readonly kind: 'what_if' }
   /** A template is to come from a file. */
   | { readonly kind: 'template_file' }
-  | { readonly kind: 'new_instance'; readonly template: Template | undefined };
+  | { readonly kind: 'new_instance'; readonly template: Template | undefined; readonly image?: string };
 
 /** What a person is looking at. */
 export interface ViewState {

@@ -3748,6 +3748,10 @@ asleep: boolean,
  */
 restarts: boolean, 
 /**
+ * The instances that run on it, though the picture has them on another machine: each of them runs twice.
+ */
+doubles: Array<Instance>, 
+/**
  * How long a question to its agent and the answer take, in milliseconds; absent while that is not known.
  */
 delay_ms: number | null, 

@@ -6,7 +6,7 @@ import { formatClock, formatDuration, formatMoment } from '../../domain/format';
 import { calledNamer, ownNameIn } from '../../domain/naming';
 import { calledNow } from '../../domain/pool';
 import { changeText } from '../../domain/services';
-import { entryText, placeOnLine, weightOf } from '../../domain/timeline';
+import { entryText, placeOnLine, toMark, weightOf } from '../../domain/timeline';
 import { useWords } from '../../i18n/useWords';
 import { Button, IconButton } from '../../primitives/Button';
 import { Disclosure } from '../../primitives/Panel';
@@ -56,7 +56,9 @@ function useSentence(): (entry: ActivityEntry) => string {
   const words = useWords();
   const what = useWhat();
   return (entry) => {
-    const cause = entry.error && errorWords(entry.error, words).cause.replace(/[.。]$/, '');
+    // That a machine cannot be reached is no reason for itself.
+    const error = entry.kind === 'machine_unreachable' && entry.error?.code === 'unreachable' && !entry.error.details['why'] ? null : entry.error;
+    const cause = error && errorWords(error, words).cause.replace(/[.。]$/, '');
     return cause === null ? what(entry) : words.t('activity.refused.because', { what: what(entry), cause });
   };
 }
@@ -88,7 +90,7 @@ function Line({ entries }: { entries: readonly ActivityEntry[] }) {
   const sentence = useSentence();
   const dots = useMemo(
     () =>
-      entries.slice(0, DOTS_MAX).flatMap((entry) => {
+      toMark(entries.filter(({ at }) => placeOnLine(at, now, SPAN_MS) !== undefined), DOTS_MAX).flatMap((entry) => {
         const place = placeOnLine(entry.at, now, SPAN_MS);
         return place === undefined ? [] : [{ entry, place }];
       }),
@@ -164,7 +166,7 @@ function Entry({ entry, now }: { entry: ActivityEntry; now: number }) {
           </small>
         )}
       </div>
-      {entry.request_id !== null && (
+      {entry.request_id !== null && reason && (
         <code {...tip(words.t('activity.request', { id: entry.request_id }))}>{entry.request_id.slice(0, 8)}</code>
       )}
     </li>

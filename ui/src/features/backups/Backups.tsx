@@ -24,18 +24,20 @@ import { useBackups, type Standing } from './useBackups';
 
 interface BackupsProps {
   machine: string;
+  /** The instance of another machine that somebody has come to bring back. */
+  lost?: string | undefined;
   /** A recovery key that was made just now, and why a machine may not have taken it. */
   made?: { readonly key: string; readonly problem: ApiError | undefined; readonly others?: readonly MachineOutcome[] };
 }
 
 /** The backups of a machine's servers: how they stand, where they go, and how one comes back. */
-export function Backups({ machine: id, made }: BackupsProps) {
+export function Backups({ machine: id, lost, made }: BackupsProps) {
   const session = useSession();
   const words = useWords();
   const pool = session.pool((state) => state.pool);
   const machine = pool.machines.get(id);
   const standing = useBackups(id);
-  const [page, setPage] = useState<'standing' | 'change' | 'restore'>('standing');
+  const [page, setPage] = useState<'standing' | 'change' | 'restore'>(lost === undefined ? 'standing' : 'restore');
   const [asked, setAsked] = useState<AskedBackups | undefined>(undefined);
   const close = () => session.view.getState().openDialog(undefined);
   if (made) return <RecoveryKey machine={id} text={made.key} problem={made.problem} others={made.others ?? []} />;
@@ -45,16 +47,17 @@ export function Backups({ machine: id, made }: BackupsProps) {
   const keep = backups?.keep;
   const stand = () => setPage('standing');
   const comeBack = () => {
-    if (keep) {
+    if (keep && lost === undefined) {
       stand();
       return;
     }
-    // A machine without backups of its own has nothing to show here.
+    // A machine without backups of its own has nothing to show here, and what was lost is looked for on the map.
     session.toasts.getState().show({ kind: 'said', message: { key: 'backups.restore.begun' } });
     close();
   };
-  if (page === 'restore') {
-    return <BringBack machine={machine} standing={standing} hasOwn={keep !== undefined} onDone={stand} onBack={comeBack} />;
+  // Its form begins with the folder that this machine's own are in.
+  if (page === 'restore' && (backups || standing.refusal)) {
+    return <BringBack machine={machine} standing={standing} lost={lost} hasOwn={keep !== undefined} onDone={stand} onBack={comeBack} />;
   }
   const isBusy = backups?.work !== undefined || backups?.problem !== undefined;
   if (backups && (page === 'change' || (!keep && !isBusy))) {

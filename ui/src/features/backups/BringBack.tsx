@@ -27,19 +27,21 @@ interface BringBackProps {
   standing: Standing;
   /** Whether the machine has backups of its own. */
   hasOwn: boolean;
+  /** The instance of another machine that is looked for. */
+  lost: string | undefined;
   onDone: () => void;
   /** Something comes back: there is where one sees how far it is. */
   onBack: () => void;
 }
 
 /** Which server comes back, from when, and as what: one of this machine, or of one that is lost. */
-export function BringBack({ machine, standing, hasOwn, onDone, onBack }: BringBackProps) {
+export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: BringBackProps) {
   const session = useSession();
   const words = useWords();
   const pool = session.pool((state) => state.pool);
   const nameOf = hostNamer(pool, words);
   /** This machine's own, a folder, or a machine that keeps others' backups, by what its agent calls it. */
-  const [from, setFrom] = useState(hasOwn ? OWN : FOLDER);
+  const [from, setFrom] = useState(hasOwn && lost === undefined ? OWN : FOLDER);
   const holders = linkedMachines(machine);
   const [folder, setFolder] = useState(standing.backups?.keep?.folder ?? '');
   const [key, setKey] = useState('');
@@ -48,7 +50,7 @@ export function BringBack({ machine, standing, hasOwn, onDone, onBack }: BringBa
   const [problem, setProblem] = useState<ApiError | undefined>(undefined);
   const [server, setServer] = useState<string | undefined>(undefined);
   const [moment, setMoment] = useState<string | undefined>(undefined);
-  const [as, setAs] = useState<'new' | 'same'>('new');
+  const [as, setAs] = useState<'new' | 'same'>(lost !== undefined && machine.host?.links ? 'same' : 'new');
   const [typed, setTyped] = useState<string | undefined>(undefined);
 
   const find = useCallback(
@@ -87,7 +89,7 @@ export function BringBack({ machine, standing, hasOwn, onDone, onBack }: BringBa
 
   const servers = serversIn(looked?.found ?? []);
   const isAll = server === ALL;
-  const chosen = isAll ? undefined : (servers.find(({ id }) => id === server) ?? servers[0]);
+  const chosen = isAll ? undefined : (servers.find(({ id }) => id === server) ?? servers.find(({ backups }) => backups[0]?.instance === lost) ?? servers[0]);
   const backup = chosen?.backups.find((one) => one.backup === moment) ?? chosen?.backups[0];
   const there = backup && findInstance(pool, backup.instance);
   const name = typed ?? (chosen ? `${chosen.name.slice(0, NAME_KEPT)}-restored` : '');
@@ -96,7 +98,10 @@ export function BringBack({ machine, standing, hasOwn, onDone, onBack }: BringBa
   const runsElsewhere = other?.link.state === 'connected';
   const comesAs = runsElsewhere ? 'new' : as;
   const asItself = other
-    ? words.t('backups.restore.same.silent', { machine: machineNamer(words).within(other) })
+    ? words.row(
+        words.t('backups.restore.same.silent', { machine: machineNamer(words).within(other) }),
+        words.t('backups.restore.elsewhere', { machine: machineNamer(words).within(machine) }),
+      )
     : there
       ? words.t('backups.restore.same.runs', { name: there.instance.spec.name })
       : words.t('backups.restore.same.lost');

@@ -19,11 +19,11 @@ const COVERED_MS = 60_000;
 export function LastBackup({ machine, instance }: { machine: PoolMachine; instance: Instance }) {
   // Nothing is backed up of a server without a disk.
   if (diskOf(instance.spec) === 0) return null;
-  return machine.link.state === 'connected' ? <Line machine={machine} instance={instance.id} /> : <Away machine={machine} />;
+  return machine.link.state === 'connected' ? <Line machine={machine} instance={instance.id} /> : <Away machine={machine} instance={instance.id} />;
 }
 
 /** The way to the backups of a machine that does not answer: by another one, this computer last. */
-function Away({ machine }: { machine: PoolMachine }) {
+function Away({ machine, instance }: { machine: PoolMachine; instance: string }) {
   const session = useSession();
   const words = useWords();
   const namer = machineNamer(words);
@@ -34,7 +34,7 @@ function Away({ machine }: { machine: PoolMachine }) {
       <Stack>
         <p>{words.t('backups.away', { machine: namer.title(machine) })}</p>
         {other && (
-          <Button onClick={() => session.view.getState().openDialog({ kind: 'backups', machine: other.id })}>
+          <Button onClick={() => session.view.getState().openDialog({ kind: 'backups', machine: other.id, lost: instance })}>
             {words.t('backups.away.open', { machine: namer.within(other) })}
           </Button>
         )}

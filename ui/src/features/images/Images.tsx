@@ -95,6 +95,17 @@ function Held({ held: { image, machine, users } }: { held: HeldImage }) {
         </small>
         <small>{users.length > 0 ? words.t('images.used', { names }) : words.t('images.unused')}</small>
       </div>
+      {image.state !== 'corrupt' && !machine.fetches.includes(image.name) && (
+        <Button
+          kind="quiet"
+          icon="play"
+          why={away}
+          aria-label={words.t('images.start.label', { image: image.title, machine: name })}
+          onClick={() => session.view.getState().openDialog({ kind: 'new_instance', template: undefined, image: image.name })}
+        >
+          {words.t('images.start')}
+        </Button>
+      )}
       {machine.fetches.includes(image.name) && (
         <Button
           kind="quiet"

@@ -25,7 +25,7 @@ export function heldImages(pool: Pool): readonly (readonly [string, readonly Hel
 export function kindOf(source: string): 'address' | 'file' | undefined {
   const text = source.trim();
   if (/^https:\/\/[^/]+\/./i.test(text)) return 'address';
-  return /^(\/|[a-z]:\\).+/i.test(text) ? 'file' : undefined;
+  return /^(~?\/|[a-z]:\\).+/i.test(text) ? 'file' : undefined;
 }
 
 /** The endings of disks and of what they are packed in: they are no part of a name. */

@@ -1,4 +1,4 @@
-import type { Instance, InstanceCopy, InstanceMove, PoolMachine, Recovered, TravelAction } from '../../api/generated/contract';
+import type { Instance, InstanceCopy, PoolMachine, Recovered, TravelAction } from '../../api/generated/contract';
 import { errorWords } from '../../domain/errors';
 import { formatAge, formatList } from '../../domain/format';
 import { failoverOf } from '../../domain/failover';
@@ -20,17 +20,11 @@ interface ElsewhereProps {
   instance: Instance;
 }
 
-/** What of an instance is on other machines: its second copy, and itself where it moves. */
-export function Elsewhere({ machine, instance }: ElsewhereProps) {
+/** What is asked of an instance's machine about other machines, and what those are called. */
+function useTravel(machine: PoolMachine, instance: Instance) {
   const session = useSession();
   const words = useWords();
   const pool = session.pool((state) => state.pool);
-  const { copy, moving, recovered, left_of: leftOf } = instance;
-  const isAlone = pool.machines.size < 2 && !copy && !moving && !recovered && leftOf === undefined;
-  if (diskOf(instance.spec) === 0 || isAlone) return null;
-  const blocked = travelBlocked(pool, machine, instance);
-  const why = blocked && words.say(blocked);
-  const { openDialog } = session.view.getState();
   const act = (action: TravelAction) =>
     void session.platform
       .call('instance_travel', { machine: machine.id, instance: instance.id, action })
@@ -39,6 +33,21 @@ export function Elsewhere({ machine, instance }: ElsewhereProps) {
     const other = machineOfHost(pool, host);
     return other ? machineNamer(words).within(other) : words.t('moves.machine.unknown');
   };
+  return { act, nameOf };
+}
+
+/** What of an instance is on other machines, and the ways to bring it there. */
+export function Elsewhere({ machine, instance }: ElsewhereProps) {
+  const session = useSession();
+  const words = useWords();
+  const pool = session.pool((state) => state.pool);
+  const { act, nameOf } = useTravel(machine, instance);
+  const { copy, moving, recovered, left_of: leftOf } = instance;
+  const isAlone = pool.machines.size < 2 && !copy && !moving && !recovered && leftOf === undefined;
+  if (diskOf(instance.spec) === 0 || isAlone) return null;
+  const blocked = travelBlocked(pool, machine, instance);
+  const why = blocked && words.say(blocked);
+  const { openDialog } = session.view.getState();
   const others = [...pool.machines.values()].filter(({ id }) => id !== machine.id);
   const outlives = others.map((other) => sharedBetween(instance, machine, other)).find((name) => name !== undefined);
   const holder = copy && machineOfHost(pool, copy.machine);
@@ -47,7 +56,6 @@ export function Elsewhere({ machine, instance }: ElsewhereProps) {
       <Stack>
         {leftOf !== undefined && <p>{words.t('failover.left', { name: leftOf })}</p>}
         {recovered && <Recovery recovered={recovered} name={nameOf(recovered.from)} reached={formatList(reachedAt(pool, instance, machine), words.locale)} />}
-        {moving && <Move moving={moving} still={instance.state === 'paused'} name={nameOf(moving.machine)} onEnd={() => act({ kind: 'stay' })} />}
         {copy ? (
           <Copy
             copy={copy}
@@ -135,22 +143,28 @@ function Recovery({ recovered, name, reached }: { recovered: Recovered; name: st
   );
 }
 
-function Move({ moving, still, name, onEnd }: { moving: InstanceMove; still: boolean; name: string; onEnd: () => void }) {
+/** How far a move is, or why it has failed. */
+export function Move({ machine, instance }: ElsewhereProps) {
   const words = useWords();
+  const { act, nameOf } = useTravel(machine, instance);
+  const { moving, state } = instance;
+  if (!moving) return null;
   const { step, percent, problem } = moving;
   const trouble = problem && errorWords(problem, words);
   return (
-    <Progress
-      text={words.t(step === 'carrying' && still ? 'moves.step.carrying.still' : `moves.step.${step}`, { machine: name })}
-      percent={isUnderWay(moving) ? (percent ?? null) : undefined}
-      trouble={trouble?.cause}
-      details={trouble && { title: words.t('details.technical'), text: trouble.details ?? problem.message }}
-    >
-      {step !== 'handing_over' && (
-        <Button kind="quiet" icon="close" onClick={onEnd}>
-          {words.t(isUnderWay(moving) ? 'moves.cancel' : 'moves.dismiss')}
-        </Button>
-      )}
-    </Progress>
+    <Section title={words.t('moves.move')}>
+      <Progress
+        text={words.t(step === 'carrying' && state === 'paused' ? 'moves.step.carrying.still' : `moves.step.${step}`, { machine: nameOf(moving.machine) })}
+        percent={isUnderWay(moving) ? (percent ?? null) : undefined}
+        trouble={trouble?.cause}
+        details={trouble && { title: words.t('details.technical'), text: trouble.details ?? problem.message }}
+      >
+        {step !== 'handing_over' && (
+          <Button kind="quiet" icon="close" onClick={() => act({ kind: 'stay' })}>
+            {words.t(isUnderWay(moving) ? 'moves.cancel' : 'moves.dismiss')}
+          </Button>
+        )}
+      </Progress>
+    </Section>
   );
 }

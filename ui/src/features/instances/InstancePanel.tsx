@@ -4,7 +4,7 @@ import type { Instance, PoolMachine } from '../../api/generated/contract';
 import { ACTIONS, blocked, consoleBlocked } from '../../domain/actions';
 import { sentence } from '../../domain/errors';
 import { formatDuration, formatMib, formatMoment, formatShare } from '../../domain/format';
-import { orderedAway } from '../../domain/health';
+import { isMissed, orderedAway } from '../../domain/health';
 import { phaseOf } from '../../domain/lifecycle';
 import { hasItsName } from '../../domain/login';
 import { diskLimitText, diskOf, networkLimitText } from '../../domain/limits';
@@ -24,11 +24,11 @@ import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
 import { Arrival } from './Arrival';
 import { Autostart } from './Autostart';
-import { Elsewhere } from './Elsewhere';
+import { Elsewhere, Move } from './Elsewhere';
 import { FirstBoot } from './FirstBoot';
 import { Journey } from './Journey';
 import { Login } from './Login';
-import { Port } from './Port';
+import { Reach } from './Reach';
 import { Snapshots } from './Snapshots';
 import { Unreached } from './Unreached';
 
@@ -132,6 +132,7 @@ function Overview({ machine, machineName, instance, internet, backups }: Overvie
   return (
     <>
       {!isReached && <Unreached machine={machine} instance={instance} />}
+      {isMissed(machine) && backups}
       {instance.failure && <FailureNotice instance={instance} />}
       {!instance.failure && lostTo(instance, machine).length > 0 && (
         <Section title={words.t('instance.state')}>
@@ -147,15 +148,28 @@ function Overview({ machine, machineName, instance, internet, backups }: Overvie
           </Notice>
         </Section>
       )}
+      {isReached && phaseOf(instance) === 'stopping' && (
+        <Section title={words.t('instance.state')}>
+          <p>{words.t('instance.stopping')}</p>
+        </Section>
+      )}
+      <Move machine={machine} instance={instance} />
       {isReached && <Journey instance={instance} />}
       <Arrival machine={machine} instance={instance} />
       <FirstBoot instance={instance} />
-      <Login machine={machine} instance={instance} />
+      {audienceOf(instance.spec) !== 'me' && (
+        <Section title={words.t('instance.reach')}>
+          <Facts>
+            <Reach machine={machine} instance={instance} />
+          </Facts>
+        </Section>
+      )}
+      {isReached && <Login machine={machine} instance={instance} />}
       <ActionRow machine={machine} instance={instance} />
       {internet}
       <Snapshots machine={machine} instance={instance} />
       <Elsewhere machine={machine} instance={instance} />
-      {backups}
+      {!isMissed(machine) && backups}
       <Section title={words.t('machine.facts')}>
         <InstanceFacts machine={machine} machineName={machineName} instance={instance} />
       </Section>
@@ -284,38 +298,21 @@ function EngineWords({ engine }: { engine: NonNullable<Instance['engine']> }) {
 }
 
 function InstanceFacts({ machine, machineName, instance }: OverviewProps) {
+  const session = useSession();
   const words = useWords();
   const now = useNow(60_000);
-  const { spec, usage, engine, ports, guest_status: status } = instance;
-  const isItsName = useSession().pool((state) => hasItsName(state.pool, instance));
+  const { spec, usage, engine, guest_status: status } = instance;
+  const isItsName = session.pool((state) => hasItsName(state.pool, instance));
   const who = !machine.host?.links ? 'who' : isItsName ? 'linked' : 'name_taken';
   const disk = diskOf(spec);
   const diskLimit = diskLimitText(spec.disks[0]?.limit);
   const networkLimit = networkLimitText(spec.networks[0]?.limit);
-  // Where people find it comes first, what only its machine and its group can use comes with the details.
-  const isReachable = spec.ports.length > 0 || audienceOf(spec) === 'lan';
-  const reach = (
-    <>
-      {audienceOf(spec) === 'lan' && (
-        <Fact name={words.t('instance.lan')} note={words.t('instance.lan.who', { machine: machineName })}>
-          {instance.lan_address === undefined ? (
-            words.t(instance.state === 'running' ? 'instance.lan.none' : 'instance.ports.off')
-          ) : (
-            <Commands inline label={words.t('instance.lan')} text={instance.lan_address} copy={[words.t('login.copy'), words.t('login.copied')]} />
-          )}
-        </Fact>
-      )}
-      <Fact name={words.t('instance.ports')} note={spec.ports.length > 0 && ports.length === 0 ? words.t('instance.ports.off') : undefined}>
-        {ports.length === 0 && spec.ports.length === 0 && '–'}
-        {[...ports].sort((one, other) => Number(other.open === true) - Number(one.open === true)).map((port) => (
-          <Port key={port.guest} instance={instance} port={port} on={machine} />
-        ))}
-      </Fact>
-    </>
-  );
+  // Where others find it has a section of its own, and what only its machine and its group can use comes with the details.
+  const reach = audienceOf(spec) === 'me' && <Reach machine={machine} instance={instance} />;
+  const hasPorts = spec.ports.length > 0;
   return (
     <Facts>
-      {isReachable && reach}
+      {hasPorts && reach}
       {status !== null && (
         <Fact name={words.t('instance.guest_status')}>
           {/* Its own words, in whatever direction they are written. */}
@@ -357,7 +354,7 @@ function InstanceFacts({ machine, machineName, instance }: OverviewProps) {
           )}
         </Fact>
       )}
-      {!isReachable && reach}
+      {!hasPorts && reach}
       {spec.placement?.group != null && <Fact name={words.t('instance.group')}>{spec.placement.group}</Fact>}
       {networkLimit && <Fact name={words.t('instance.network')}>{words.say(networkLimit)}</Fact>}
       <Fact name={words.t('instance.engine')}>

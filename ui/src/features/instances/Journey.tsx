@@ -35,7 +35,8 @@ export function Journey({ instance }: { instance: Instance }) {
           );
         })}
       </ol>
-      {moving && (
+      {/* Until it is switched on, nobody knows since when one starts that was made long ago. */}
+      {moving && (instance.started_at !== null || instance.state === 'creating') && (
         <p className={styles.time}>
           {instance.copied_percent !== null &&
             `${words.t('instance.copying', { share: formatShare(instance.copied_percent / 100, words.locale) })} · `}

@@ -1,8 +1,9 @@
-import { canLink, linkingOf } from '../../domain/links';
+import { formatList } from '../../domain/format';
+import { canLink, linkingOf, linksText, unaddedNames } from '../../domain/links';
 import { machineNamer } from '../../domain/naming';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
-import { Actions, Section, Stack } from '../../primitives/Panel';
+import { Actions, Notice, Section, Stack } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import styles from './Links.module.css';
 
@@ -11,15 +12,26 @@ export function PoolLinks() {
   const session = useSession();
   const words = useWords();
   const machines = [...session.pool((state) => state.pool.machines).values()];
-  const linked = machines.filter((machine) => linkingOf(machine) === 'linked');
-  const ready = machines.filter((machine) => linkingOf(machine) === 'ready');
-  if (linked.length + ready.length < 2) return null;
-  const names = new Intl.ListFormat(words.locale).format(ready.map((machine) => machineNamer(words).within(machine)));
+  const unadded = unaddedNames(machines);
+  if (machines.map(linkingOf).filter((linking) => linking === 'linked' || linking === 'ready').length + unadded.length < 2) return null;
+  const sentences = linksText(machines, (some) => formatList(some.map(machineNamer(words).within), words.locale));
   return (
     <div className={styles.links}>
       <Section title={words.t('links.title')}>
         <Stack>
-          <p>{linked.length === 0 ? words.t('links.apart') : ready.length > 0 ? words.t('links.some', { machines: names }) : words.t('links.all')}</p>
+          {unadded.length > 0 && (
+            <>
+              <Notice tone="warn">{words.t('links.unadded', { machines: formatList(unadded, words.locale) })}</Notice>
+              <Actions>
+                <Button icon="plus" onClick={() => session.view.getState().openDialog({ kind: 'add_machine' })}>
+                  {words.t('links.unadded.open')}
+                </Button>
+              </Actions>
+            </>
+          )}
+          {sentences.map((sentence) => (
+            <p key={sentence.key}>{words.say(sentence)}</p>
+          ))}
           {canLink(machines) && (
             <Actions>
               <Button onClick={() => session.view.getState().openDialog({ kind: 'link_machines' })}>{words.t('links.open')}</Button>

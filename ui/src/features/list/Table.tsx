@@ -43,7 +43,8 @@ export function Table({ rows, sorting, onSort, picked, onPick, onDelete, onType,
     const { target } = event;
     const id = target instanceof Element ? target.closest<HTMLElement>('tbody tr')?.dataset['row'] : undefined;
     if (id === undefined) return;
-    const how = target instanceof HTMLInputElement && !event.shiftKey ? 'toggle' : takingWith(event);
+    // Who misses the box by a little must not lose all that was ticked.
+    const how = target instanceof Element && target.closest('[data-tick]') && !event.shiftKey ? 'toggle' : takingWith(event);
     onPick(take(picked, order, id, how));
     if (how === 'alone') open(id);
   };
@@ -79,6 +80,7 @@ export function Table({ rows, sorting, onSort, picked, onPick, onDelete, onType,
         tabIndex={0}
         aria-label={words.t('machine.instances')}
         aria-multiselectable="true"
+        data-groups={hasGroups}
         data-addresses={rows.some(({ instance }) => isShared(instance))}
         aria-rowcount={rows.length + 1}
         aria-activedescendant={picked.at === undefined ? undefined : `${base}-${picked.at}`}
@@ -153,7 +155,7 @@ const Line = memo(function Line({ id, row, index, selected, at, now, hasGroups }
   const { instance, cpuShare } = row;
   return (
     <tr id={id} data-row={row.id} aria-rowindex={index} aria-selected={selected} data-at={at}>
-      <td className={styles.tick}>
+      <td className={styles.tick} data-tick>
         <input type="checkbox" tabIndex={-1} aria-label={row.name} checked={selected} readOnly />
       </td>
       <th scope="row" data-tip={row.name} aria-label={namedWithNote(row.instance.spec)}>
@@ -168,7 +170,7 @@ const Line = memo(function Line({ id, row, index, selected, at, now, hasGroups }
         {row.state}
       </td>
       <td className={styles.number}>
-        {instance.usage && (
+        {instance.usage && row.machine.link.state === 'connected' && (
           <span className={styles.load} data-load={loadOf(instance.usage.cpu_percent, instance.spec.vcpus)}>
             {formatShare(cpuShare, words.locale)}
             <i style={{ width: `${String(Math.min(100, cpuShare * 100))}%` }} />

@@ -26,6 +26,7 @@ export function AddStorage({ machine }: { machine: string }) {
   const [asking, setAsking] = useState(false);
   const close = () => session.view.getState().openDialog(undefined);
   if (!held) return null;
+  const called = nameOfMachine(held, words.t('machine.this_computer.within'));
   const isWhole = path.trim().startsWith('/');
   const add = async () => {
     setAsking(true);
@@ -33,7 +34,7 @@ export function AddStorage({ machine }: { machine: string }) {
       const action = { kind: 'add', path: path.trim(), ...(name.trim() !== '' && { name: name.trim() }) } as const;
       const added = await session.platform.call('machine_storage', { machine, action });
       close();
-      session.toasts.getState().show({ kind: 'said', message: { key: 'storages.added', values: { name: added ?? '' } } });
+      session.toasts.getState().show({ kind: 'said', message: { key: 'storages.added', values: { name: added ?? '', machine: called } } });
       if (!everywhere) return;
       // Each says for itself why it cannot: on some the folder may not be mounted.
       const lacking = others.filter((other) => !storagesOf(other).some((storage) => storage.path === action.path));
@@ -51,7 +52,7 @@ export function AddStorage({ machine }: { machine: string }) {
   const wrong = refusal && errorWords(refusal.error, words);
   return (
     <FormDialog
-      title={words.t('storages.add.title', { machine: nameOfMachine(held, words.t('machine.this_computer.within')) })}
+      title={words.t('storages.add.title', { machine: called })}
       line={words.t('storages.add.line')}
       closeLabel={words.t('dialog.close')}
       cancel={words.t('dialog.cancel')}

@@ -2,7 +2,7 @@ import type { HostLinks, PoolMachine } from '../../api/generated/contract';
 import { hostNamer } from '../../domain/hosts';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
-import { Disclosure, Fact } from '../../primitives/Panel';
+import { Fact } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
 
@@ -27,12 +27,6 @@ export function LinkedWith({ machine, name, links }: { machine: PoolMachine; nam
       {links.machines.map((other) => (
         <div key={other.machine}>{words.t(`links.peer.${other.state}`, { machine: nameOf(other.machine, other.name) })}</div>
       ))}
-      {links.trouble !== undefined && (
-        <>
-          <div>{words.t('links.trouble')}</div>
-          <Disclosure title={words.t('details.technical')}>{links.trouble}</Disclosure>
-        </>
-      )}
       {machine.link.state === 'connected' && (
         <Button kind="quiet" onClick={() => void end()}>
           {words.t('links.end')}

@@ -13,7 +13,15 @@ export function Lost({ machine }: { machine: PoolMachine }) {
   const words = useWords();
   const pool = session.pool((state) => state.pool);
   const { saved } = lostOn(pool, machine.id);
-  if (!isMissed(machine) || saved.length === 0) return null;
+  const held = (pool.instances.get(machine.id) ?? []).filter(({ spec }) => spec.placement?.service === undefined).length;
+  if (!isMissed(machine) || (held === 0 && saved.length === 0)) return null;
+  if (saved.length === 0) {
+    return (
+      <Section title={words.t('lost.title')}>
+        <p>{words.row(words.t('lost.no_copies', { count: held }), words.t('lost.backups'))}</p>
+      </Section>
+    );
+  }
   const isLookedAfter = failoverOf(pool)?.state === 'ready';
   const guarded = isLookedAfter ? saved.filter(({ copy }) => copy?.is_guarded === true) : [];
   const count = saved.length - guarded.length;

@@ -1,8 +1,10 @@
 import type { PoolMachine } from '../../api/generated/contract';
 import { troublesOf } from '../../domain/health';
 import { useWords } from '../../i18n/useWords';
+import { Button } from '../../primitives/Button';
 import { Notice, Section, Stack } from '../../primitives/Panel';
 import { useSession } from '../../session';
+import { tellRefusal } from '../../session/instances';
 import styles from './MachinePanel.module.css';
 
 /** What somebody should do something about, with what to do. */
@@ -11,10 +13,12 @@ export function Troubles({ machine }: { machine: PoolMachine }) {
   const words = useWords();
   const troubles = troublesOf(machine, words.locale);
   if (troubles.length === 0) return null;
+  const stop = (instance: string) =>
+    void session.platform.call('instance_act', { machine: machine.id, instance, action: 'stop' }).catch((thrown: unknown) => tellRefusal(session.toasts, thrown));
   return (
     <Section title={words.t('problem.title')}>
       <Stack>
-        {troubles.map(({ id, title, line, instance, waits }) =>
+        {troubles.map(({ id, title, line, instance, toStop, waits }) =>
           waits ? (
             <p key={id} className={styles.later}>
               <b>{words.say(title)}</b>
@@ -35,6 +39,11 @@ export function Troubles({ machine }: { machine: PoolMachine }) {
                 </button>
               )}
               <p>{words.say(line)}</p>
+              {toStop !== undefined && (
+                <Button icon="power" onClick={() => stop(toStop)}>
+                  {words.t('problem.double.stop')}
+                </Button>
+              )}
             </Notice>
           ),
         )}

@@ -4,6 +4,7 @@ import type { Instance } from '../../api/generated/contract';
 import { ACTIONS, blocked } from '../../domain/actions';
 import { holdsMemory, isMoving, loadOf, phaseOf } from '../../domain/lifecycle';
 import { diskOf } from '../../domain/limits';
+import { isUnderWay } from '../../domain/moves';
 import { namedWithNote } from '../../domain/naming';
 import { findInstance } from '../../domain/pool';
 import { blockName } from '../../domain/stacks';
@@ -205,10 +206,10 @@ const Block = memo(function Block(props: BlockProps) {
       data-instance-id={instance.id}
       data-instance-name={name}
       data-phase={phase}
-      data-moving={isMoving(phase)}
+      data-moving={isMoving(phase) || isUnderWay(instance.moving)}
       data-load={load}
       data-selected={selected}
-      data-departing={departing}
+      data-departing={departing || isUnderWay(instance.moving)}
       data-stranded={stranded}
       aria-label={label}
       {...tip()}

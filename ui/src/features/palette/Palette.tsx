@@ -2,7 +2,9 @@ import { useId, useMemo, useState, type KeyboardEvent } from 'react';
 
 import type { PlanAsk, Settings } from '../../api/generated/contract';
 import { ACTIONS, blocked, consoleBlocked } from '../../domain/actions';
+import { FAILOVER_MACHINES_MIN, failoverOf } from '../../domain/failover';
 import { diskOf } from '../../domain/limits';
+import { canLink, linkingOf } from '../../domain/links';
 import { machineNamer, namedWithNote, nameOfMachine, titleOfTemplate } from '../../domain/naming';
 import { travelBlocked } from '../../domain/moves';
 import { matching } from '../../domain/search';
@@ -101,6 +103,7 @@ function entriesOf(session: Session, words: Words): readonly Entry[] {
     ...templateEntries(session, words),
     ...instanceEntries(session, words),
     ...machineEntries(session, words),
+    ...poolEntries(session, words),
     ...trialEntries(session, words),
     ...planEntries(session, words),
     ...windowEntries(session, words),
@@ -185,6 +188,19 @@ function machineEntries(session: Session, words: Words): Entry[] {
       }),
     );
   return [add, ...machines, ...backups];
+}
+
+/** What the pool's panel offers, where it can be done now. */
+function poolEntries({ pool: pools, view }: Session, words: Words): Entry[] {
+  const { pool } = pools.getState();
+  const linked = [...pool.machines.values()].filter((machine) => linkingOf(machine) === 'linked');
+  const offers = [
+    ['link_machines', 'links.open', canLink(pool.machines.values())],
+    ['begin_failover', 'failover.open', linked.length >= FAILOVER_MACHINES_MIN && !failoverOf(pool)],
+  ] as const;
+  return offers
+    .filter(([, , isOffered]) => isOffered)
+    .map(([kind, key]) => ({ id: kind, icon: 'machine', kind: words.t('palette.kind.machine'), text: words.t(key), run: () => view.getState().openDialog({ kind }) }));
 }
 
 function planEntries(session: Session, words: Words): Entry[] {

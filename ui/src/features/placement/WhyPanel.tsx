@@ -1,6 +1,6 @@
 import type { PoolMachine, Preview, Term, TermName, Verdict } from '../../api/generated/contract';
 import { compare } from '../../domain/explain';
-import { formatList, formatMib, formatPart, formatScore, formatShare, formatSigned } from '../../domain/format';
+import { formatMib, formatPart, formatScore, formatShare, formatSigned } from '../../domain/format';
 import { machineNamer, titleOfTemplate } from '../../domain/naming';
 import { refusalText, verdictText } from '../../domain/verdict';
 import { useWords, type Words } from '../../i18n/useWords';
@@ -80,7 +80,8 @@ function Sentence({ preview, machine, needed }: { preview: Preview; machine: str
   const compared = compare(preview, machine);
   if (!compared) return null;
   if (compared.kind === 'only') return preview.verdicts.length > 1 && <p className={styles.sentence}>{words.t('why.only')}</p>;
-  const { machines } = session.pool.getState().pool;
+  const { machines, instances } = session.pool.getState().pool;
+  const running = (of: string) => (instances.get(of) ?? []).filter(({ state }) => state === 'running').length;
   const other = machines.get(compared.other);
   const name = other ? machineNamer(words).within(other) : compared.other;
   if (compared.kind === 'equal') {
@@ -95,17 +96,27 @@ function Sentence({ preview, machine, needed }: { preview: Preview; machine: str
   const because = (reason: TermName) => {
     const text = words.t(`why.reason.${reason}`);
     const [more, less] = [measured(first, reason), measured(second, reason)];
-    return more === undefined || less === undefined || more === less ? text : words.t('why.measured', { reason: text, more, less });
+    if (more === undefined || less === undefined) return text;
+    if (more !== less) return words.t('why.measured', { reason: text, more, less });
+    // Of two that are equally busy now, more is to be expected on the one with more instances.
+    const [fewer, others] = [running(first), running(second)];
+    return isAboutLoad(reason) && fewer < others
+      ? words.t('why.measured', { reason: text, more: words.t('map.running', { count: fewer }), less: others })
+      : text;
   };
   return (
     <p className={styles.sentence}>
       {words.t(`why.${compared.kind}`, {
         machine: name,
         difference: compared.by < SHOWN ? words.t('why.hardly') : formatScore(compared.by, words.locale),
-        reasons: formatList(compared.reasons.map(because), words.locale),
+        reasons: compared.reasons.map(because).join(words.t('why.and')),
       })}
     </p>
   );
+}
+
+function isAboutLoad(name: TermName): boolean {
+  return name === 'evenness' || name === 'headroom';
 }
 
 /** What a term was made from, where that is a number that people know; undefined for the others. */

@@ -1,12 +1,13 @@
 import { useState } from 'react';
 
 import type { InstanceSpec, PoolMachine, Template } from '../../api/generated/contract';
-import { isInstanceName } from '../../domain/naming';
+import { isInstanceName, machineNamer } from '../../domain/naming';
 import { findInstance } from '../../domain/pool';
-import { SERVICE_CPU_PERCENT, SERVICE_MEMBERS, SERVICE_REQUESTS_PER_S, sitesOf, wholeNumber } from '../../domain/services';
+import { homeOfService, SERVICE_CPU_PERCENT, SERVICE_MEMBERS, SERVICE_REQUESTS_PER_S, sitesOf, wholeNumber } from '../../domain/services';
 import { useWords } from '../../i18n/useWords';
 import { Check, Field } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
+import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
 
@@ -36,9 +37,10 @@ export function MakeServiceOfTemplate({ template, machine: id }: { template: Tem
   return machine ? <Form machine={machine} spec={{ ...template.spec, name: template.name_prefix }} isInstance={false} /> : null;
 }
 
-function Form({ machine, spec, isInstance }: { machine: PoolMachine; spec: InstanceSpec; isInstance: boolean }) {
+function Form({ machine: from, spec, isInstance }: { machine: PoolMachine; spec: InstanceSpec; isInstance: boolean }) {
   const session = useSession();
   const words = useWords();
+  const machine = session.pool((state) => homeOfService(state.pool.machines.values(), from, spec.image));
   const guestPort = spec.ports.find(({ guest }) => guest !== 22)?.guest ?? 80;
   const [name, setName] = useState(spec.name.replace(/-\d+$/, ''));
   const [members, setMembers] = useState('2');
@@ -106,6 +108,7 @@ function Form({ machine, spec, isInstance }: { machine: PoolMachine; spec: Insta
         if (isWhole) void submit(count, outer, inner);
       }}
     >
+      {!machine.host?.links && <Notice tone="warn">{words.t('services.ask.alone', { machine: machineNamer(words).within(machine) })}</Notice>}
       {isInstance && spec.disks.length > 0 && <p>{words.t('services.ask.disk', { image: spec.image })}</p>}
       <Field label={words.t('services.name')} value={name} onValue={setName} problem={misnamed} />
       <Field

@@ -72,34 +72,21 @@ function Service({ served, internet }: { served: Served; internet: ReactNode }) 
         {isAsleep(service)
           ? words.t('services.asleep')
           : members.length === 0
-            ? words.t('services.starting')
-            : words.t('services.answers', { answering, count: members.length })}
+            ? words.t(service.problem ? 'services.none' : 'services.starting')
+            : words.t('services.answers', { answering, count: Math.max(members.length, min) })}
       </p>
+      {!isScaled && !keepsData && <MemberCount served={served} />}
       {members.length > (keepsData ? 0 : 1) && <Members served={served} />}
-      {load && load.perSecond > 0 && (
-        <p>
-          {words.t(load.responseMs === undefined ? 'services.load' : 'services.load.timed', {
-            rate: formatRate(load.perSecond, words.locale),
-            ms: formatRate(Math.round(load.responseMs ?? 0), words.locale),
-          })}
-        </p>
-      )}
       <Reach served={served} internet={internet} />
       {isScaled && (
         <p>{words.t(`services.scales${min === 0 ? '.from_none' : ''}${requests === undefined ? '' : '.requests'}`, { min, max, each: requests ?? 0 })}</p>
       )}
       {min === 0 && !isAsleep(service) && <p>{words.t('services.sleeps.now', { time: formatDuration(sleepsAfterS(scale) * 1000, words.locale) })}</p>}
-      {changesOf(pool, id).map((one) => (
-        <p key={one.at} className={styles.change}>
-          {changeText(formatClock(new Date(one.at), words.locale), one, words)}
-        </p>
-      ))}
       {(service.hours ?? []).map(({ days, from, until, members_min: count }) => (
         <p key={`${from}-${until}`}>{words.t(days.length === 5 ? 'services.hours.workdays' : 'services.hours.daily', { from, until, count })}</p>
       ))}
       <RentLine served={served} />
       <Troubles served={served} />
-      {!isScaled && !keepsData && <MemberCount served={served} />}
       <Actions>
         {!isScaled && <Resize served={served} />}
         {canSleep(service) && (
@@ -131,6 +118,20 @@ function Service({ served, internet }: { served: Served; internet: ReactNode }) 
           {words.t('services.end')}
         </Button>
       </Actions>
+      {/* What comes and goes by itself stands below the buttons, which stay under the pointer. */}
+      {load && load.perSecond > 0 && (
+        <p>
+          {words.t(load.responseMs === undefined ? 'services.load' : 'services.load.timed', {
+            rate: formatRate(load.perSecond, words.locale),
+            ms: formatRate(Math.round(load.responseMs ?? 0), words.locale),
+          })}
+        </p>
+      )}
+      {changesOf(pool, id).map((one) => (
+        <p key={one.at} className={styles.change}>
+          {changeText(formatClock(new Date(one.at), words.locale), one, words)}
+        </p>
+      ))}
     </>
   );
 }

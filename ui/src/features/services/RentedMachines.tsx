@@ -58,16 +58,14 @@ function Form({ served: { service, machine }, sites }: { served: Served; sites: 
           problem={problem(typed.get(site) ?? '')}
         />
       ))}
-      {rented.length > 0 && (
-        <Field
-          label={words.t('services.rent.most')}
-          value={most}
-          onValue={setMost}
-          inputMode="decimal"
-          hint={words.t(service.keeps_data === true ? 'services.rent.most.hint.keeps' : 'services.rent.most.hint')}
-          problem={problem(most)}
-        />
-      )}
+      <Field
+        label={words.t('services.rent.most')}
+        value={most}
+        onValue={setMost}
+        inputMode="decimal"
+        hint={words.t(service.keeps_data === true ? 'services.rent.most.hint.keeps' : 'services.rent.most.hint')}
+        problem={problem(most)}
+      />
     </FormDialog>
   );
 }

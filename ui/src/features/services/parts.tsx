@@ -151,11 +151,15 @@ export function RentLine({ served: { service } }: { served: Served }) {
   );
 }
 
-/** The way to say what it may cost, where that can matter. */
+/** The way to say what it may cost; where that cannot matter yet, what it takes. */
 export function RentButton({ served: { service } }: { served: Served }) {
   const session = useSession();
   const words = useWords();
   const isOffered = session.pool((state) => service.rent !== undefined || canRent(state.pool));
-  if (!isOffered) return null;
-  return <Button onClick={() => session.view.getState().openDialog({ kind: 'rented_machines', id: service.id })}>{words.t('services.rent')}</Button>;
+  if (!isOffered && service.role) return null;
+  return (
+    <Button why={isOffered ? undefined : words.t('services.rent.no_site')} onClick={() => session.view.getState().openDialog({ kind: 'rented_machines', id: service.id })}>
+      {words.t('services.rent')}
+    </Button>
+  );
 }

@@ -58,16 +58,6 @@ export function Shelf() {
       <p className="visually-hidden" id="shelf-how">
         {words.t('shelf.card.how')}
       </p>
-      <Button
-        icon="plus"
-        kind="quiet"
-        onClick={() => session.view.getState().openDialog({ kind: 'new_instance', template: undefined })}
-      >
-        {words.t('shelf.new')}
-      </Button>
-      <Button icon="disk" kind="quiet" onClick={() => session.view.getState().openDialog({ kind: 'images', source: '' })}>
-        {words.t('images.open')}
-      </Button>
       {stacks.length > 0 && (
         <>
           <h3 className={styles.title}>{words.t('stacks.title')}</h3>
@@ -80,6 +70,18 @@ export function Shelf() {
           </ul>
         </>
       )}
+      <div className={styles.more}>
+        <Button
+          icon="plus"
+          kind="quiet"
+          onClick={() => session.view.getState().openDialog({ kind: 'new_instance', template: undefined })}
+        >
+          {words.t('shelf.new')}
+        </Button>
+        <Button icon="disk" kind="quiet" onClick={() => session.view.getState().openDialog({ kind: 'images', source: '' })}>
+          {words.t('images.open')}
+        </Button>
+      </div>
       {menu && <StartMenu menu={menu} onClose={() => setMenu(undefined)} />}
     </nav>
   );

@@ -27,13 +27,13 @@ import { useAnswer } from './useAnswer';
 import { installsOn } from './userData';
 
 /** The same as a drag, with every number open to choice; each machine answers as one types. */
-export function NewInstance({ template }: { template: Template | undefined }) {
+export function NewInstance({ template, firstImage }: { template: Template | undefined; firstImage?: string | undefined }) {
   const session = useSession();
   const words = useWords();
   const machines = session.pool((state) => state.pool.machines);
   const templates = session.templates((state) => state.templates);
   const images = imagesOf(machines.values(), templates);
-  const [form, setForm] = useState(() => initialForm(template, images, templates[0]?.spec.image));
+  const [form, setForm] = useState(() => initialForm(template, images, firstImage ?? templates[0]?.spec.image));
   const [machine, setMachine] = useState<string | null>(null);
   const image = images.find(({ name }) => name === form.image);
   const runsMicrovms = [...machines.values()].some(({ host }) => host?.engines.includes('microvm'));
@@ -135,7 +135,7 @@ export function NewInstance({ template }: { template: Template | undefined }) {
         <NameList text={list ?? ''} listed={listed} onText={setList} />
       )}
       <div className={styles.other}>
-        <Button kind="quiet" onClick={() => setList(list === undefined ? '' : undefined)}>
+        <Button kind="quiet" icon={list === undefined ? 'list' : 'plus'} onClick={() => setList(list === undefined ? '' : undefined)}>
           {words.t(list === undefined ? 'start.names.from_list' : 'start.names.from_count')}
         </Button>
       </div>
@@ -163,6 +163,14 @@ export function NewInstance({ template }: { template: Template | undefined }) {
           hint={words.t('start.user_data.hint')}
         />
       )}
+      <Field label={words.t('start.ports')} value={form.ports} onValue={set('ports')} problem={problem('ports')} hint={words.t('start.ports.hint')} />
+      <Choice
+        label={words.t('start.audience')}
+        value={form.audience}
+        onValue={set('audience')}
+        options={AUDIENCES.map((audience) => ({ value: audience, label: words.t(`start.audience.${audience}`) }))}
+        hint={words.t(`start.audience.${audience}.hint`)}
+      />
       <div className={styles.numbers}>
         <Field inputMode="numeric" label={words.t('start.vcpus')} value={form.vcpus} onValue={set('vcpus')} problem={problem('vcpus')} />
         <Field inputMode="numeric" label={words.t('start.memory')} value={form.memory} onValue={set('memory')} problem={problem('memory')} hint={sizeHint('memory')} />
@@ -209,14 +217,6 @@ export function NewInstance({ template }: { template: Template | undefined }) {
             options={ENGINES.map((engine) => ({ value: engine, label: words.t(`start.engine.${engine}`) }))}
           />
         )}
-        <Field label={words.t('start.ports')} value={form.ports} onValue={set('ports')} problem={problem('ports')} hint={words.t('start.ports.hint')} />
-        <Choice
-          label={words.t('start.audience')}
-          value={form.audience}
-          onValue={set('audience')}
-          options={AUDIENCES.map((audience) => ({ value: audience, label: words.t(`start.audience.${audience}`) }))}
-          hint={words.t(`start.audience.${audience}.hint`)}
-        />
         {listed === undefined && (
           <Field inputMode="numeric" label={words.t('start.count')} value={form.count} onValue={set('count')} problem={problem('count')} />
         )}

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import type { Image } from '../../api/generated/contract';
 import { SCENES, TINY as SERVER } from '../../platform/testing/scenes';
 import { audienceOf, networksFor, portsFor, portsIn } from '../../domain/ports';
-import { imagesOf, initialForm, problemOf, requestFrom, withImage, type StartForm } from './form';
+import { imagesOf, initialForm, prefixOf, problemOf, requestFrom, withImage, type StartForm } from './form';
 
 const image = (name: string, memory: number, disk: number): Image => ({
   name,
@@ -185,4 +185,8 @@ describe('a new instance', () => {
 it('offers Tiny Linux before any machine has made it', () => {
   const fresh = (SCENES['rack']?.().machines ?? []).map((machine) => ({ ...machine, images: [], fetches: ['tiny-linux'] }));
   expect(imagesOf(fresh, []).map(({ name }) => name)).toEqual(['tiny-linux']);
+});
+
+it('calls instances after the first word of their image that is no number', () => {
+  expect(['debian-13', '5-uefi', '2024'].map(prefixOf)).toEqual(['debian', 'uefi', 'instance']);
 });

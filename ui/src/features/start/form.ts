@@ -300,6 +300,6 @@ function firstBoot(form: StartForm): FirstBoot {
 
 /** An image's name as the beginning of a host name: `tiny-linux` gives `tiny`. */
 export function prefixOf(image: string): string {
-  const word = image.toLowerCase().split(/[^a-z0-9]/)[0] ?? '';
-  return word === '' ? 'instance' : word.slice(0, 32);
+  const word = image.toLowerCase().split(/[^a-z0-9]/).find((part) => /[a-z]/.test(part));
+  return word?.slice(0, 32) ?? 'instance';
 }

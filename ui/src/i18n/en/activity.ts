@@ -23,7 +23,7 @@ export const activity = {
   'activity.instance_failed': '{{instance}} failed',
   'activity.instance_deleted': '{{instance}} deleted',
   'activity.instance_reset': '{{instance}} was reset',
-  'activity.member_left': '{{instance}} went, as its service does not need it now',
+  'activity.member_left': '{{instance}} was removed by its service',
   'activity.service_scaled': '{{instance}} is to have another number of members',
   'activity.instance_recovered': '{{instance}} started again on {{machine}}, as its own machine did not answer',
   'activity.snapshot_taken': 'A snapshot of {{instance}} was taken',

@@ -54,6 +54,8 @@ export const errors = {
   'error.unreachable.refused': 'Nothing answers SSH at {{address}}.',
   'error.unreachable.refused.remedy': 'Is the port right, and does an SSH server run there?',
   'error.unreachable.silent': '{{address}} does not answer.',
+  'error.unreachable.broken': 'The connection has broken.',
+  'error.unreachable.broken.remedy': 'The machine or its host-runner may be restarting.',
   'error.unreachable.no_route': 'There is no network path to {{address}}.',
   'error.unreachable.unknown_name': 'No machine is known by the name in {{address}}.',
   'error.unreachable.unknown_name.remedy': 'Check the spelling, or use the machine’s IP address.',

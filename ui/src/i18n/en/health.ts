@@ -60,6 +60,11 @@ export const health = {
   'notify.nobody.yes': 'Tell nobody',
   'problem.notifications': 'Notifications do not arrive',
   'problem.notifications.line': 'The last message was not taken: {{why}}',
+  'problem.links': 'Its links do not work',
+  'problem.links.line': 'Nothing moves or is copied to or from it, and its instances reach none on other machines. It says: {{why}}',
+  'problem.double': '{{name}} runs twice',
+  'problem.double.line': 'It was brought back on another machine, where it is shown, and it still runs here. People may be working with either. Linked machines settle this by themselves.',
+  'problem.double.stop': 'Stop it here',
   'notify.nobody': 'No connected machine can tell anybody: update host-runner there.',
 
   'machine.tab.overview': 'Overview',

@@ -12,6 +12,8 @@ export const images = {
   'images.delete.sure': 'Delete it?',
   'images.delete.label': 'Delete {{image}} from {{machine}}',
   'images.newest': 'Get the newest',
+  'images.start': 'Start…',
+  'images.start.label': 'Start an instance of {{image}}, which {{machine}} has',
   'images.newest.label': 'Fetch the newest {{image}} for {{machine}}',
   'images.newest.title': 'For new instances. Those that exist keep their disks.',
   'images.add': 'Add an image',

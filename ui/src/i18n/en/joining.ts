@@ -1,6 +1,6 @@
 /** Words of machines that get their host-runner from this app. */
 export const joining = {
-  'install.title': '{{login}} has no host-runner yet',
+  'install.title': '{{login}} has no host-runner yet, the agent that runs instances',
   'install.title.there': 'host-runner does not answer {{login}}',
   'install.title.upgrade': 'What will change there, as {{login}}',
   'install.upgrade.title': 'Upgrade host-runner on {{machine}}',

@@ -41,7 +41,7 @@ export const list = {
   'several.reset.title_one': 'Reset 1 instance?',
   'several.reset.title_other': 'Reset {{count}} instances?',
   'several.reset.title_named': 'Reset {{name}} on {{machine}}?',
-  'several.reset.line': 'Each starts again as new, with the same name, addresses and ports. What is on it now is kept for 7 days under “Recently deleted”, snapshots included.',
+  'several.reset.line': 'The disk is replaced by a new one; name, addresses and ports stay. What is on it now is kept for 7 days under “Recently deleted”, snapshots included.',
   'several.reset.yes': 'Reset {{count}}',
   'several.reset.done_one': '1 instance starts anew.',
   'several.reset.done_other': '{{count}} instances start anew.',

@@ -72,7 +72,7 @@ export const machines = {
   'storages.add.everywhere.hint': 'For a network share that each has mounted in the same folder.',
   'storages.add.yes': 'Add',
   'storages.add.asking': 'The machine is looking at the folder.',
-  'storages.added': 'New disks can be on {{name}} from now on.',
+  'storages.added': 'New disks on {{machine}} can be on {{name}} from now on.',
 
   'machine.ahead': 'Plan ahead',
   'machine.silent': 'It does not answer.',

@@ -1,6 +1,7 @@
 /** Words of moves to other machines, and of second copies there. */
 export const moves = {
   'moves.title': 'On other machines',
+  'moves.move': 'Move',
   'moves.none': 'There is no second copy of its disk. If {{machine}} is lost, only a backup brings it back.',
   'moves.none.shared': 'Its disk is on {{storage}}, and outlives {{machine}}. With a second copy, which takes no room there, another machine can start it from that disk.',
   'moves.copy': 'Second copy on {{machine}}: as it was {{age}}.',
@@ -63,6 +64,9 @@ export const moves = {
   'moves.machine.unknown': 'another machine',
   'moves.blocked.moves': 'It is moving.',
   'lost.title': 'Is this machine lost?',
+  'lost.no_copies_one': 'Its instance is out of reach with it, and has no second copy that could start elsewhere.',
+  'lost.no_copies_other': 'Its {{count}} instances are out of reach with it. None has a second copy that could start elsewhere.',
+  'lost.backups': 'An instance’s own panel leads to its backups.',
   'lost.line_one': 'One of its instances can start again on another machine, from its second copy.',
   'lost.line_other': '{{count}} of its instances can start again on other machines, from their second copies.',
   'lost.guarded_one': 'The pool starts one of its instances elsewhere by itself, within half a minute.',

@@ -91,6 +91,7 @@ export const placement = {
   'why.ahead': '{{difference}} points ahead of {{machine}}: {{reasons}}.',
   'why.behind': '{{machine}} is {{difference}} points ahead: {{reasons}}.',
   'why.measured': '{{reason}} ({{more}}, not {{less}})',
+  'why.and': ' and ',
   'why.hardly': 'less than 0.1',
   'why.reason.cpu_left': 'more CPU stays free',
   'why.reason.memory_left': 'more memory stays free',

@@ -26,7 +26,7 @@ export const activity: InWords<typeof english> = {
   'activity.instance_failed': '{{instance}} 出现故障',
   'activity.instance_deleted': '{{instance}} 已删除',
   'activity.instance_reset': '{{instance}} 已重置',
-  'activity.member_left': '{{instance}} 已移除，它的服务现在不需要它',
+  'activity.member_left': '{{instance}} 已被它的服务移除',
   'activity.service_scaled': '{{instance}} 的成员数量有了变化',
   'activity.instance_recovered': '{{instance}} 已在 {{machine}} 上重新启动，因为原来的机器没有应答',
   'activity.snapshot_taken': '{{instance}} 已保存快照',

@@ -57,6 +57,8 @@ export const errors: InWords<typeof english> = {
   'error.unreachable.refused': '{{address}} 上没有 SSH 服务响应。',
   'error.unreachable.refused.remedy': '请确认端口正确，且那里运行着 SSH 服务。',
   'error.unreachable.silent': '{{address}} 没有响应。',
+  'error.unreachable.broken': '连接中断了。',
+  'error.unreachable.broken.remedy': '机器或它上面的 host-runner 可能正在重启。',
   'error.unreachable.no_route': '没有通往 {{address}} 的网络路径。',
   'error.unreachable.unknown_name': '找不到 {{address}} 中的主机名。',
   'error.unreachable.unknown_name.remedy': '请检查拼写，或改用机器的 IP 地址。',

@@ -59,6 +59,11 @@ export const health: InWords<typeof english> = {
   'notify.nobody.yes': '不通知任何人',
   'problem.notifications': '通知无法送达',
   'problem.notifications.line': '上一条通知未被接收：{{why}}',
+  'problem.links': '互联没有正常工作',
+  'problem.links.line': '无法向它或从它迁移、复制实例，它上面的实例也访问不到其他机器上的实例。它的说明：{{why}}',
+  'problem.double': '{{name}} 正在两处同时运行',
+  'problem.double.line': '它已在另一台机器上恢复（图中显示的是那一个），但这里的也仍在运行，两边都可能有人在使用。互联的机器会自动处理这种情况。',
+  'problem.double.stop': '停止这里的实例',
   'notify.nobody': '已连接的机器都无法发送通知：请更新那里的 host-runner。',
 
   'machine.tab.overview': '概览',

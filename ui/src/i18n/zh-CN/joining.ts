@@ -3,7 +3,7 @@ import type { InWords } from '../en';
 
 /** Words of machines that get their host-runner from this app. */
 export const joining: InWords<typeof english> = {
-  'install.title': '{{login}} 上还没有 host-runner',
+  'install.title': '{{login}} 还没有 host-runner（负责运行实例的代理）',
   'install.title.there': 'host-runner 不响应 {{login}}',
   'install.title.upgrade': '以 {{login}} 登录后将进行的更改',
   'install.upgrade.title': '升级 {{machine}} 上的 host-runner',
@@ -11,7 +11,7 @@ export const joining: InWords<typeof english> = {
   'install.upgrade.failed': '升级没有成功',
   'install.line': '到目前为止只是查看，没有做任何更改。',
   'install.system': '系统',
-  'install.size': '规模',
+  'install.size': '配置',
   'install.size.line': '{{threads}} 线程，内存 {{memory, mib}}，磁盘可用 {{disk, mib}}',
   'install.guests': '实例',
   'install.guests.fast': '可全速运行',
@@ -34,7 +34,7 @@ export const joining: InWords<typeof english> = {
   'install.group': '此用户将加入 millpond 组，组内成员可以管理这台机器',
   'install.group.own': '只有此用户可以管理',
   'install.by_hand': '没有 systemd，重启后需要手动启动',
-  'install.sudo': 'sudo 向 {{login}} 询问的密码',
+  'install.sudo': '{{login}} 的 sudo 密码',
   'install.sudo.line': '通过 SSH 连接传送，不会保存。',
   'install.sudo.refused': 'sudo 拒绝了：{{said}}',
   'install.again': '查看缺少什么…',
@@ -57,7 +57,7 @@ export const joining: InWords<typeof english> = {
   'install.submit': '安装',
   'install.start': '启动',
   'install.going': '正在为 {{login}} 安装 host-runner',
-  'install.going.line': '即使连接中断，机器也会自行完成；之后请重新添加。',
+  'install.going.line': '即使连接中断，机器也会自行完成安装；那时再添加一次即可。',
   'install.quiet': '已有 {{time}} 没有新进展：连接较慢，或者那台机器正忙。一有可能就会继续。',
   'install.give_up': '放弃',
   'install.given_up': '已放弃。机器仍会完成已开始的步骤。',

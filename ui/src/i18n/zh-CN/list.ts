@@ -13,7 +13,7 @@ export const list: InWords<typeof english> = {
   'list.empty': '还没有实例。把卡片拖到这里即可启动。',
   'list.print': '打印',
   'list.column.name': '名称',
-  'list.column.group': '组',
+  'list.column.group': '分组',
   'list.column.machine': '机器',
   'list.column.state': '状态',
   'list.column.cpu': 'CPU',

@@ -74,7 +74,7 @@ export const machines: InWords<typeof english> = {
   'storages.add.everywhere.hint': '适用于每台机器都挂载在同一文件夹的网络共享。',
   'storages.add.yes': '添加',
   'storages.add.asking': '机器正在检查该文件夹。',
-  'storages.added': '今后新磁盘可以放在 {{name}} 上。',
+  'storages.added': '今后{{machine}}上的新磁盘可以放在 {{name}} 上。',
 
   'machine.ahead': '提前规划',
   'machine.silent': '它没有应答。',
@@ -143,7 +143,7 @@ export const machines: InWords<typeof english> = {
   'link.refused': '需要处理',
 
   'add.title': '添加机器',
-  'add.line': '只需能用 SSH 登录。添加机器不会打开任何端口；以后与其他机器互联时会打开一个。',
+  'add.line': '只需能用 SSH 登录。添加机器不会打开任何端口；以后与其他机器互联时，才会打开一个端口。',
   'add.host': '主机',
   'add.host.hint': '主机名、地址、ada@atlas:2222，或以逗号分隔多个',
   'add.host.bad': '请填写主机。',
@@ -165,7 +165,7 @@ export const machines: InWords<typeof english> = {
   'add.step.address': '地址',
   'add.step.identity': '核对密钥',
   'add.step.login': '登录',
-  'add.step.look': '查看',
+  'add.step.look': '检查',
   'add.step.install': '安装',
   'add.step.agent': '完成',
   'add.steps': '步骤',

@@ -4,6 +4,7 @@ import type { moves as english } from '../en/moves';
 /** Words of moves to other machines, and of second copies there. */
 export const moves: InWords<typeof english> = {
   'moves.title': '在其他机器上',
+  'moves.move': '迁移',
   'moves.none': '它的磁盘没有第二份副本。如果 {{machine}} 损坏，只能从备份恢复。',
   'moves.none.shared': '它的磁盘在 {{storage}} 上，{{machine}} 损坏时不会丢失。有了第二份副本（在那里不占空间），另一台机器就能用这块磁盘启动它。',
   'moves.copy': '{{machine}} 上有第二份副本：{{age}}的状态。',
@@ -64,6 +65,9 @@ export const moves: InWords<typeof english> = {
   'moves.machine.unknown': '另一台机器',
   'moves.blocked.moves': '它正在迁移。',
   'lost.title': '这台机器损坏了吗？',
+  'lost.no_copies_one': '它上面的实例也无法访问，且没有可在别处启动的第二份副本。',
+  'lost.no_copies_other': '它上面的 {{count}} 个实例也无法访问，且都没有可在别处启动的第二份副本。',
+  'lost.backups': '如有备份，可在实例面板中恢复。',
   'lost.line_one': '其中一个实例可以用第二份副本在另一台机器上重新启动。',
   'lost.line_other': '其中 {{count}} 个实例可以用第二份副本在其他机器上重新启动。',
   'lost.guarded_one': '资源池会在半分钟内自动在别处启动其中一个实例。',

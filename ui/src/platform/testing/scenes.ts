@@ -200,6 +200,7 @@ export function machineOf(sketch: MachineSketch): PoolMachine {
     keeps_deleted: sketch.keepsDeleted ?? true,
     asleep: sketch.asleep ?? false,
     restarts: false,
+    doubles: [],
     delay_ms: 3,
     clock_ahead_s: 0,
   };
