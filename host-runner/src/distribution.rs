@@ -7,6 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::process::Command;
+use tokio::sync::Semaphore;
 
 use crate::network::command::is_installed;
 
@@ -16,6 +17,8 @@ const WITHIN: Duration = Duration::from_secs(900);
 const PAUSE: Duration = Duration::from_secs(60);
 /// The programs that it could not bring, with when that was, and why.
 static REFUSED: Mutex<BTreeMap<&str, (Instant, String)>> = Mutex::new(BTreeMap::new());
+/// The package manager does one thing at a time.
+static INSTALLING: Semaphore = Semaphore::const_new(1);
 
 /// A program of a distribution.
 #[derive(Debug, Clone, Copy)]
@@ -35,17 +38,26 @@ impl Program {
         if is_installed(self.name) {
             return Ok(());
         }
+        let turn = INSTALLING.acquire().await;
+        if is_installed(self.name) {
+            return Ok(());
+        }
         let refused = || REFUSED.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((at, why)) = refused().get(self.name)
             && at.elapsed() < PAUSE
         {
             return Err(why.clone());
         }
-        let brought = self.install().await;
-        if let Err(why) = &brought {
-            refused().insert(self.name, (Instant::now(), why.clone()));
-        }
-        brought
+        // A task of its own: whoever asks may give up, and who asks next is to hear how it went.
+        let installing = tokio::spawn(async move {
+            let brought = self.install().await;
+            if let Err(why) = &brought {
+                refused().insert(self.name, (Instant::now(), why.clone()));
+            }
+            drop(turn);
+            brought
+        });
+        installing.await.map_err(|error| error.to_string())?
     }
 
     async fn install(self) -> Result<(), String> {

@@ -15,7 +15,7 @@ const SYSTEM_STATE_DIR: &str = "/var/lib/millpond";
 /// The runtime directory of an agent that runs as root.
 const SYSTEM_RUNTIME_DIR: &str = "/run/host-runner";
 /// How the names of all that is kept in the state directory begin.
-const STATE_NAMES: [&str; 19] = [
+const STATE_NAMES: [&str; 21] = [
     "agent.lock",
     "audit.log",
     "backups",
@@ -32,6 +32,8 @@ const STATE_NAMES: [&str; 19] = [
     "notifications.json",
     "plans.json",
     "pool.json",
+    "saved-states",
+    "services-needs.json",
     "services.json",
     "storages.json",
     "store",

@@ -123,7 +123,7 @@ pub struct Memory {
     answered: Option<BTreeMap<Uuid, Duration>>,
     proof: Proof,
     /// The service's generation at the last look.
-    generation: u32,
+    generation: Option<u32>,
 }
 
 /// What to do next for a service.
@@ -175,7 +175,10 @@ impl Memory {
 
     /// Notes the service's generation. Returns whether it is another: what kept members from starting may be mended then, and is tried at once.
     pub fn note_generation(&mut self, generation: u32) -> bool {
-        let is_new = std::mem::replace(&mut self.generation, generation) != generation;
+        let is_new = self
+            .generation
+            .replace(generation)
+            .is_some_and(|was| was != generation);
         self.pause.take_if(|_| is_new);
         is_new
     }

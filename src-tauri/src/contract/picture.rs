@@ -89,7 +89,7 @@ pub struct PoolMachine {
     pub asleep: bool,
     /// True where it was restarted from here and does not answer yet, for as long as a restart may take.
     pub restarts: bool,
-    /// The instances that run on it, though the picture has them on another machine: each of them runs twice.
+    /// The instances that run on it, though the picture has them on another machine.
     pub doubles: Vec<Instance>,
     /// How long a question to its agent and the answer take, in milliseconds; absent while that is not known.
     pub delay_ms: Option<u32>,

@@ -572,15 +572,19 @@ impl LivePicture {
         if self.machine(id).is_none() {
             return Vec::new();
         }
+        let observed = self.take_event(id, event, at);
+        // However the other one has gone: each machine tells of its load every few seconds.
+        self.show_doubles(at);
+        observed
+    }
+
+    fn take_event(&mut self, id: Uuid, event: Event, at: Timestamp) -> Vec<Observed> {
         match event.body {
             EventBody::InstanceChanged { instance } => self.put_instance(id, instance, at),
             EventBody::InstanceDeleted { id: gone } => {
                 let ours = self.is_on(gone, id);
                 let dropped = if ours { self.drop_instance(gone) } else { None };
                 self.note_double(id, gone, None);
-                if ours {
-                    self.show_double(gone, at);
-                }
                 dropped
                     .and_then(|placed| observe_deleted(&placed.instance))
                     .into_iter()
@@ -725,18 +729,16 @@ impl LivePicture {
         }
     }
 
-    /// Shows an instance where it still runs, once the one that was shown is gone.
-    fn show_double(&mut self, id: Uuid, at: Timestamp) {
-        let found = self
+    /// Shows instances where they still run, once those that were shown are gone.
+    fn show_doubles(&mut self, at: Timestamp) {
+        let alone: Vec<(Uuid, Instance)> = self
             .machines()
             .filter(|machine| matches!(machine.link, Link::Connected { .. }))
-            .find_map(|machine| {
-                Some((
-                    machine.id,
-                    machine.doubles.iter().find(|double| double.id == id)?.clone(),
-                ))
-            });
-        if let Some((machine, double)) = found {
+            .flat_map(|machine| machine.doubles.iter().map(|double| (machine.id, double)))
+            .filter(|(_, double)| !self.instances.contains_key(&double.id))
+            .map(|(machine, double)| (machine, double.clone()))
+            .collect();
+        for (machine, double) in alone {
             self.put_instance(machine, double, at);
         }
     }

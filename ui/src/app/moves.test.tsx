@@ -138,7 +138,7 @@ it('says that an instance runs twice, and stops the one that is not shown', asyn
   if (!other) throw new Error('there is no other machine');
   act(() => platform.change({ machines: [{ ...other, doubles: [instance] }] }));
   act(() => session.view.getState().select({ kind: 'machine', id: other.id }));
-  expect(await screen.findAllByText('shop runs twice')).not.toHaveLength(0);
+  expect(await screen.findAllByText('shop is on two machines')).not.toHaveLength(0);
   const call = vi.spyOn(session.platform, 'call');
   await user.click(screen.getByRole('button', { name: 'Stop it here' }));
   expect(call).toHaveBeenCalledWith('instance_act', { machine: other.id, instance: instance.id, action: 'stop' });

@@ -227,7 +227,10 @@ impl Services {
                     .await
                 {
                     let memory = minded.memories.entry(service.id).or_default();
-                    let is_rolling = memory.is_rolling(members);
+                    // Where no earlier member runs, want of room or of a machine says nothing against a new revision.
+                    let may_pass = is_about_room(&error) || error.code == ErrorCode::Unreachable;
+                    let is_rolling = members.iter().any(|member| member.is_outdated)
+                        || (memory.is_rolling(members) && !may_pass);
                     if is_rolling && is_about_room(&error) && memory.found_no_room(members) {
                         return;
                     }

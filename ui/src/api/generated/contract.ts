@@ -3748,7 +3748,7 @@ asleep: boolean,
  */
 restarts: boolean, 
 /**
- * The instances that run on it, though the picture has them on another machine: each of them runs twice.
+ * The instances that run on it, though the picture has them on another machine.
  */
 doubles: Array<Instance>, 
 /**

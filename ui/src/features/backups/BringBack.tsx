@@ -50,7 +50,7 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
   const [problem, setProblem] = useState<ApiError | undefined>(undefined);
   const [server, setServer] = useState<string | undefined>(undefined);
   const [moment, setMoment] = useState<string | undefined>(undefined);
-  const [as, setAs] = useState<'new' | 'same'>(lost !== undefined && machine.host?.links ? 'same' : 'new');
+  const [chosenAs, setAs] = useState<'new' | 'same' | undefined>(undefined);
   const [typed, setTyped] = useState<string | undefined>(undefined);
 
   const find = useCallback(
@@ -88,9 +88,13 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
   const isLooking = isAsked || (from === OWN && !looked && !problem);
 
   const servers = serversIn(looked?.found ?? []);
+  // One that has moved has older ones among those of its earlier machine.
+  const newestOfLost = looked?.found.find(({ instance }) => instance === lost);
   const isAll = server === ALL;
-  const chosen = isAll ? undefined : (servers.find(({ id }) => id === server) ?? servers.find(({ backups }) => backups[0]?.instance === lost) ?? servers[0]);
+  const chosen = isAll ? undefined : (servers.find(({ id }) => id === server) ?? servers.find(({ backups }) => backups[0] === newestOfLost) ?? servers[0]);
   const backup = chosen?.backups.find((one) => one.backup === moment) ?? chosen?.backups[0];
+  // Nothing takes the place of another instance unasked, nor of one whose machine would not give way.
+  const as = chosenAs ?? (backup && backup.instance === lost && machine.host?.links ? 'same' : 'new');
   const there = backup && findInstance(pool, backup.instance);
   const name = typed ?? (chosen ? `${chosen.name.slice(0, NAME_KEPT)}-restored` : '');
   const other = there?.machine.id === machine.id ? undefined : there?.machine;

@@ -13,12 +13,15 @@ export function Lost({ machine }: { machine: PoolMachine }) {
   const words = useWords();
   const pool = session.pool((state) => state.pool);
   const { saved } = lostOn(pool, machine.id);
-  const held = (pool.instances.get(machine.id) ?? []).filter(({ spec }) => spec.placement?.service === undefined).length;
-  if (!isMissed(machine) || (held === 0 && saved.length === 0)) return null;
+  const held = (pool.instances.get(machine.id) ?? []).filter(({ spec }) => spec.placement?.service === undefined);
+  if (!isMissed(machine) || (held.length === 0 && saved.length === 0)) return null;
   if (saved.length === 0) {
+    const why = held.some(({ copy }) => copy?.taken_at !== undefined)
+      ? words.t('lost.copies_away')
+      : words.t('lost.no_copies', { count: held.length });
     return (
       <Section title={words.t('lost.title')}>
-        <p>{words.row(words.t('lost.no_copies', { count: held }), words.t('lost.backups'))}</p>
+        <p>{words.row(why, words.t('lost.backups'))}</p>
       </Section>
     );
   }

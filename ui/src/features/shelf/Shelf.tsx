@@ -44,32 +44,34 @@ export function Shelf() {
 
   return (
     <nav className={styles.shelf} aria-label={words.t('shelf.region')} hidden={folded}>
-      <h2 className={styles.title}>{words.t('shelf.title')}</h2>
-      <ul className={styles.cards}>
-        {templates.map((template) => (
-          <li key={template.id}>
-            <InstanceCard template={template} onMenu={(element) => void openMenu(template, element)} />
-          </li>
-        ))}
-      </ul>
-      {state !== 'reading' && templates.length === 0 && (
-        <p className={styles.empty}>{words.t(state === 'failed' ? 'shelf.failed' : 'shelf.empty')}</p>
-      )}
-      <p className="visually-hidden" id="shelf-how">
-        {words.t('shelf.card.how')}
-      </p>
-      {stacks.length > 0 && (
-        <>
-          <h3 className={styles.title}>{words.t('stacks.title')}</h3>
-          <ul className={styles.cards}>
-            {stacks.map((template) => (
-              <li key={template.name}>
-                <StackCard template={template} />
-              </li>
-            ))}
-          </ul>
-        </>
-      )}
+      <div className={styles.scroller}>
+        <h2 className={styles.title}>{words.t('shelf.title')}</h2>
+        <ul className={styles.cards}>
+          {templates.map((template) => (
+            <li key={template.id}>
+              <InstanceCard template={template} onMenu={(element) => void openMenu(template, element)} />
+            </li>
+          ))}
+        </ul>
+        {state !== 'reading' && templates.length === 0 && (
+          <p className={styles.empty}>{words.t(state === 'failed' ? 'shelf.failed' : 'shelf.empty')}</p>
+        )}
+        <p className="visually-hidden" id="shelf-how">
+          {words.t('shelf.card.how')}
+        </p>
+        {stacks.length > 0 && (
+          <>
+            <h3 className={styles.title}>{words.t('stacks.title')}</h3>
+            <ul className={styles.cards}>
+              {stacks.map((template) => (
+                <li key={template.name}>
+                  <StackCard template={template} />
+                </li>
+              ))}
+            </ul>
+          </>
+        )}
+      </div>
       <div className={styles.more}>
         <Button
           icon="plus"

@@ -52,8 +52,7 @@ export const health = {
   'notify.now': 'Now: {{target}}',
   'notify.submit': 'Save and send a test',
   'notify.busy': 'The machines are sending a test.',
-  'notify.limits':
-    'Each machine tells of itself: none can tell yet that another one is gone. Whoever administers a machine can read the address there.',
+  'notify.limits': 'Each machine tells of itself. That another one is gone is told only where the pool keeps instances running. Whoever administers a machine can read the address there.',
   'notify.arrived': 'sent',
   'notify.none': 'Nobody is told from now on.',
   'notify.test': 'Send a test',
@@ -62,8 +61,8 @@ export const health = {
   'problem.notifications.line': 'The last message was not taken: {{why}}',
   'problem.links': 'Its links do not work',
   'problem.links.line': 'Nothing moves or is copied to or from it, and its instances reach none on other machines. It says: {{why}}',
-  'problem.double': '{{name}} runs twice',
-  'problem.double.line': 'It was brought back on another machine, where it is shown, and it still runs here. People may be working with either. Linked machines settle this by themselves.',
+  'problem.double': '{{name}} is on two machines',
+  'problem.double.line': 'It still runs here, and the picture shows the one that was brought back on another machine. Only one of them should run. Linked machines settle this by themselves.',
   'problem.double.stop': 'Stop it here',
   'notify.nobody': 'No connected machine can tell anybody: update host-runner there.',
 

@@ -68,6 +68,7 @@ export const moves: InWords<typeof english> = {
   'lost.no_copies_one': '它上面的实例也无法访问，且没有可在别处启动的第二份副本。',
   'lost.no_copies_other': '它上面的 {{count}} 个实例也无法访问，且都没有可在别处启动的第二份副本。',
   'lost.backups': '如有备份，可在实例面板中恢复。',
+  'lost.copies_away': '它上面的实例也无法访问，保存第二份副本的机器同样没有应答。',
   'lost.line_one': '其中一个实例可以用第二份副本在另一台机器上重新启动。',
   'lost.line_other': '其中 {{count}} 个实例可以用第二份副本在其他机器上重新启动。',
   'lost.guarded_one': '资源池会在半分钟内自动在别处启动其中一个实例。',
