@@ -67,6 +67,8 @@ export function InstallForm({ question, isUpgrade, onCancel, onInstall }: Instal
           hint={words.t('install.sudo.line')}
           value={password}
           onValue={setPassword}
+          // With its hint, and clear of the buttons: by itself nothing scrolls for a field that is half in sight.
+          onFocus={(event) => event.currentTarget.parentElement?.scrollIntoView({ block: 'nearest' })}
           problem={refused !== null && password === '' ? words.t('install.sudo.refused', { said: refused }) : undefined}
         />
       )}

@@ -168,6 +168,8 @@ interface BlockProps extends Omit<PlacedBlock, 'id'> {
 
 /** Narrower or lower than this, a block has no room for words. */
 const WORDS_PX_MIN = { width: 34, height: 12 } as const;
+/** Narrower than this, a block gives its margins to its name. */
+const MARGINS_PX_MIN = 60;
 const LOAD_PX_MIN = 92;
 const SECOND_LINE_PX_MIN = { width: 84, height: 44 } as const;
 
@@ -208,6 +210,7 @@ const Block = memo(function Block(props: BlockProps) {
       data-phase={phase}
       data-moving={isMoving(phase) || isUnderWay(instance.moving)}
       data-load={load}
+      data-narrow={roomForWords && width < MARGINS_PX_MIN}
       data-selected={selected}
       data-departing={departing || isUnderWay(instance.moving)}
       data-stranded={stranded}

@@ -243,13 +243,23 @@ function stackText({ prospect, members }: HeldStack, machine: PoolMachine, words
   return words.t(membersOn(prospect.plan, machine.host?.id).length > 0 ? 'stacks.would_do' : 'stacks.gets_none');
 }
 
-/** Nothing while all is as usual: only trouble needs words, and a machine that is left alone. */
+/** Only its site while all is as usual: trouble needs words, and a machine that is left alone. */
 function LinkWords({ machine }: { machine: PoolMachine }) {
   const words = useWords();
   const now = useNow(1000, machine.link.state === 'unreachable');
   if (machine.link.state === 'connected') {
     const [first, ...more] = pressing(troublesOf(machine, words.locale));
-    if (!first) return machine.host?.door ? words.t('doors.title') : machine.draining ? words.t('map.draining') : null;
+    if (!first) {
+      const use = machine.host?.door ? words.t('doors.title') : machine.draining ? words.t('map.draining') : undefined;
+      const site = machine.host?.pool?.site;
+      if (!site) return use;
+      const text = use === undefined ? site : `${use} · ${site}`;
+      return (
+        <span className={styles.site} data-tip={text}>
+          {text}
+        </span>
+      );
+    }
     return (
       <span className={styles.link}>
         <Icon name="warning" size={13} />
