@@ -1,3 +1,5 @@
+import { useState } from 'react';
+
 import type { ApiError, MachineOutcome } from '../../api/generated/contract';
 import { machineNamer, namesText } from '../../domain/naming';
 import { useWords } from '../../i18n/useWords';
@@ -5,6 +7,7 @@ import { Button } from '../../primitives/Button';
 import { Commands } from '../../primitives/Commands';
 import { Dialog } from '../../primitives/Dialog';
 import { Actions } from '../../primitives/Panel';
+import { Paper } from '../../primitives/Paper';
 import { useSession } from '../../session';
 import styles from './Backups.module.css';
 import { Others } from './Others';
@@ -27,12 +30,14 @@ export function RecoveryKey({ machine, text, problem, others }: RecoveryKeyProps
   const machines = session.pool((state) => state.pool.machines);
   const opened = [machine, ...others.filter(({ error }) => error === null).map((other) => other.machine)];
   const names = opened.flatMap((id) => machines.get(id) ?? []).map(machineNamer(words).within);
+  const opens = names.length > 0 && <p>{words.t('backups.key.of', { machines: namesText(names, words) })}</p>;
+  const [isPrinted, setPrinted] = useState(false);
   const back = () => session.view.getState().openDialog({ kind: 'backups', machine });
   return (
     <Dialog title={words.t('backups.key')} line={words.t('backups.key.line')}>
       <div className={styles.sheet}>
         <Commands label={words.t('backups.key')} text={text} copy={[words.t('backups.key.copy'), words.t('backups.key.copied')]} />
-        {names.length > 0 && <p>{words.t('backups.key.of', { machines: namesText(names, words) })}</p>}
+        {opens}
         <p>{words.t('backups.key.why')}</p>
         <Refusal error={problem} />
         <Others others={others.filter(({ error }) => error !== null)} />
@@ -40,8 +45,18 @@ export function RecoveryKey({ machine, text, problem, others }: RecoveryKeyProps
           <Button kind="primary" onClick={back}>
             {words.t('backups.key.yes')}
           </Button>
+          <Button icon="print" onClick={() => setPrinted(true)}>
+            {words.t('backups.key.print')}
+          </Button>
         </Actions>
       </div>
+      {isPrinted && (
+        <Paper label={words.t('backups.key.print')} onDone={() => setPrinted(false)}>
+          <h1>{`${words.t('app.name')} · ${words.t('backups.key')}`}</h1>
+          <pre>{text}</pre>
+          {opens}
+        </Paper>
+      )}
     </Dialog>
   );
 }

@@ -1,28 +1,18 @@
-import { useEffect } from 'react';
-import { createPortal } from 'react-dom';
-
 import { formatMoment } from '../../domain/format';
 import { foundAt } from '../../domain/reached';
 import type { Row } from '../../domain/table';
 import { useWords } from '../../i18n/useWords';
+import { Paper } from '../../primitives/Paper';
 import { useSession } from '../../session';
-import styles from './Sheet.module.css';
 
 /** A page to hand out: each instance with where people find it, and room to write. It is seen on paper alone. */
 export function Sheet({ rows, onDone }: { rows: readonly Row[]; onDone: () => void }) {
   const words = useWords();
-  useEffect(() => {
-    window.addEventListener('afterprint', onDone, { once: true });
-    window.print();
-    return () => window.removeEventListener('afterprint', onDone);
-    // Printed once, as it was when it was asked for.
-    // eslint-disable-next-line react-hooks/exhaustive-deps
-  }, []);
   const now = new Date();
   const { pool } = useSession().pool.getState();
   const all = rows.map((row) => ({ ...row, at: foundAt(pool, row.instance, row.machine) }));
-  return createPortal(
-    <section className={styles.sheet} aria-label={words.t('list.print')}>
+  return (
+    <Paper label={words.t('list.print')} onDone={onDone}>
       <h1>{words.t('list.region')}</h1>
       <p>{`${words.t('map.instances', { count: rows.length })} · ${formatMoment(now, new Date(0), words.locale)}`}</p>
       <table>
@@ -60,7 +50,6 @@ export function Sheet({ rows, onDone }: { rows: readonly Row[]; onDone: () => vo
       </table>
       <p>{words.t('list.sheet.moves')}</p>
       {all.some(({ at }) => at === undefined) && <p>{words.t('list.sheet.app.more')}</p>}
-    </section>,
-    document.body,
+    </Paper>
   );
 }
