@@ -1,5 +1,5 @@
 import { act, fireEvent, screen, waitFor, within } from '@testing-library/react';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 
 import { startWords } from '../i18n';
 import { idOf, SCENES } from '../platform/testing/scenes';
@@ -57,7 +57,7 @@ it('keeps the recovery key in sight until somebody says that they have it', asyn
   session = opened;
   act(() => session.view.getState().openDialog({ kind: 'recovery_key', machine: '', key: 'AGE-SECRET-KEY-1QQQQ', problem: undefined }));
   const dialog = await screen.findByRole('dialog');
-  expect(within(dialog).getAllByRole('button').map((button) => button.textContent)).toEqual(['Copy', 'I have it']);
+  expect(within(dialog).getAllByRole('button').map((button) => button.textContent)).toEqual(['Copy', 'I have it', 'Print']);
   expect(within(dialog).getByRole('button', { name: 'Copy' })).toHaveFocus();
   await user.keyboard('{Escape}');
   fireEvent(dialog, new Event('cancel', { cancelable: true }));
@@ -160,4 +160,23 @@ it('says in a server’s own panel how old its last good backup is, and leads to
   await screen.findByText(/^There will be no more backups/);
   act(() => session.view.getState().openDialog(undefined));
   expect(await screen.findByText('None are made on this computer.')).toBeVisible();
+});
+
+it('prints the recovery key', async () => {
+  const print = vi.spyOn(window, 'print').mockImplementation(() => undefined);
+  const { user, dialog } = await backupsOf(/^This computer: /);
+  await user.click(await within(dialog).findByRole('button', { name: 'New recovery key…' }));
+  await user.click(await screen.findByRole('button', { name: 'Print' }));
+  expect(print).toHaveBeenCalledOnce();
+  expect(screen.getByRole('region', { name: 'Print' })).toHaveTextContent('AGE-SECRET-KEY-1');
+  print.mockRestore();
+});
+
+it('shows the recovery key that is typed, for whoever asks', async () => {
+  const { user, dialog } = await backupsOf(/^This computer: /);
+  await user.click(await within(dialog).findByRole('button', { name: 'Bring an instance back…' }));
+  await user.selectOptions(await screen.findByRole('combobox', { name: 'Backups' }), 'In a folder, of any machine');
+  expect(screen.getByLabelText('Recovery key')).toHaveAttribute('type', 'password');
+  await user.click(screen.getByRole('button', { name: 'Show' }));
+  expect(screen.getByLabelText('Recovery key')).toHaveAttribute('type', 'text');
 });

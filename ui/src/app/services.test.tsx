@@ -1,5 +1,5 @@
-import { fireEvent, screen, waitFor, within } from '@testing-library/react';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { act, fireEvent, screen, waitFor, within } from '@testing-library/react';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 
 import { startWords } from '../i18n';
 import type { Session } from '../session';
@@ -223,4 +223,24 @@ it('has as many members as somebody says, or as its requests need, and may sleep
   await user.type(minutes, '20');
   await user.click(screen.getByRole('button', { name: 'Keep it so' }));
   await waitFor(() => expect(asked()).toMatchObject({ args: { scale: { members_min: 0, sleeps_after_s: 1200 } } }));
+});
+
+it('says in the top line that a service needs attention, and leads to its card', async () => {
+  const { user } = await serving();
+  await user.click(await screen.findByRole('button', { name: /^shop-1, / }));
+  const scrolled = vi.spyOn(Element.prototype, 'scrollIntoView');
+  await user.click(screen.getByRole('button', { name: 'The service queue needs attention' }));
+  const card = (await screen.findByText('queue', { selector: 'b' })).closest('li');
+  await waitFor(() => expect(scrolled.mock.contexts).toContain(card));
+  scrolled.mockRestore();
+});
+
+it('keeps a new service’s place, unless a machine tells of it already', async () => {
+  await serving();
+  const told = [...session.pool.getState().pool.machines.values()][0]?.host?.services?.[0]?.id ?? '';
+  act(() => {
+    session.services.made({ id: told, name: 'shop' });
+    session.services.made({ id: 'new', name: 'blog' });
+  });
+  expect(screen.getByText('It is being set up.').closest('li')).toHaveTextContent('blog');
 });

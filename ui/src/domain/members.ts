@@ -1,16 +1,27 @@
-import type { ApiError, ServiceMember, ServiceState } from '../api/generated/contract';
+import type { ApiError, Instance, PoolMachine, ServiceMember, ServiceState } from '../api/generated/contract';
 import type { Words } from '../i18n/useWords';
 import { errorWords } from './errors';
 import { phaseOf } from './lifecycle';
 import type { Message } from './message';
+import { machineOfHost } from './moves';
 import { findInstance, type Pool } from './pool';
+import { changesOf, servicesOf } from './services';
 import { nameOfHost } from './stacks';
 
 /** How a member is to its service. */
 export type MemberStanding = 'primary' | 'standby' | 'answers' | 'starting' | 'installing' | 'at_rest' | 'silent';
 
+/** How long it may take from a member's prompt until the balancer's check has passed, and the window has heard of it. */
+const FIRST_ANSWER_MS = 45_000;
+
+function isJustReady({ started_at: started, boot_ms: bootMs }: Instance, { clock_ahead_s: aheadS }: PoolMachine, nowMs: number): boolean {
+  if (started === null || bootMs === null) return false;
+  return nowMs + aheadS * 1000 - (Date.parse(started) + bootMs) < FIRST_ANSWER_MS;
+}
+
 /** What a member does; where it does not answer, what its own machine knows of why. */
-export function standingOfMember(pool: Pool, { instance: id, answers, is_primary: isPrimary }: ServiceMember): MemberStanding {
+export function standingOfMember(pool: Pool, member: ServiceMember, nowMs: number): MemberStanding {
+  const { instance: id, answers, is_primary: isPrimary, requests_per_min: requests = 0 } = member;
   if (answers) return isPrimary === undefined ? 'answers' : isPrimary ? 'primary' : 'standby';
   const found = findInstance(pool, id);
   if (found?.machine.link.state !== 'connected') return 'silent';
@@ -18,6 +29,8 @@ export function standingOfMember(pool: Pool, { instance: id, answers, is_primary
   const phase = phaseOf(instance);
   if (phase === 'stopped' || phase === 'failed') return 'at_rest';
   if (instance.state === 'running' && instance.first_boot?.has_ended === false) return 'installing';
+  // One that was given work has answered before.
+  if (phase === 'ready' && requests === 0 && isJustReady(instance, found.machine, nowMs)) return 'starting';
   return phase === 'creating' || phase === 'starting' || phase === 'booting' ? 'starting' : 'silent';
 }
 
@@ -25,6 +38,35 @@ export function standingOfMember(pool: Pool, { instance: id, answers, is_primary
 export function lacksPrimary({ members }: ServiceState): boolean {
   const answering = members.filter(({ answers }) => answers);
   return answering.length > 0 && answering.every(({ is_primary: isPrimary }) => isPrimary === false);
+}
+
+/** Whether a member does not answer, and neither comes nor goes. */
+function isFailing(pool: Pool, member: ServiceMember, nowMs: number): boolean {
+  const standing = standingOfMember(pool, member, nowMs);
+  if (standing !== 'silent' && standing !== 'at_rest') return false;
+  const state = findInstance(pool, member.instance)?.instance.state;
+  // Members and instances are told apart from each other: one that its own machine does not know is new, or gone.
+  if (state === undefined) return machineOfHost(pool, member.machine)?.link.state !== 'connected';
+  return state !== 'stopping' && state !== 'deleting';
+}
+
+/** The services that need somebody: they have a problem, or too few members that answer or are about to. */
+export function ailingServices(pool: Pool, nowMs: number): readonly ServiceState[] {
+  const ails = (service: ServiceState) => {
+    const { id, members, scale, problem } = service;
+    if (problem) return true;
+    const failing = members.filter((member) => isFailing(pool, member, nowMs)).length;
+    const isAnyComing = members.filter(({ answers }) => !answers).length > failing;
+    if (lacksPrimary(service) && !isAnyComing) return true;
+    const wanted = Math.max(scale.members_min, Math.min(changesOf(pool, id)[0]?.to ?? 1, scale.members_max));
+    return failing > 0 && members.length - failing < wanted;
+  };
+  return servicesOf(pool).map(({ service }) => service).filter(ails);
+}
+
+/** Whether any member does not answer: only then does the time change what is said of services. */
+export function isAnyUnanswering(pool: Pick<Pool, 'machines'>): boolean {
+  return servicesOf(pool).some(({ service }) => service.members.some(({ answers }) => !answers));
 }
 
 /** Whether a service may have no member while nobody asks: it takes a port to be asked at, and members that are all alike. */

@@ -7,6 +7,7 @@ import { nameOfMachine } from '../domain/naming';
 import type { Platform } from '../platform';
 import { activityStore, type ActivityStore } from './activity';
 import { alertWatch } from './alerts';
+import { restoreWatch, type Restores } from './backups';
 import { dragStore, type DragStore } from './drag';
 import { dragging, type Dragging } from './dragging';
 import { instanceActions, type Instances } from './instances';
@@ -16,6 +17,7 @@ import { byFrame, poolFeed, type PoolStore } from './pool';
 import { recoveryWatch, type RecoveryStore } from './recovery';
 import { restartWatch } from './restarts';
 import { instanceAt, sendingKeeper, type Sendings } from './sendings';
+import { serviceKeeper, type Services } from './services';
 import { settingsKeeper, type SettingsKeeper } from './settings';
 import { stackKeeper, type Stacks } from './stacks';
 import { isTemplateFile, openTemplate, templateStore, type TemplateStore } from './templates';
@@ -44,6 +46,8 @@ export interface Session {
   readonly versions: Versions;
   readonly instances: Instances;
   readonly stacks: Stacks;
+  readonly services: Services;
+  readonly restores: Restores;
   readonly dragging: Dragging;
   readonly plans: Plans;
   /** Moves that are tried before they are made. */
@@ -76,6 +80,8 @@ export function startSession(platform: Platform, settings: Settings, first?: Ope
   const instances = instanceActions({ platform, toasts, view, drag, showList, sleeper });
   const trial = trialKeeper({ platform, pool: feed.store, view, toasts });
   const stacks = stackKeeper({ platform, pool: feed.store, drag, toasts, view, trial });
+  const services = serviceKeeper(feed.store);
+  const restores = restoreWatch(platform, toasts);
   const readAll = () => {
     void feed.reread();
     void templates.getState().reread();
@@ -142,6 +148,8 @@ export function startSession(platform: Platform, settings: Settings, first?: Ope
     versions: versionWatch(platform, keeper),
     instances,
     stacks,
+    services,
+    restores,
     dragging: lifting,
     plans,
     trial,
@@ -156,6 +164,8 @@ export function startSession(platform: Platform, settings: Settings, first?: Ope
       recovery.end();
       alerts.end();
       restarts.end();
+      services.end();
+      restores.end();
     },
   };
 }

@@ -83,7 +83,7 @@ export function Backups({ machine: id, lost, made }: BackupsProps) {
     <Dialog title={title} line={words.t('backups.line')} closeLabel={words.t('dialog.close')} onClose={close}>
       <div className={styles.sheet}>
         {!backups && !standing.refusal && <p>{words.t('backups.reading')}</p>}
-        {backups && <Work backups={backups} standing={standing} />}
+        {backups && <Work machine={id} backups={backups} standing={standing} />}
         {backups && keep && <Servers machine={id} backups={backups} />}
         <Refusal error={standing.refusal} />
         <Others others={standing.others} />
@@ -145,11 +145,16 @@ function Ways({ machine, standing, keep, onChange, onRestore }: WaysProps) {
 }
 
 /** What is being written or read, which servers did not come back, and why old backups stay. */
-function Work({ backups: { work, problem, failed, untidy }, standing }: { backups: Told; standing: Standing }) {
+function Work({ machine, backups: { work, problem, failed, untidy }, standing }: { machine: string; backups: Told; standing: Standing }) {
+  const session = useSession();
   const words = useWords();
   const title = (name: string) => (name === '' ? words.t('backups.restore.failed') : words.t('backups.restore.failed.named', { name }));
   // An older agent says it of the last one alone, and has forgotten which backup that was.
   const notBack = failed ?? (problem && !work ? [{ name: '', problem }] : []);
+  const again = async () => {
+    const name = notBack.length === 1 ? notBack[0]?.name : undefined;
+    if (await standing.act({ kind: 'again' })) session.restores.follow({ machine, name: name === '' ? undefined : name });
+  };
   return (
     <>
       {work && <Progress text={workText(work, words)} percent={work.percent ?? null} />}
@@ -158,7 +163,7 @@ function Work({ backups: { work, problem, failed, untidy }, standing }: { backup
       ))}
       {failed && (
         <Actions>
-          <Button icon="again" why={standing.isBusy ? words.t('backups.busy') : undefined} onClick={() => void standing.act({ kind: 'again' })}>
+          <Button icon="again" why={standing.isBusy ? words.t('backups.busy') : undefined} onClick={() => void again()}>
             {words.t('backups.restore.again')}
           </Button>
         </Actions>

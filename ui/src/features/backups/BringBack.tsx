@@ -45,6 +45,7 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
   const holders = linkedMachines(machine);
   const [folder, setFolder] = useState(standing.backups?.keep?.folder ?? '');
   const [key, setKey] = useState('');
+  const [isKeyShown, setKeyShown] = useState(false);
   const [looked, setLooked] = useState<{ place: BackupPlace; found: readonly FoundBackup[] } | undefined>(undefined);
   const [isAsked, setAsked] = useState(false);
   const [problem, setProblem] = useState<ApiError | undefined>(undefined);
@@ -120,7 +121,11 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
             ? words.t('backups.restore.name.missing')
             : undefined;
   const restore = async () => {
-    if (isAll && looked && (await standing.act({ kind: 'restore_all', place: looked.place }))) onBack();
+    const begun = (called: string | undefined) => {
+      session.restores.follow({ machine: machine.id, name: called });
+      onBack();
+    };
+    if (isAll && looked && (await standing.act({ kind: 'restore_all', place: looked.place }))) begun(undefined);
     if (!backup || !looked) return;
     const order = {
       backup: backup.backup,
@@ -129,7 +134,7 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
       place: looked.place,
       ...(comesAs === 'new' && { new_name: name.trim() }),
     };
-    if (await standing.act({ kind: 'restore', order })) onBack();
+    if (await standing.act({ kind: 'restore', order })) begun(order.new_name ?? there?.instance.spec.name ?? chosen?.name);
   };
   return (
     <FormDialog
@@ -166,11 +171,12 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
             <Field label={words.t('backups.folder')} placeholder="/mnt/backups" value={folder} onValue={setFolder} />
           )}
           <Field
-            type="password"
+            type={isKeyShown ? 'text' : 'password'}
             label={words.t('backups.key.typed')}
             hint={words.t('backups.key.typed.hint')}
             value={key}
             onValue={setKey}
+            beside={<Button onClick={() => setKeyShown(!isKeyShown)}>{words.t(isKeyShown ? 'backups.key.hide' : 'backups.key.show')}</Button>}
           />
           <Button
             icon="search"

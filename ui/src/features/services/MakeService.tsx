@@ -64,10 +64,11 @@ function Form({ machine: from, spec, isInstance }: { machine: PoolMachine; spec:
     value === undefined ? words.t('services.number', { min: 1, max }) : undefined;
   const submit = async (wanted: number, outer: number, inner: number) => {
     setBusy(true);
+    const id = crypto.randomUUID();
     try {
       await session.platform.call('service_set', {
         machine: machine.id,
-        service: crypto.randomUUID(),
+        service: id,
         spec: {
           name,
           port: outer,
@@ -83,6 +84,7 @@ function Form({ machine: from, spec, isInstance }: { machine: PoolMachine; spec:
           member: memberLike(spec),
         },
       });
+      session.services.made({ id, name });
       session.toasts.getState().show({ kind: 'said', message: { key: 'services.begun', values: { name } } });
       close();
       // There one sees it start.

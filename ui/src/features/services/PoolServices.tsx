@@ -1,4 +1,4 @@
-import type { ReactNode } from 'react';
+import { useEffect, useRef, type ReactNode } from 'react';
 
 import { formatClock, formatDuration, formatRate } from '../../domain/format';
 import { canSleep } from '../../domain/members';
@@ -21,7 +21,8 @@ export function PoolServices({ internet }: { internet: (service: string) => Reac
   const pool = session.pool((state) => state.pool);
   const stacks = stacksOf(pool);
   const services = servicesOf(pool).filter(({ service }) => service.role === undefined);
-  if (stacks.length + services.length === 0) return null;
+  const coming = session.services.store((state) => state.coming);
+  if (stacks.length + services.length + coming.length === 0) return null;
   return (
     <div className={styles.services}>
       {stacks.length > 0 && (
@@ -35,19 +36,42 @@ export function PoolServices({ internet }: { internet: (service: string) => Reac
           </ul>
         </Section>
       )}
-      {services.length > 0 && (
+      {services.length + coming.length > 0 && (
         <Section title={words.t('services.title')}>
           <ul className={styles.list}>
             {services.map((served) => (
-              <li key={served.service.id}>
+              <Card key={served.service.id} id={served.service.id}>
                 <Service served={served} internet={internet(served.service.id)} />
-              </li>
+              </Card>
+            ))}
+            {coming.map(({ id, name }) => (
+              <Card key={id} id={id}>
+                <b>{name}</b>
+                <p>{words.t('services.coming')}</p>
+              </Card>
             ))}
           </ul>
         </Section>
       )}
     </div>
   );
+}
+
+/** A service's place in the list, which comes into sight when it is called. */
+function Card({ id, children }: { id: string; children: ReactNode }) {
+  const { store } = useSession().services;
+  const card = useRef<HTMLLIElement>(null);
+  const isCalled = store((state) => state.called === id);
+  useEffect(() => {
+    if (!isCalled) return;
+    // A frame later: a panel that has just come begins at its top.
+    const frame = requestAnimationFrame(() => {
+      card.current?.scrollIntoView({ block: 'nearest' });
+      store.setState({ called: undefined });
+    });
+    return () => cancelAnimationFrame(frame);
+  }, [isCalled, store]);
+  return <li ref={card}>{children}</li>;
 }
 
 function Service({ served, internet }: { served: Served; internet: ReactNode }) {

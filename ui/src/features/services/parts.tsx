@@ -14,6 +14,7 @@ import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
 import { Commands } from '../../primitives/Commands';
 import { Actions, Notice } from '../../primitives/Panel';
+import { useNow } from '../../primitives/useNow';
 import { useSession, type Session } from '../../session';
 import { tellRefusal } from '../../session/instances';
 import styles from './Services.module.css';
@@ -35,6 +36,7 @@ export function Members({ served: { service } }: { served: Served }) {
   const session = useSession();
   const words = useWords();
   const pool = session.pool((state) => state.pool);
+  const now = useNow(1000, service.members.some(({ answers }) => !answers));
   const said = (member: ServiceMember, standing: MemberStanding) => {
     if (standing === 'silent') return words.t('services.member.silent');
     const asked = standing === 'answers' && !service.role ? askedOf(pool, service.id, member.instance) : undefined;
@@ -44,7 +46,7 @@ export function Members({ served: { service } }: { served: Served }) {
     <ul className={styles.members}>
       {service.members.map((member) => {
         const on = machineOfHost(pool, member.machine);
-        const standing = standingOfMember(pool, member);
+        const standing = standingOfMember(pool, member, now);
         return (
           <li key={member.instance} data-standing={standing}>
             <button type="button" onClick={() => session.view.getState().select({ kind: 'instance', id: member.instance, tab: 'overview' })}>

@@ -1,8 +1,9 @@
 import { useState } from 'react';
 
-import type { PolicyName, Settings, ThemeChoice } from '../../api/generated/contract';
+import type { PolicyName, ServiceState, Settings, ThemeChoice } from '../../api/generated/contract';
 import { formatPart, formatShare } from '../../domain/format';
 import { isMissed, pressing, pressingOf, troublesOf } from '../../domain/health';
+import { ailingServices, isAnyUnanswering } from '../../domain/members';
 import { failedOf, totalsOf, type Pool as PoolPicture } from '../../domain/pool';
 import { storagesOf } from '../../domain/storages';
 import { healthOf } from '../../domain/verdict';
@@ -12,10 +13,11 @@ import { IconButton } from '../../primitives/Button';
 import { Gauge } from '../../primitives/Gauge';
 import { Icon } from '../../primitives/Icon';
 import { Menu } from '../../primitives/Menu';
+import { useNow } from '../../primitives/useNow';
 import { useNewer } from './newer';
 import { Safety } from './Safety';
 import { Tried } from './Tried';
-import { useSession } from '../../session';
+import { useSession, type Session } from '../../session';
 import type { Selection } from '../../session/view';
 import { tellRefusal } from '../../session/instances';
 import { foldPanel, isPanelShown } from '../../session/layout';
@@ -117,6 +119,9 @@ function Health() {
   const live = session.pool((state) => state.live);
   const failed = session.pool((state) => failedOf(state.pool));
   const safe = session.recovery(({ check }) => check !== undefined && check.recovery.verdict !== 'not_judged');
+  const now = useNow(1000, session.pool((state) => isAnyUnanswering(state.pool)));
+  const ailing = session.pool((state) => ailingServices(state.pool, now).length);
+  const service = session.pool((state) => ailingServices(state.pool, now)[0]);
   if (!read) return null;
   if (!live) {
     return (
@@ -143,6 +148,8 @@ function Health() {
             ? ['warn', words.t('health.storage', { name: lost.name })]
             : problems > 0
             ? ['warn', words.t('health.problems', { count: problems })]
+            : service
+            ? ['warn', ailing === 1 ? words.t('health.service', { name: service.name }) : words.t('health.services', { count: ailing })]
             : connecting
             ? ['plain', words.t('health.connecting')]
             : restarts > 0
@@ -153,11 +160,12 @@ function Health() {
   // That any of them may fail says that they are well, too.
   if (tone === 'ok' && safe) return null;
   const trouble = troubleOf(session.pool.getState().pool, words.locale);
+  const lead = trouble ? () => session.view.getState().select(trouble) : service && (() => showService(session, service));
   return (
     <div className={styles.health} data-tone={tone} role="status" data-tip={text}>
       <i />
-      {trouble && (tone === 'no' || tone === 'warn') ? (
-        <button type="button" className={styles.lead} onClick={() => session.view.getState().select(trouble)}>
+      {lead && (tone === 'no' || tone === 'warn') ? (
+        <button type="button" className={styles.lead} onClick={lead}>
           {text}
         </button>
       ) : (
@@ -165,6 +173,14 @@ function Health() {
       )}
     </div>
   );
+}
+
+/** Brings a service's card into sight, or that of its stack. */
+function showService(session: Session, { id, role }: ServiceState): void {
+  if (session.settings.store.getState().settings.panel_folded) session.layout.fold({ panel_folded: false });
+  session.view.getState().select({ kind: 'pool' });
+  if (role) session.stacks.store.setState({ fresh: role.stack });
+  else session.services.store.setState({ called: id });
 }
 
 /** The way to more room for the map. */

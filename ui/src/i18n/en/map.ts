@@ -10,6 +10,8 @@ export const map = {
     'Whichever machine fails, its instances find room on the others. But {{names}} have no second copy there: what is on their machine’s own disk is lost if it does not come back.',
   'recovery.copies': 'Disks have second copies on other machines: only what was written since the last copy would be missing.',
   'health.storage': '{{name}} cannot be reached',
+  'health.service': 'The service {{name}} needs attention',
+  'health.services': '{{count}} services need attention',
   'health.connecting': 'Connecting',
   'health.away_one': '1 machine cannot be reached',
   'health.away_other': '{{count}} machines cannot be reached',

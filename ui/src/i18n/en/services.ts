@@ -7,6 +7,7 @@ export const services = {
   'services.requests': 'Requests a second that each member is to answer',
   'services.requests.hint': 'Leave it empty to go by how busy their processors are.',
   'services.starting': 'Its members are starting.',
+  'services.coming': 'It is being set up.',
   'services.none': 'It has no members.',
   'services.asleep': 'It sleeps, and wakes as soon as somebody asks for it.',
   'services.sleeps': 'Let it sleep while nobody asks for it',

@@ -11,6 +11,8 @@ export const map: InWords<typeof english> = {
   'recovery.disks_other': '任何一台机器故障时，其实例都能在其他机器上找到空间。但 {{names}} 在那里没有副本：如果所在机器不再恢复，那台机器自己磁盘上的内容会丢失。',
   'recovery.copies': '磁盘在其他机器上都有副本：只会缺少上次复制之后写入的内容。',
   'health.storage': '无法访问 {{name}}',
+  'health.service': '服务 {{name}} 需要处理',
+  'health.services': '{{count}} 个服务需要处理',
   'health.connecting': '正在连接',
   'health.away_one': '1 台机器无法连接',
   'health.away_other': '{{count}} 台机器无法连接',

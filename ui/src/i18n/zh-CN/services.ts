@@ -10,6 +10,7 @@ export const services: InWords<typeof english> = {
   'services.requests': '每个成员每秒应处理的请求数',
   'services.requests.hint': '留空则按处理器的繁忙程度。',
   'services.starting': '成员正在启动。',
+  'services.coming': '正在创建。',
   'services.none': '它目前没有成员。',
   'services.asleep': '它在休眠，一有人访问就会唤醒。',
   'services.sleeps': '无人访问时让它休眠',

@@ -1,0 +1,42 @@
+import { expect, it } from 'vitest';
+
+import type { Instance, ServiceMember, ServiceState } from '../api/generated/contract';
+import { idOf, instanceOf, machineOf } from '../platform/testing/scenes';
+import { ailingServices, standingOfMember } from './members';
+import { poolOf } from './pool';
+
+const READY_MS = Date.parse('2026-01-31T08:00:10Z');
+const LATER_MS = READY_MS + 300_000;
+const placed = instanceOf({ number: 1, machine: 1, name: 'shop-1', mib: 512 });
+const member: ServiceMember = { instance: placed.id, name: 'shop-1', machine: idOf(900_001), answers: false };
+
+function poolWith(service: Partial<ServiceState> = {}, instance: Partial<Instance> = {}, aheadS = 0) {
+  const services = [{ id: idOf(7001), name: 'shop', is_http: true, scale: { members_min: 1, members_max: 1 }, members: [member], ...service }];
+  return poolOf({
+    version: 1,
+    machines: [{ ...machineOf({ number: 1, name: 'atlas', gib: 16, services }), clock_ahead_s: aheadS }],
+    instances: [{ machine: idOf(1), instance: { ...placed, started_at: '2026-01-31T08:00:00Z', boot_ms: 10_000, ...instance } }],
+  });
+}
+
+it('a member that has just become ready starts, by its machine’s clock, unless it has had work', () => {
+  expect(standingOfMember(poolWith(), member, READY_MS + 3000)).toBe('starting');
+  expect(standingOfMember(poolWith(), member, LATER_MS)).toBe('silent');
+  expect(standingOfMember(poolWith({}, {}, -300), member, LATER_MS)).toBe('starting');
+  expect(standingOfMember(poolWith(), { ...member, requests_per_min: 4 }, READY_MS + 3000)).toBe('silent');
+});
+
+it('a service ails with a problem, or with too few members that answer', () => {
+  expect(ailingServices(poolWith(), LATER_MS)).toHaveLength(1);
+  expect(ailingServices(poolWith({ members: [], problem: { code: 'port_taken', message: '', details: {} } }), LATER_MS)).toHaveLength(1);
+});
+
+it('none ails while it starts, rolls, shrinks or sleeps', () => {
+  const old = { ...member, instance: idOf(2), answers: true, outdated: true };
+  expect(ailingServices(poolWith(), READY_MS)).toEqual([]);
+  expect(ailingServices(poolWith({ members: [] }), LATER_MS)).toEqual([]);
+  expect(ailingServices(poolWith({ members: [old, member] }), LATER_MS)).toEqual([]);
+  expect(ailingServices(poolWith({}, { state: 'deleting' }), LATER_MS)).toEqual([]);
+  const changes = [{ at: '2026-01-31T08:05:00Z', from: 1, to: 0, why: 'asleep' as const }];
+  expect(ailingServices(poolWith({ scale: { members_min: 0, members_max: 1 }, changes }), LATER_MS)).toEqual([]);
+});

@@ -1,0 +1,29 @@
+import { afterEach, expect, it, vi } from 'vitest';
+
+import { endOfRestore, restoreWatch } from './backups';
+import { toastStore } from './toasts';
+
+const restore = { machine: 'atlas', name: 'web' };
+const failure = (name: string) => ({ name, problem: { code: 'backup_failed', message: '', details: {} } as const });
+
+afterEach(() => vi.useRealTimers());
+
+it('says once that an instance is back, when its machine is done with it', async () => {
+  vi.useFakeTimers();
+  const call = vi
+    .fn()
+    .mockResolvedValueOnce({ backups: { instances: [], work: { name: 'web', is_restore: true } } })
+    .mockRejectedValueOnce(new Error('away'))
+    .mockResolvedValue({ backups: { instances: [] } });
+  const toasts = toastStore();
+  restoreWatch({ call }, toasts).follow(restore);
+  await vi.advanceTimersByTimeAsync(4000);
+  expect(toasts.getState().toasts).toEqual([]);
+  await vi.advanceTimersByTimeAsync(20_000);
+  expect(toasts.getState().toasts).toMatchObject([{ body: { message: { key: 'backups.restore.done.named', values: { name: 'web' } } } }]);
+});
+
+it('calls nothing back that did not come', () => {
+  expect(endOfRestore(restore, { instances: [], problem: failure('').problem }).key).toBe('backups.restore.failed');
+  expect(endOfRestore(restore, { instances: [], failed: [failure('web')] }).key).toBe('backups.restore.failed.named');
+});
