@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::client::GuestStream;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 
 /// How long anything may take there.
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -14,7 +14,7 @@ pub async fn read_until(console: &mut GuestStream, text: &str) -> String {
 }
 
 /// The same for one of several.
-async fn read_until_any(console: &mut GuestStream, texts: &[&str]) -> String {
+async fn read_until_any(console: &mut (impl AsyncRead + Unpin), texts: &[&str]) -> String {
     let mut seen = Vec::new();
     let reading = async {
         let mut piece = [0; 4096];
@@ -36,6 +36,22 @@ async fn read_until_any(console: &mut GuestStream, texts: &[&str]) -> String {
         "the console never showed {texts:?}, but:\n{seen}"
     );
     seen
+}
+
+/// Presses a key again and again until the console has shown one of several texts: firmware takes those that come before a system has started.
+pub async fn press_until_any(console: &mut GuestStream, texts: &[&str]) -> String {
+    let (mut shown, mut keys) = tokio::io::split(console);
+    let presses = async {
+        let mut beat = tokio::time::interval(Duration::from_millis(200));
+        loop {
+            beat.tick().await;
+            keys.write_all(b"?").await.expect("typed");
+        }
+    };
+    tokio::select! {
+        seen = read_until_any(&mut shown, texts) => seen,
+        never = presses => never,
+    }
 }
 
 /// Logs in to a Tiny Linux, where nobody has.

@@ -7,7 +7,7 @@ use api::{
 use support::{Place, Process, host_runner, run, wait_until_async};
 use uuid::Uuid;
 
-use crate::guest_console::output;
+use crate::guest_console::{output, press_until_any};
 use crate::linked::{FOUND, answers, link, until_it_hears};
 use crate::pool_scene::{BOOT_DEADLINE, SOON, Scene, read, share, write};
 
@@ -83,16 +83,49 @@ async fn bring(from: &Scene, to: &Scene, server: Uuid) {
     });
 }
 
-/// A system that starts from its own disk, with all the devices that such have. It only waits, and switches off for the power button.
-async fn whole_system(scene: &Scene, name: &str, first_boot: Option<FirstBoot>) -> Uuid {
-    #[rustfmt::skip]
-    const PROGRAM: [u8; 24] = [
-        0xba, 0x02, 0x06, 0xb8, 0x00, 0x01, 0xef, // enable the button in ACPI's port 0x602
-        0xb2, 0x00, 0xfb, 0xf4, 0xed, 0xf6, 0xc4, 0x01, 0x74, 0xf9, // sleep until port 0x600 says that it was pressed
-        0xb2, 0x04, 0xb8, 0x00, 0x20, 0xef, 0xf4, // switch off by port 0x604
-    ];
+/// Only waits, and switches off for the power button.
+#[rustfmt::skip]
+const WAITS: &[u8] = &[
+    0xba, 0x02, 0x06, 0xb8, 0x00, 0x01, 0xef, // enable the button in ACPI's port 0x602
+    0xb2, 0x00, 0xfb, 0xf4, 0xed, 0xf6, 0xc4, 0x01, 0x74, 0xf9, // sleep until port 0x600 says that it was pressed
+    0xb2, 0x04, 0xb8, 0x00, 0x20, 0xef, 0xf4, // switch off by port 0x604
+];
+
+/// Counts in a register and in memory, and answers each key at its console with `=` while both agree, else with `!`.
+///
+/// It keeps writing to 4 MiB besides, so that a move has much to send again, but to no page that would take the counter's place in a TLB.
+#[rustfmt::skip]
+const COUNTS: &[u8] = &[
+    0xfa, 0x31, 0xc0, 0x8e, 0xd8, 0x0f, 0x01, 0x16, 0x5c, 0x7c, // no interrupts; load the table at the end
+    0x0f, 0x20, 0xc0, 0x40, 0x0f, 0x22, 0xc0, 0x6a, 0x08, 0x1f, 0x66, 0x31, 0xdb, // all memory in reach; ebx = 0
+    0x66, 0xbe, 0x00, 0x00, 0x00, 0x01, 0x67, 0x66, 0xff, 0x06, 0x66, 0x43, // again: count at 16 MiB and in ebx
+    0x66, 0x81, 0xc6, 0x00, 0x10, 0x00, 0x00, 0x66, 0xf7, 0xc6, 0x00, 0xf0, 0x03, 0x00, 0x74, 0xf0, // the next page, but not each 64th
+    0x67, 0x66, 0xff, 0x06, 0x66, 0x81, 0xfe, 0x00, 0xf0, 0x3f, 0x01, 0x72, 0xe3, // write to it, up to 20 MiB
+    0xba, 0xfd, 0x03, 0xec, 0xa8, 0x01, 0x74, 0xcf, 0xb2, 0xf8, 0xec, // take a key, or begin again
+    0x67, 0x66, 0x3b, 0x9e, 0x00, 0x10, 0xc0, 0xff, 0xb0, b'=', 0x74, 0x02, 0xb0, b'!', 0xee, 0xeb, 0xbb, // compare, answer, again
+    0x0f, 0x00, 0x5c, 0x7c, 0x00, 0x00, 0x00, 0x00, 0xff, 0xff, 0x00, 0x00, 0x00, 0x92, 0xcf, 0x00, // the table: one segment of 4 GiB
+];
+
+/// What makes a system one that cloud-init sets up, which has no clipboard.
+fn cloud() -> FirstBoot {
+    FirstBoot {
+        user: "ada".to_owned(),
+        ssh_keys: Vec::new(),
+        time_zone: None,
+        user_data: None,
+    }
+}
+
+/// A system that starts from its own disk, with all the devices that such have: a program in its first sector.
+async fn whole_system(
+    scene: &Scene,
+    name: &str,
+    program: &[u8],
+    memory: Mib,
+    first_boot: Option<FirstBoot>,
+) -> Uuid {
     let mut disk = vec![0; 1 << 20];
-    disk[..PROGRAM.len()].copy_from_slice(&PROGRAM);
+    disk[..program.len()].copy_from_slice(program);
     disk[510..512].copy_from_slice(&[0x55, 0xaa]);
     let file = scene.machine.folder().join("system.raw");
     std::fs::write(&file, disk).expect("a disk");
@@ -103,7 +136,7 @@ async fn whole_system(scene: &Scene, name: &str, first_boot: Option<FirstBoot>) 
     run(import.arg("--state-dir").arg(scene.agent.state_dir())).expect("an image");
     let spec = |spec: &mut InstanceSpec| {
         (spec.image, spec.first_boot) = (name.to_owned(), first_boot);
-        (spec.memory_mib, spec.disks) = (Mib(512), vec![DiskSpec::new(Mib(64))]);
+        (spec.memory_mib, spec.disks) = (memory, vec![DiskSpec::new(Mib(64))]);
     };
     scene.create_as(name, spec).await
 }
@@ -111,15 +144,9 @@ async fn whole_system(scene: &Scene, name: &str, first_boot: Option<FirstBoot>) 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cloud_system_moves_with_its_memory_and_one_with_a_clipboard_moves_all_the_same() {
     let (atlas, borea) = two_machines().await;
-    let cloud = FirstBoot {
-        user: "ada".to_owned(),
-        ssh_keys: Vec::new(),
-        time_zone: None,
-        user_data: None,
-    };
-    for (name, first_boot) in [("cloud", Some(cloud)), ("desktop", None)] {
+    for (name, first_boot) in [("cloud", Some(cloud())), ("desktop", None)] {
         let is_cloud = first_boot.is_some();
-        let server = whole_system(&atlas, name, first_boot).await;
+        let server = whole_system(&atlas, name, WAITS, Mib(512), first_boot).await;
         let runs = |seen: &Instance| seen.state == RunState::Running && seen.has_screen;
         until(&atlas, server, "it runs", runs).await;
         let asked = TakeSnapshot {
@@ -140,6 +167,33 @@ async fn a_cloud_system_moves_with_its_memory_and_one_with_a_clipboard_moves_all
             assert!(here.snapshots[0].memory_mib.is_some(), "{}", atlas.agent.log());
             assert_eq!(there.started_at, here.started_at, "{}", atlas.agent.log());
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_lost_that_a_guest_writes_to_its_memory_while_it_moves() {
+    let (atlas, borea) = two_machines().await;
+    // So much that is empty makes the link seem slow to QEMU, which then wants to go over it several times.
+    let server = whole_system(&atlas, "counts", COUNTS, Mib(2048), Some(cloud())).await;
+    let answer = async |scene: &Scene| {
+        until(scene, server, "it runs", |seen| seen.state == RunState::Running).await;
+        let mut console = scene
+            .client
+            .console(&scene.context, server)
+            .await
+            .expect("a console");
+        press_until_any(&mut console, &["=", "!"]).await
+    };
+    answer(&atlas).await;
+    for (from, to) in [(&atlas, &borea), (&borea, &atlas), (&atlas, &borea)] {
+        let started_at = until(from, server, "it is there", |_| true).await.started_at;
+        bring(from, to, server).await;
+        let said = answer(to).await;
+        assert!(!said.contains('!'), "its memory is older than its registers");
+        assert_eq!(
+            until(to, server, "it is there", |_| true).await.started_at,
+            started_at
+        );
     }
 }
 

@@ -8,6 +8,7 @@ mod doctor;
 mod guest_agent;
 mod hardware;
 mod open_files;
+mod passes;
 mod probe;
 mod qmp;
 mod travel;

@@ -196,6 +196,18 @@ impl Qmp {
         })
     }
 
+    /// Gives QEMU another time than the usual one for its answers meanwhile.
+    pub(super) async fn patiently<T>(
+        &mut self,
+        deadline: Duration,
+        talk: impl AsyncFnOnce(&mut Self) -> T,
+    ) -> T {
+        let usual = std::mem::replace(&mut self.deadline, deadline);
+        let outcome = talk(self).await;
+        self.deadline = usual;
+        outcome
+    }
+
     /// Sends a command with an open file. The command before it was answered, so that the socket has room.
     fn hand_over(&self, line: &[u8], file: BorrowedFd<'_>) -> io::Result<()> {
         let socket = self.socket.as_ref().ok_or(io::ErrorKind::NotConnected)?;
@@ -243,9 +255,10 @@ impl Qmp {
             actions.push(json!({ "type": "blockdev-snapshot", "data": change }));
         }
         let change = json!({ "execute": "transaction", "arguments": { "actions": actions } });
-        let usual = std::mem::replace(&mut self.deadline, PATIENT_DEADLINE);
-        let changed: Result<serde::de::IgnoredAny, _> = self.call(OPERATION, &change, None).await;
-        self.deadline = usual;
+        let changed = self.patiently(PATIENT_DEADLINE, async |qmp| {
+            qmp.call(OPERATION, &change, None).await
+        });
+        let changed: Result<serde::de::IgnoredAny, _> = changed.await;
         if matches!(changed, Err(EngineError::Refused { .. })) {
             self.drop_tops(&added).await;
         }

@@ -29,6 +29,7 @@ use uuid::Uuid;
 use super::block_nodes::written;
 use super::command_line::TRAVEL_SOCKET;
 use super::identify;
+use super::passes::Passes;
 use super::qmp::{Qmp, found};
 use crate::apart::apart;
 use crate::device_name::device_name;
@@ -40,8 +41,6 @@ use crate::instance_files::InstanceFiles;
 
 /// Where a waiting QEMU takes what the disks hold, in the folder of what a running guest needs.
 const DISKS_SOCKET: &str = "disks.sock";
-/// How long the guest may stand still at the end, in milliseconds, as far as QEMU can tell beforehand.
-const STILL_MS: u32 = 150;
 /// No link is faster, in bytes a second: nobody else is to be left room on it.
 const FASTEST: u64 = 16 << 30;
 /// How long QEMU may take to let go of something.
@@ -209,12 +208,12 @@ fn failed_to(operation: &'static str, err: io::Error) -> EngineError {
 
 impl Qmp {
     /// Begins to send the guest's memory into a socket. The guest stands still once little of it is left.
-    async fn send_memory(&mut self, socket: &StdStream) -> Result<(), EngineError> {
+    async fn send_memory(&mut self, socket: &StdStream, passes: Passes) -> Result<(), EngineError> {
         const OPERATION: &str = "send the guest's memory";
         let on = |name: &str| json!({ "capability": name, "state": true });
         let wanted = json!({ "capabilities": [on("auto-converge"), on("pause-before-switchover")] });
         self.do_it(OPERATION, "migrate-set-capabilities", wanted).await?;
-        let pace = json!({ "max-bandwidth": FASTEST, "downtime-limit": STILL_MS });
+        let pace = json!({ "max-bandwidth": FASTEST, "downtime-limit": passes.downtime_limit_ms() });
         self.do_it(OPERATION, "migrate-set-parameters", pace).await?;
         self.name_socket("memory", socket.as_fd()).await?;
         self.do_it(OPERATION, "migrate", json!({ "uri": "fd:memory" }))
@@ -241,17 +240,19 @@ impl Qmp {
     }
 
     /// Sends the last of a guest that stands still.
-    async fn send_rest(&mut self) -> Result<(), EngineError> {
+    async fn send_rest(&mut self, passes: Passes) -> Result<(), EngineError> {
         const OPERATION: &str = "send the last of the guest";
         let go = json!({ "state": "pre-switchover" });
         self.do_it(OPERATION, "migrate-continue", go).await?;
-        let began = Instant::now();
+        let (began, deadline) = (Instant::now(), passes.rest_deadline());
         loop {
-            let Migration { status, error, .. } = self.migration().await?;
+            // QEMU answers nothing while it sends.
+            let asked = self.patiently(deadline, async |qmp| qmp.migration().await);
+            let Migration { status, error, .. } = asked.await?;
             match status.as_str() {
                 "completed" => return Ok(()),
                 "failed" | "cancelled" => return Err(said(OPERATION, error.unwrap_or(status))),
-                _ if began.elapsed() > LET_GO => return Err(said(OPERATION, "it does not end")),
+                _ if began.elapsed() > deadline => return Err(said(OPERATION, "it does not end")),
                 _ => sleep(POLL).await,
             }
         }
@@ -264,6 +265,7 @@ impl Qmp {
         path: &Path,
     ) -> Result<Option<Mib>, EngineError> {
         const OPERATION: &str = "keep the guest's memory";
+        let passes = self.safe_passes().await?;
         let (ours, theirs) = pair(OPERATION)?;
         let into = path.to_owned();
         let writing = apart(move || {
@@ -277,7 +279,7 @@ impl Qmp {
             Ok(Mib::ceil_from_bytes(file.metadata()?.len()))
         });
         let stands_still = async {
-            self.send_memory(&theirs).await?;
+            self.send_memory(&theirs, passes).await?;
             let (mut last, mut since) = (0, Instant::now());
             loop {
                 let sent = self.memory_sent().await?;
@@ -296,7 +298,7 @@ impl Qmp {
         // With its memory or without, the disks are as they are now.
         let changed = self.change_tops(disks).await;
         let sent = match (&still, &changed) {
-            (Ok(()), Ok(())) => self.send_rest().await,
+            (Ok(()), Ok(())) => self.send_rest(passes).await,
             _ => still,
         };
         if sent.is_err() {
@@ -367,6 +369,7 @@ async fn connect(files: &InstanceFiles, id: Uuid) -> Result<Option<(Qmp, u32)>, 
 #[derive(Debug)]
 pub struct Departure {
     qmp: Qmp,
+    passes: Passes,
     /// QEMU's process: nobody else is let through to the other machine.
     pub pid: u32,
 }
@@ -388,7 +391,8 @@ impl Departure {
             return Ok(None);
         }
         qmp.go_on().await?;
-        Ok(Some(Self { qmp, pid }))
+        let passes = qmp.safe_passes().await?;
+        Ok(Some(Self { qmp, passes, pid }))
     }
 
     /// Why QEMU would not send this guest, in its own words.
@@ -435,7 +439,7 @@ impl Departure {
 
     /// Begins to send the guest's memory into a socket.
     pub async fn send_memory(&mut self, socket: &StdStream) -> Result<(), EngineError> {
-        self.qmp.send_memory(socket).await
+        self.qmp.send_memory(socket, self.passes).await
     }
 
     /// How much of the memory is there. Once that is level the guest stands still.
@@ -450,7 +454,7 @@ impl Departure {
 
     /// Sends the last of a guest that stands still. It never runs here again by itself.
     pub async fn finish(&mut self) -> Result<(), EngineError> {
-        self.qmp.send_rest().await
+        self.qmp.send_rest(self.passes).await
     }
 
     /// Returns after any event of QEMU's. Safe to cancel.
