@@ -24,6 +24,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::process::Command;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::backend::{Backend, Server};
@@ -53,9 +54,9 @@ const SETTLED: Duration = Duration::from_millis(300);
 /// How long it may take to say who answers.
 const TOLD_WITHIN: Duration = Duration::from_secs(2);
 /// How long it may take until it works as it was told last, and how often it is asked.
-const TAKEN_WITHIN: Duration = Duration::from_secs(5);
+const TAKEN_WITHIN: Duration = Duration::from_secs(20);
 const ASK: Duration = Duration::from_millis(100);
-/// How long a reload may take before it is asked for again.
+/// How long a reload may take before it is asked for again, the first time.
 const RELOADS_WITHIN: Duration = Duration::from_millis(1_500);
 
 /// Why some of them have no port on this machine.
@@ -173,11 +174,16 @@ impl Balancer {
         let down = server_state::of_those_down(&shown, &backends);
         write_private(&self.file("haproxy.state"), down.as_bytes())?;
         rename(&next, &path)?;
+        let logged = fs::metadata(self.file("haproxy.log")).map_or(0, |log| log.len());
         match process {
             Some(_) => self.reload(),
             None => self.start(&path).await?,
         }
-        self.wait_for(&digest, &path).await?;
+        if !self.takes(&digest).await {
+            // It is told again.
+            remove_if_there(&path)?;
+            return Err(self.why_not(logged));
+        }
         self.forget_certificates(&backends)?;
         self.has_read.store(true, Ordering::Relaxed);
         Ok(refused)
@@ -211,30 +217,45 @@ impl Balancer {
         }
     }
 
-    /// Waits until it works by the configuration with this digest. One that cannot goes on as before, and says so in its log alone.
-    async fn wait_for(&self, digest: &str, path: &Path) -> Result<(), ServiceError> {
-        let has_it = async || {
-            let is_it = |line: &str| line.strip_prefix("description: ") == Some(digest);
-            while !(self.ask("show info").await).is_some_and(|told| told.lines().any(is_it)) {
+    /// The digest of the configuration that it works by; `None` while it starts.
+    async fn works_by(&self) -> Option<String> {
+        let told = self.ask("show info").await?;
+        let digest = told.lines().find_map(|line| line.strip_prefix("description: "));
+        // An agent of an earlier version has given it none.
+        (!told.is_empty()).then(|| digest.unwrap_or_default().to_owned())
+    }
+
+    /// Waits until it works by the configuration with this digest, and returns whether it does. One that cannot goes on as before.
+    async fn takes(&self, digest: &str) -> bool {
+        let taken = async {
+            let (mut signalled, mut patience) = (Instant::now(), RELOADS_WITHIN);
+            while self.daemon().lives() {
+                match self.works_by().await {
+                    Some(found) if found == digest => return true,
+                    // It drops the signal while it is busy with the one before, which takes a slow machine longer.
+                    Some(_) if signalled.elapsed() > patience => {
+                        self.reload();
+                        (signalled, patience) = (Instant::now(), patience * 2);
+                    }
+                    // One that is still starting would die of the signal.
+                    Some(_) | None => {}
+                }
                 tokio::time::sleep(ASK).await;
             }
+            false
         };
-        let taken = async {
-            // It drops the signal while it is still busy with the one before.
-            while tokio::time::timeout(RELOADS_WITHIN, has_it()).await.is_err() {
-                self.reload();
-            }
-        };
-        if tokio::time::timeout(TAKEN_WITHIN, taken).await.is_ok() {
-            return Ok(());
-        }
-        // It is told again.
-        remove_if_there(path)?;
-        let said = fs::read_to_string(self.file("haproxy.log")).unwrap_or_default();
+        tokio::time::timeout(TAKEN_WITHIN, taken).await == Ok(true)
+    }
+
+    /// Why it has not taken a configuration, by what its log has behind so many bytes.
+    fn why_not(&self, logged: u64) -> ServiceError {
+        let log = fs::read(self.file("haproxy.log")).unwrap_or_default();
+        let new = usize::try_from(logged).ok().and_then(|logged| log.get(logged..));
+        let said = String::from_utf8_lossy(new.unwrap_or_default());
         let alert = said.lines().rfind(|line| line.contains("ALERT"));
-        Err(ServiceError::NoBalancer {
-            said: alert.map_or_else(|| "it goes on as it was told before".to_owned(), last_line),
-        })
+        ServiceError::NoBalancer {
+            said: alert.map_or_else(|| "it has not taken what it was told".to_owned(), last_line),
+        }
     }
 
     /// Asks it whether it understands what it would be told.
@@ -649,6 +670,24 @@ mod tests {
             }
         };
         tokio::time::timeout(TAKEN_WITHIN, is_in_reserve).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn one_that_is_slow_to_start_is_waited_for_and_not_signalled_to_death() {
+        let folder = tempfile::tempdir().unwrap();
+        let balancer = Running(Balancer::new(folder.path()));
+        let free = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).unwrap();
+        let backend = Backend::new(Uuid::from_u128(1), "web", Some(free.local_addr().unwrap().port()));
+        drop(free);
+        balancer.0.serve(vec![backend]).await.unwrap();
+        let digest = balancer.0.works_by().await.unwrap();
+        balancer.0.end().await;
+
+        let late = format!("sleep {}; exec haproxy -W -f $0", RELOADS_WITHIN.as_secs() + 1);
+        let mut slow = Command::new("setsid");
+        slow.args(["sh", "-c", &late]).arg(balancer.0.file("haproxy.cfg"));
+        balancer.0.daemon().start(slow).unwrap();
+        assert!(balancer.0.takes(&digest).await);
     }
 
     #[test]
