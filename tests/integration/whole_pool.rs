@@ -246,6 +246,8 @@ async fn who_has_a_token_reaches_all_machines_through_one_and_does_what_it_allow
 
     let revoked = atlas.client.revoke_token(&atlas.context, limited.token.id).await;
     revoked.expect("it is taken back");
+    let log = atlas.client.audit(&atlas.context, None).await.expect("a log");
+    assert_eq!(log.entries[0].subject.as_deref(), Some("nightly tests"));
     let gone = wait_until_async("the other machine hears of that, too", SOON, async || {
         (ask(&borea, shown, "GET", "/v1/machines", "").0 == 401).then_some(())
     });

@@ -101,17 +101,20 @@ async fn write(log: &AuditLog, entry: AuditEntry) {
     }
 }
 
-/// What people call the instance with this id; of what has no id, the name is in the path.
+/// What people call the instance, service or token with this id; of what has no id, the name is in the path.
 async fn name_of(api: &Api, named: &str) -> Option<String> {
-    match Uuid::parse_str(named) {
-        Ok(id) => api
-            .instances
-            .registry
-            .get(id)
-            .await
-            .map(|record| record.spec.name),
-        Err(_) => Some(named.to_owned()).filter(|name| !name.is_empty()),
+    let Ok(id) = Uuid::parse_str(named) else {
+        return Some(named.to_owned()).filter(|name| !name.is_empty());
+    };
+    if let Some(record) = api.instances.registry.get(id).await {
+        return Some(record.spec.name);
     }
+    if let Some(service) = api.services.list().into_iter().find(|service| service.id == id) {
+        return Some(service.spec.name);
+    }
+    let tokens = api.instances.starts.facts.pool().ok()?.tokens;
+    let token = tokens.into_iter().find(|token| token.id == id)?;
+    Some(token.name)
 }
 
 /// What the log calls a request; `None` for what changes nothing, and for what desktops do by themselves.
