@@ -437,7 +437,7 @@ impl LivePicture {
                     usage: machine.usage.clone(),
                     images: machine.images.clone(),
                     fetches: machine.fetches.clone(),
-                    instances: on_it.map(|placed| placed.instance.clone()).collect(),
+                    instances: on_it.map(|placed| without_passwords(&placed.instance)).collect(),
                     asleep: machine.asleep,
                 },
             ))
@@ -771,6 +771,16 @@ impl LivePicture {
     fn seen_mut(&mut self, id: Uuid) -> Option<&mut Seen> {
         self.machines.iter_mut().find(|seen| seen.machine.id == id)
     }
+}
+
+/// An instance as it may be written down. The user-data of a service's member can have the passwords of its stack, and is needed on the machines alone.
+fn without_passwords(instance: &Instance) -> Instance {
+    let mut instance = instance.clone();
+    let is_member = instance.spec.placement.service.is_some();
+    if let Some(first_boot) = instance.spec.first_boot.as_mut().filter(|_| is_member) {
+        first_boot.user_data = None;
+    }
+    instance
 }
 
 /// How far a machine's clock is ahead, in whole minutes. One that was right is wrong from a minute and a half on, and one that was wrong is right below half a

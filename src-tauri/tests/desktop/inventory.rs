@@ -94,6 +94,30 @@ fn a_machine_offers_what_its_agent_says() {
 }
 
 #[test]
+fn what_a_member_is_told_at_its_first_boot_is_not_written_down() {
+    let told = |number, service, text: &str| {
+        let placement = Placement {
+            service,
+            ..Placement::default()
+        };
+        let mut instance = instance(number, RunState::Running, placement);
+        instance.spec.first_boot = Some(api::FirstBoot {
+            user: "ada".to_owned(),
+            ssh_keys: Vec::new(),
+            time_zone: None,
+            user_data: Some(format!("#!/bin/sh\necho {text}")),
+        });
+        instance
+    };
+    let mut picture = usual(vec![told(2, Some(id(9)), "hunter2"), told(3, None, "hello")]);
+    let written = serde_json::to_string(&picture.take_unsaved()).expect("JSON");
+    assert!(
+        written.contains("hello") && !written.contains("hunter2"),
+        "{written}"
+    );
+}
+
+#[test]
 fn a_machine_is_ready_draining_or_out_of_reach() {
     let mut picture = usual(Vec::new());
     let state = |picture: &LivePicture| seen(picture).machines[0].state;
