@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::app::App;
 use crate::contract::{Link, PoolMachine};
 use crate::error::AppError;
-use crate::links::{found_at, link};
+use crate::links::{despite_installing, found_at, link};
 use crate::membership::{settle, tell};
 
 /// What each door was told last, and what its pool knew then.
@@ -35,7 +35,7 @@ pub(crate) async fn open(app: &App, context: &RequestContext, machine: Uuid) -> 
     let known = pool_of(app, context, home).await?;
     let told = known.told_to_door(host.id).ok_or(AppError::NoHomeForDoor)?;
     let client = app.machines().client(machine)?;
-    let opened = client.open_door(context, &told).await;
+    let opened = despite_installing(|| client.open_door(context, &told)).await;
     let opened = opened.map_err(|err| app.agent_error(machine, err))?;
     // A member is trusted by all others.
     let mut known = pool_of(app, context, home).await?;

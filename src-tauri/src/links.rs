@@ -1,7 +1,7 @@
 //! Linking machines with each other. Each makes its own keys; what the others need of them goes there through the pool's identity.
 
 use api::LinkHost;
-use api::client::RequestContext;
+use api::client::{ClientError, RequestContext};
 use uuid::Uuid;
 
 use crate::app::App;
@@ -32,11 +32,21 @@ async fn link_one(app: &App, context: &RequestContext, machine: Uuid) -> Result<
         .pool()
         .read(|picture| picture.machine(machine).map(|machine| machine.address.clone()));
     let hosts = address.iter().filter_map(found_at).collect();
-    let (asked, mut tries) = (LinkHost { hosts }, 1);
+    let asked = LinkHost { hosts };
+    let linked = despite_installing(|| client.link(context, &asked)).await;
+    linked.map(drop).map_err(|err| app.agent_error(machine, err))
+}
+
+/// Asks a machine for something that needs WireGuard, and again while it does not answer in time.
+pub(crate) async fn despite_installing<T, F>(ask: impl Fn() -> F) -> Result<T, ClientError>
+where
+    F: Future<Output = Result<T, ClientError>>,
+{
+    let mut tries = 1;
     loop {
-        match client.link(context, &asked).await {
+        match ask().await {
             Err(err) if err.is_late() && tries < TRIES_MAX => tries += 1,
-            linked => return linked.map(drop).map_err(|err| app.agent_error(machine, err)),
+            answer => return answer,
         }
     }
 }
