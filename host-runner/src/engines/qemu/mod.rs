@@ -473,7 +473,7 @@ impl QemuGuest {
             .ok()
     }
 
-    /// An answer that came too late would be taken for that of the next command: the connection is given up with the command.
+    /// A connection on which QEMU does not answer in time is given up: commands would pile up in it.
     fn checked<T>(&mut self, answer: Result<T, EngineError>) -> Result<T, EngineError> {
         if matches!(answer, Err(EngineError::TimedOut { .. })) {
             self.qmp = None;

@@ -66,6 +66,8 @@ pub struct Qmp {
     /// The socket itself, for what only that carries.
     socket: Option<OwnedFd>,
     answers: mpsc::Receiver<Result<Value, Refusal>>,
+    /// How many commands it has not answered yet: more than one where somebody has given up waiting.
+    unanswered: u32,
     rang: Arc<Notify>,
     pump: AbortHandle,
     deadline: Duration,
@@ -137,6 +139,7 @@ impl Qmp {
             commands: Box::new(write),
             socket: None,
             answers,
+            unanswered: 0,
             rang: Arc::clone(&rang),
             pump: tokio::spawn(pump(lines, tell, rang)).abort_handle(),
             deadline,
@@ -158,7 +161,7 @@ impl Qmp {
         !self.pump.is_finished()
     }
 
-    /// Asks, and waits for the answer. Whoever gives up earlier gives up the connection, too: the answer would be taken for the next one's.
+    /// Asks, and waits for the answer.
     pub async fn ask<T: DeserializeOwned>(
         &mut self,
         operation: &'static str,
@@ -180,9 +183,16 @@ impl Qmp {
                 None => self.commands.write_all(line.as_bytes()).await?,
                 Some(file) => self.hand_over(line.as_bytes(), file)?,
             }
+            self.unanswered = self.unanswered.saturating_add(1);
             self.commands.flush().await?;
-            let answer = self.answers.recv().await;
-            answer.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+            // QEMU answers in order, and late answers to earlier commands come first.
+            loop {
+                let answer = self.answers.recv().await.ok_or(io::ErrorKind::UnexpectedEof)?;
+                self.unanswered -= 1;
+                if self.unanswered == 0 {
+                    return Ok(answer);
+                }
+            }
         });
         let answer = answer.await?.map_err(|refusal| EngineError::Refused {
             engine: EngineKind::Qemu,
@@ -533,6 +543,19 @@ mod tests {
         qmp.rang().await;
         assert_eq!(qmp.status().await.unwrap(), Condition::Sound(GuestStatus::Paused));
         assert!(qmp.is_open());
+    }
+
+    #[tokio::test]
+    async fn an_answer_that_comes_too_late_is_not_taken_for_that_of_the_next_command() {
+        let mut qmp = talking_to(&[
+            "{\"event\": \"NO_ANSWER_YET\"}",
+            "{\"return\": {\"status\": \"running\"}}\r\n{\"return\": {\"status\": \"paused\"}}",
+        ])
+        .await
+        .unwrap();
+        let late = qmp.patiently(Duration::from_millis(10), async |qmp| qmp.status().await);
+        assert!(matches!(late.await, Err(EngineError::TimedOut { .. })));
+        assert_eq!(qmp.status().await.unwrap(), Condition::Sound(GuestStatus::Paused));
     }
 
     #[tokio::test]
