@@ -121,11 +121,7 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
             ? words.t('backups.restore.name.missing')
             : undefined;
   const restore = async () => {
-    const begun = (called: string | undefined) => {
-      session.restores.follow({ machine: machine.id, name: called });
-      onBack();
-    };
-    if (isAll && looked && (await standing.act({ kind: 'restore_all', place: looked.place }))) begun(undefined);
+    if (isAll && looked && (await standing.act({ kind: 'restore_all', place: looked.place }))) onBack();
     if (!backup || !looked) return;
     const order = {
       backup: backup.backup,
@@ -134,7 +130,9 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
       place: looked.place,
       ...(comesAs === 'new' && { new_name: name.trim() }),
     };
-    if (await standing.act({ kind: 'restore', order })) begun(order.new_name ?? there?.instance.spec.name ?? chosen?.name);
+    if (!(await standing.act({ kind: 'restore', order }))) return;
+    session.restores.follow({ machine: machine.id, name: order.new_name ?? there?.instance.spec.name ?? chosen?.name });
+    onBack();
   };
   return (
     <FormDialog

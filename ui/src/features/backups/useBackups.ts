@@ -71,6 +71,7 @@ export function useBackups(machine: string, everyMs = LOOK_MS): Standing {
         if (restored) {
           const { instances: count, templates } = restored;
           session.toasts.getState().show({ kind: 'said', message: { key: 'backups.restored', values: { count } } });
+          if (count > 0) session.restores.follow({ machine, name: undefined });
           if (templates > 0) void session.templates.getState().reread();
         }
         // A dialog of its own: it is shown even if somebody has closed this one meanwhile.

@@ -40,7 +40,7 @@ export function MoveInstance({ id, to }: { id: string; to: string | undefined })
     : restart
       ? words.t('moves.line.restarts')
       : pause === undefined
-        ? words.t('moves.line.runs')
+        ? words.t(instance.engine?.accelerated === false ? 'moves.line.runs.emulated' : 'moves.line.runs')
         : words.t('moves.line.pauses', { time: formatDuration(pause, words.locale) });
   const storages = [...new Set(instance.spec.disks.flatMap(({ storage }) => storage ?? []))];
   const reached = chosen ? formatList(reachedAt(pool, instance, chosen), words.locale) : '';

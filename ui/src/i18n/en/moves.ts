@@ -38,6 +38,7 @@ export const moves = {
   'moves.open': 'Move…',
   'moves.ask': 'Move {{name}} to another machine?',
   'moves.line.runs': 'It runs on while it moves, and stands still for less than a second at the end. Other instances reach it as before.',
+  'moves.line.runs.emulated': 'It runs on while it moves, and stands still at the end: for a moment, or for some seconds if it is busy. Other instances reach it as before.',
   'moves.line.pauses':
     'It stands still while its memory goes over, for about {{time}} on a network of 1 Gbit/s. Then it goes on where it was. Other instances reach it as before.',
   'moves.line.restarts':

@@ -41,6 +41,7 @@ export const moves: InWords<typeof english> = {
   'moves.open': '迁移…',
   'moves.ask': '要把 {{name}} 迁移到另一台机器吗？',
   'moves.line.runs': '迁移时它继续运行，最后只停顿不到一秒。其他实例仍用原来的地址访问它。',
+  'moves.line.runs.emulated': '迁移时它继续运行，最后会停顿片刻；繁忙时可能停顿几秒。其他实例仍用原来的地址访问它。',
   'moves.line.pauses': '传送内存时它会停顿，在 1 Gbit/s 的网络上大约 {{time}}，然后从原处继续运行。其他实例仍用原来的地址访问它。',
   'moves.line.restarts': '复制磁盘时它继续运行。然后它会关机，传送期间写入的内容，并在另一台机器上启动，在资源池中的地址不变。',
   'moves.restart.lan': '它有机器所在网络的地址，因此需要重新启动。',
