@@ -184,11 +184,10 @@ mod long {
         off.expect("it is off");
         let left = pool.answering("db", 1).await;
         assert_eq!(left[0].name, replica[0].name);
-        // Patroni calls it the primary once it has won, a moment before PostgreSQL takes rows.
-        pool.until("the port leads to a primary", async || is_primary().then_some(()))
-            .await;
-        let rows = psql("insert into sold values (2); select sum(n) from sold");
-        assert_eq!(rows.expect("another row"), "3");
+        // Programs connect again until it works: Patroni calls it the primary a moment before PostgreSQL takes rows.
+        let once = "insert into sold select 2 except select n from sold; select sum(n) from sold";
+        let rows = pool.until("it takes another row", async || psql(once).ok()).await;
+        assert_eq!(rows, "3");
         record.passed();
     }
 

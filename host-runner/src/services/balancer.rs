@@ -377,8 +377,13 @@ impl Balancer {
 /// Tells it who gets a backend's work; and where that is a primary alone, who is asked whether it answers at all.
 fn tell_backend(text: &mut String, backend: &Backend) {
     let Backend { id, members, .. } = backend;
+    // Else a primary that is busy for two seconds would lose all its connections. One that cannot be reached is found out as soon as any other.
+    let patience = match backend.primary_path {
+        Some(_) => "  timeout check 5s\n",
+        None => "",
+    };
     let check = |path: Option<&String>| {
-        path.map(|path| format!("  option httpchk GET {path}\n"))
+        path.map(|path| format!("  option httpchk GET {path}\n{patience}"))
             .unwrap_or_default()
     };
     let server = |member: &Server| {
@@ -670,6 +675,37 @@ mod tests {
             }
         };
         tokio::time::timeout(TAKEN_WITHIN, is_in_reserve).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_primary_that_takes_seconds_to_say_so_has_the_work() {
+        let folder = tempfile::tempdir().unwrap();
+        let balancer = Running(Balancer::new(folder.path()));
+        let member = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
+            .await
+            .unwrap();
+        let server = Server::at(Uuid::from_u128(2), member.local_addr().unwrap());
+        tokio::spawn(async move {
+            while let Ok((mut asked, _)) = member.accept().await {
+                tokio::spawn(async move {
+                    tokio::time::sleep(Duration::from_secs(2)).await;
+                    let _gone = asked.write_all(b"HTTP/1.0 200 OK\r\n\r\n").await;
+                    let _read = asked.read_to_end(&mut Vec::new()).await;
+                });
+            }
+        });
+        let backend = Backend {
+            members: vec![server],
+            primary_path: Some("/primary".to_owned()),
+            ..Backend::new(Uuid::from_u128(1), "db", None)
+        };
+        balancer.0.serve(vec![backend]).await.unwrap();
+        let has_work = async {
+            while !(balancer.0.answering().await.iter()).any(|work| !work.stands_by) {
+                tokio::time::sleep(ASK).await;
+            }
+        };
+        tokio::time::timeout(TAKEN_WITHIN, has_work).await.unwrap();
     }
 
     #[tokio::test]
