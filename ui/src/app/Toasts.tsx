@@ -1,4 +1,5 @@
 import { useEffect, useState } from 'react';
+import { createPortal } from 'react-dom';
 
 import type { FileSending } from '../api/generated/contract';
 import { errorWords } from '../domain/errors';
@@ -7,6 +8,7 @@ import { calledNamer, ownNameIn } from '../domain/naming';
 import { findInstance } from '../domain/pool';
 import { useWords } from '../i18n/useWords';
 import { Button, IconButton } from '../primitives/Button';
+import { usePlaceInDialog } from '../primitives/dialogNotes';
 import { Icon } from '../primitives/Icon';
 import { Disclosure } from '../primitives/Panel';
 import { useSession } from '../session';
@@ -50,6 +52,7 @@ function Card({ toast }: { toast: Toast }) {
   const [held, setHeld] = useState(false);
   const { dismiss } = session.toasts.getState();
   const { body, act } = toast;
+  const inDialog = usePlaceInDialog();
 
   // A notice with a deadline of its own (an undo) leaves in time; others stay while they are being read.
   const waits = held && act === undefined;
@@ -59,7 +62,7 @@ function Card({ toast }: { toast: Toast }) {
     return () => clearTimeout(timer);
   }, [waits, dismiss, toast.id, toast.ms]);
 
-  return (
+  const card = (
     <div
       className={styles.toast}
       data-kind={body.kind}
@@ -78,6 +81,8 @@ function Card({ toast }: { toast: Toast }) {
       {act && <i className={styles.time} style={{ animationDuration: `${String(toast.ms)}ms` }} />}
     </div>
   );
+  // What went wrong must be read; what went well does not get in a dialog's way.
+  return inDialog && body.kind !== 'said' ? createPortal(card, inDialog) : card;
 }
 
 function Words({ toast: { body } }: { toast: Toast }) {

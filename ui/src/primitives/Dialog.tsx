@@ -1,7 +1,8 @@
-import { useEffect, useId, useRef, type MouseEvent, type ReactNode } from 'react';
+import { useEffect, useId, useLayoutEffect, useRef, type MouseEvent, type ReactNode } from 'react';
 
 import { IconButton } from './Button';
 import styles from './Dialog.module.css';
+import { offerPlace } from './dialogNotes';
 
 /** How a dialog is left. Where there is no way, only what is in it ends it: no press beside it and no Escape. */
 type Leaving = { closeLabel: string; onClose: () => void } | { closeLabel?: undefined; onClose?: undefined };
@@ -27,6 +28,7 @@ type DialogProps = Leaving & {
  */
 export function Dialog({ title, line, closeLabel, onClose, children, alarm = false, firm = false, bare = false, wide = false }: DialogProps) {
   const dialog = useRef<HTMLDialogElement>(null);
+  const notes = useRef<HTMLDivElement>(null);
   const heading = useId();
   const stays = onClose === undefined;
 
@@ -43,6 +45,8 @@ export function Dialog({ title, line, closeLabel, onClose, children, alarm = fal
       if (before instanceof HTMLElement) before.focus();
     };
   }, [stays]);
+
+  useLayoutEffect(() => (notes.current ? offerPlace(notes.current) : undefined), []);
 
   const onBackdrop = (event: MouseEvent) => {
     if (event.target === dialog.current && !firm) onClose?.();
@@ -68,6 +72,7 @@ export function Dialog({ title, line, closeLabel, onClose, children, alarm = fal
       }}
       onMouseDown={onBackdrop}
     >
+      <div ref={notes} className={styles.notes} />
       <div className={styles.sheet}>
         <header className={bare ? 'visually-hidden' : styles.head}>
           <div>
