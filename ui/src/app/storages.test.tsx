@@ -63,6 +63,22 @@ describe('places for disks beside a machine’s own', () => {
     await screen.findByRole('button', { name: 'Stop using disk' });
     expect(others).toBeGreaterThan(0);
     await waitFor(() => expect(asked()).toHaveLength(1 + others));
+    expect(await screen.findByText(/^New disks on boreas, .* can be on /)).toBeVisible();
+  });
+
+  it('are not asked of an agent that another user runs', async () => {
+    const picture = SCENES['seven']?.() ?? { version: 1, machines: [], instances: [] };
+    const machines = picture.machines.map((machine) => ({
+      ...machine,
+      host: machine.host && { ...machine.host, privileged: machine.address.kind !== 'local' },
+    }));
+    const { user, session: opened } = openScene('seven', { picture: { ...picture, machines } });
+    session = opened;
+    await user.click(await screen.findByRole('button', { name: /^boreas: / }));
+    await user.click(await screen.findByRole('button', { name: 'Add a folder…' }));
+    const hint = await screen.findByText(/^Also on /);
+    expect(hint).toHaveTextContent('atlas');
+    expect(hint).not.toHaveTextContent('this computer');
   });
 
   it('say where one is on the machine’s own disk, and so as easily lost', async () => {

@@ -10,6 +10,11 @@ export function storageNames(machines: Iterable<Pick<PoolMachine, 'usage'>>): re
   return [...new Set([...machines].flatMap((machine) => storagesOf(machine).map(({ name }) => name)))].sort();
 }
 
+/** The other machines that can be asked to use a folder along with one. Its disks are for one user alone: root's agents share it with no others. */
+export function couldShareWith(machine: PoolMachine, machines: Iterable<PoolMachine>): readonly PoolMachine[] {
+  return [...machines].filter(({ id, link, host }) => id !== machine.id && link.state === 'connected' && host?.privileged === machine.host?.privileged);
+}
+
 /** The storage with all disks of an instance where two machines have it; undefined where there is none. Then nothing of them has to go from one to the other. */
 export function sharedBetween({ spec }: Pick<Instance, 'spec'>, one: Pick<PoolMachine, 'usage'>, other: Pick<PoolMachine, 'usage'>): string | undefined {
   const names = new Set(spec.disks.map(({ storage }) => storage));

@@ -1,8 +1,9 @@
 import { useState } from 'react';
 
+import type { PoolMachine, StorageAction } from '../../api/generated/contract';
 import { errorWords } from '../../domain/errors';
-import { nameOfMachine } from '../../domain/naming';
-import { storagesOf } from '../../domain/storages';
+import { machineNamer, namesText } from '../../domain/naming';
+import { couldShareWith, storagesOf } from '../../domain/storages';
 import { useWords } from '../../i18n/useWords';
 import { CommandRefused } from '../../platform';
 import { Check, Field } from '../../primitives/Field';
@@ -20,29 +21,35 @@ export function AddStorage({ machine }: { machine: string }) {
   const [name, setName] = useState('');
   const [everywhere, setEverywhere] = useState(false);
   const pool = session.pool((state) => state.pool);
-  const others = [...pool.machines.values()].filter(({ id, link }) => id !== machine && link.state === 'connected');
+  const others = held ? couldShareWith(held, pool.machines.values()) : [];
   const known = [...new Set(others.flatMap((other) => storagesOf(other).map((storage) => storage.path)))];
   const [refusal, setRefusal] = useState<CommandRefused | undefined>(undefined);
   const [asking, setAsking] = useState(false);
   const close = () => session.view.getState().openDialog(undefined);
   if (!held) return null;
-  const called = nameOfMachine(held, words.t('machine.this_computer.within'));
+  const named = (some: readonly PoolMachine[]) => namesText(some.map(machineNamer(words).within), words);
   const isWhole = path.trim().startsWith('/');
+  /** Whether another machine has the folder afterwards. Each says for itself why it cannot: on some it may not be mounted. */
+  const addOn = async (other: PoolMachine, action: Extract<StorageAction, { kind: 'add' }>) => {
+    if (storagesOf(other).some((storage) => storage.path === action.path)) return true;
+    try {
+      await session.platform.call('machine_storage', { machine: other.id, action });
+      return true;
+    } catch (thrown) {
+      tellRefusal(session.toasts, thrown);
+      return false;
+    }
+  };
   const add = async () => {
     setAsking(true);
     try {
       const action = { kind: 'add', path: path.trim(), ...(name.trim() !== '' && { name: name.trim() }) } as const;
       const added = await session.platform.call('machine_storage', { machine, action });
       close();
-      session.toasts.getState().show({ kind: 'said', message: { key: 'storages.added', values: { name: added ?? '', machine: called } } });
-      if (!everywhere) return;
-      // Each says for itself why it cannot: on some the folder may not be mounted.
-      const lacking = others.filter((other) => !storagesOf(other).some((storage) => storage.path === action.path));
-      await Promise.all(
-        lacking.map((other) =>
-          session.platform.call('machine_storage', { machine: other.id, action }).catch((thrown: unknown) => tellRefusal(session.toasts, thrown)),
-        ),
-      );
+      const asked = everywhere ? others : [];
+      const taken = await Promise.all(asked.map((other) => addOn(other, action)));
+      const machines = named([held, ...asked.filter((_, at) => taken[at])]);
+      session.toasts.getState().show({ kind: 'said', message: { key: 'storages.added', values: { name: added ?? '', machine: machines } } });
     } catch (thrown) {
       if (thrown instanceof CommandRefused) setRefusal(thrown);
       else tellRefusal(session.toasts, thrown);
@@ -52,7 +59,7 @@ export function AddStorage({ machine }: { machine: string }) {
   const wrong = refusal && errorWords(refusal.error, words);
   return (
     <FormDialog
-      title={words.t('storages.add.title', { machine: called })}
+      title={words.t('storages.add.title', { machine: named([held]) })}
       line={words.t('storages.add.line')}
       closeLabel={words.t('dialog.close')}
       cancel={words.t('dialog.cancel')}
@@ -69,7 +76,12 @@ export function AddStorage({ machine }: { machine: string }) {
       <Field label={words.t('storages.add.path')} value={path} offered={known} placeholder="/mnt/disk" onValue={setPath} hint={words.t('storages.add.path.hint')} />
       <Field label={words.t('storages.add.name')} value={name} onValue={setName} hint={words.t('storages.add.name.hint')} />
       {others.length > 0 && (
-        <Check label={words.t('storages.add.everywhere')} checked={everywhere} onCheck={setEverywhere} hint={words.t('storages.add.everywhere.hint')} />
+        <Check
+          label={words.t('storages.add.everywhere')}
+          checked={everywhere}
+          onCheck={setEverywhere}
+          hint={words.t('storages.add.everywhere.hint', { machines: named(others) })}
+        />
       )}
       {wrong && (
         <Notice tone="no">
