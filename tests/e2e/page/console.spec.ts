@@ -53,11 +53,11 @@ test('there are eighty columns in every window, and the guest can be told how ma
     [640, 400],
   ] as const) {
     await page.setViewportSize({ width, height });
-    const button = page.getByRole('button', { name: /^Fit to / });
-    await expect.poll(async () => Number(/to (\d+)/.exec((await button.textContent()) ?? '')?.[1])).toBeGreaterThanOrEqual(80);
+    const button = page.getByRole('button', { name: /^Fix line wrapping / });
+    await expect.poll(async () => Number(/(\d+) ×/.exec((await button.textContent()) ?? '')?.[1])).toBeGreaterThanOrEqual(80);
   }
   await page.setViewportSize({ width: 1280, height: 800 });
-  await page.getByRole('button', { name: /^Fit to / }).click();
+  await page.getByRole('button', { name: /^Fix line wrapping / }).click();
   await expect(lines(page)).toContainText(/stty rows \d+ cols \d+/);
   await expect(page.getByRole('textbox', { name: 'Console of tiny-1' })).toBeFocused();
 });

@@ -287,6 +287,19 @@ describe('the window', () => {
     );
   });
 
+  it('gives the page of an instance at its own address, and lets nobody in who is in already', async () => {
+    const picture = SCENES['one_running']?.() ?? { version: 1, machines: [], instances: [] };
+    const instances = picture.instances.map(({ machine, instance }) => ({
+      machine,
+      instance: { ...instance, lan_address: '192.168.1.115', ports: [{ guest: 80, host: 23_164 }], spec: { ...instance.spec, networks: [{}, { lan: {} }] } },
+    }));
+    const opened = openScene('one_running', { picture: { ...picture, instances } });
+    session = opened.session;
+    await opened.user.click(await screen.findByRole('button', { name: /^tiny-1, / }));
+    expect(await screen.findByText('http://192.168.1.115')).toBeVisible();
+    expect(screen.queryByRole('button', { name: 'Let colleagues in…' })).toBeNull();
+  });
+
   it('tells instances of one name apart in the palette', async () => {
     const machines = [1, 2].map((number) => ({ number, name: ['atlas', 'boreas'][number - 1] ?? '', gib: 16 }));
     const instances = machines.map(({ number }) => ({ number, machine: number, name: 'tiny-1', mib: 128 }));

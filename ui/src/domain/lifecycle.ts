@@ -74,3 +74,16 @@ export function journeyOf(
       return undefined;
   }
 }
+
+/** A guest that has shown no login by then may never show one: not every system does. */
+const SILENT_MS = 180_000;
+/** An emulated one is slow enough to wonder about from the first time on, and silent from the second. */
+const EMULATED_SLOW_MS = 45_000;
+const EMULATED_SILENT_MS = 900_000;
+
+/** Why a guest may still be booting after so long; undefined while nobody wonders. */
+export function whyStillBooting({ engine }: Pick<Instance, 'engine'>, elapsedMs: number): 'emulated' | 'silent' | undefined {
+  if (engine?.accelerated !== false) return elapsedMs > SILENT_MS ? 'silent' : undefined;
+  if (elapsedMs > EMULATED_SILENT_MS) return 'silent';
+  return elapsedMs > EMULATED_SLOW_MS ? 'emulated' : undefined;
+}

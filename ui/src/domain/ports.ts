@@ -34,6 +34,13 @@ export function networksFor(audience: string, networks: readonly NetworkSpec[]):
   return audience === 'lan' ? [first, others[0] ?? { lan: {} }] : [first];
 }
 
+/** What people type for a port at an address of an instance's own: a page's address where it is one of the web's ports. */
+export function addressAt(host: string, port: number): string {
+  if (port === 80) return `http://${host}`;
+  if (port === 443) return `https://${host}`;
+  return `${host}:${String(port)}`;
+}
+
 /** A port as it is typed. */
 export function writtenPort({ guest, host }: PortRequest): string {
   return host === null ? String(guest) : `${String(host)}:${String(guest)}`;

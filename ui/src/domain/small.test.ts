@@ -2,8 +2,9 @@ import { describe, expect, it } from 'vitest';
 
 import type { ActivityEntry, ErrorCode } from '../api/generated/contract';
 import { instanceOf } from '../platform/testing/scenes';
-import { journeyOf, loadOf, phaseOf } from './lifecycle';
+import { journeyOf, loadOf, phaseOf, whyStillBooting } from './lifecycle';
 import { calledNamer, isInstanceName, nameOfMachine, nameParts, ownNameIn, targetOf } from './naming';
+import { addressAt } from './ports';
 import { matching } from './search';
 import { entryText, placeOnLine, weightOf } from './timeline';
 import { uuidV7 } from './uuid';
@@ -137,3 +138,13 @@ it('ids are UUIDv7, and sort by when they were made', () => {
   expect(earlier < later).toBe(true);
   expect(earlier.startsWith('018bcfe5-6800-7')).toBe(true);
 });
+
+it('a long boot is put down to emulation first, and to a silent system only much later', () => {
+  const after = (accelerated: boolean) =>
+    [10, 60, 200, 1000].map((seconds) => whyStillBooting({ engine: { kind: 'qemu', accelerated, reason: '' } }, seconds * 1000));
+  expect(after(true)).toEqual([undefined, undefined, 'silent', 'silent']);
+  expect(after(false)).toEqual([undefined, 'emulated', 'emulated', 'silent']);
+});
+
+it('only the ports of the web are written as pages', () =>
+  expect([80, 443, 5432].map((port) => addressAt('192.168.1.5', port))).toEqual(['http://192.168.1.5', 'https://192.168.1.5', '192.168.1.5:5432']));

@@ -38,6 +38,7 @@ function Form({ machine, instance, share }: { machine: PoolMachine; instance: In
     close();
     try {
       await session.platform.call('instance_change', { machine: machine.id, instance: before.id, change });
+      if (restarts) session.toasts.getState().show({ kind: 'said', message: { key: 'change.restarts', values: { name: change.name ?? before.spec.name } } });
     } catch (thrown) {
       tellRefusal(session.toasts, thrown);
     }

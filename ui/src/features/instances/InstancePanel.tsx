@@ -24,6 +24,7 @@ import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
 import { Arrival } from './Arrival';
 import { Autostart } from './Autostart';
+import { ConsolePassword } from './ConsolePassword';
 import { Elsewhere, Move } from './Elsewhere';
 import { FirstBoot } from './FirstBoot';
 import { Journey } from './Journey';
@@ -83,6 +84,11 @@ export function InstancePanel({ id, tab, console, screen, internet, backups }: I
           <Overview machine={machine} machineName={name} instance={instance} internet={internet(instance)} backups={backups(machine, instance)} />
         )}
         {tab === 'console' && console(machine, instance)}
+        {tab === 'console' && instance.spec.first_boot && !consoleBlocked(instance, machine.link) && (
+          <Actions>
+            <ConsolePassword key={id} machine={machine} instance={instance} />
+          </Actions>
+        )}
         {tab === 'screen' && screen(machine, instance)}
       </Tabs>
     </Panel>

@@ -1,14 +1,11 @@
 import type { Instance } from '../../api/generated/contract';
 import { formatDuration, formatShare } from '../../domain/format';
-import { JOURNEY, journeyOf, phaseOf } from '../../domain/lifecycle';
+import { JOURNEY, journeyOf, phaseOf, whyStillBooting } from '../../domain/lifecycle';
 import { useWords } from '../../i18n/useWords';
 import { Icon } from '../../primitives/Icon';
 import { Section } from '../../primitives/Panel';
 import { useNow } from '../../primitives/useNow';
 import styles from './Journey.module.css';
-
-/** A guest that has shown no login by then may never show one: not every system does. */
-const SILENT_MS = 180_000;
 
 /** The way from the drop to a guest that is ready, and how long it takes. */
 export function Journey({ instance }: { instance: Instance }) {
@@ -18,6 +15,7 @@ export function Journey({ instance }: { instance: Instance }) {
   const now = useNow(500, moving);
   if (!steps) return null;
   const since = Date.parse(instance.started_at ?? instance.created_at);
+  const why = moving && phaseOf(instance) === 'booting' ? whyStillBooting(instance, now - since) : undefined;
   return (
     <Section title={words.t('journey.title')}>
       <ol className={styles.steps}>
@@ -43,9 +41,7 @@ export function Journey({ instance }: { instance: Instance }) {
           {words.t('instance.elapsed', { duration: formatDuration(now - since, words.locale) })}
         </p>
       )}
-      {moving && phaseOf(instance) === 'booting' && now - since > SILENT_MS && (
-        <p className={styles.time}>{words.t('journey.silent')}</p>
-      )}
+      {why !== undefined && <p className={styles.time}>{words.t(`journey.${why}`)}</p>}
       {!moving && instance.boot_ms !== null && (
         <p className={styles.time} data-ready>
           {words.t('instance.ready_in', { duration: formatDuration(instance.boot_ms, words.locale) })}

@@ -1,6 +1,4 @@
-import { useState } from 'react';
-
-import type { ConsoleLogin, Instance, PoolMachine } from '../../api/generated/contract';
+import type { Instance, PoolMachine } from '../../api/generated/contract';
 import { hasItsName, letsAppIn, sshCommand } from '../../domain/login';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
@@ -8,21 +6,14 @@ import { Commands } from '../../primitives/Commands';
 import { Section, Stack } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
+import { ConsolePassword } from './ConsolePassword';
 
 /** How somebody gets in: over SSH by what is there to be copied, at the console with a password that is shown when it is asked for. */
 export function Login({ machine, instance }: { machine: PoolMachine; instance: Instance }) {
   const session = useSession();
   const words = useWords();
-  const [login, setLogin] = useState<ConsoleLogin | null | undefined>(undefined);
   if (!instance.spec.first_boot) return null;
   const command = sshCommand(machine, instance);
-  const ask = async () => {
-    try {
-      setLogin(await session.platform.call('console_login_get', { machine: machine.id, instance: instance.id }));
-    } catch (thrown) {
-      tellRefusal(session.toasts, thrown);
-    }
-  };
   return (
     <Section title={words.t('login.title')}>
       <Stack>
@@ -39,15 +30,7 @@ export function Login({ machine, instance }: { machine: PoolMachine; instance: I
             )}
           </>
         )}
-        {login ? (
-          <p>
-            {words.t('login.console.is', { user: login.user })} <code>{login.password}</code>
-          </p>
-        ) : (
-          <Button kind="quiet" onClick={() => void ask()}>
-            {words.t(login === null ? 'login.console.none' : 'login.console.ask')}
-          </Button>
-        )}
+        <ConsolePassword machine={machine} instance={instance} />
       </Stack>
     </Section>
   );

@@ -1,7 +1,7 @@
 import type { Instance, PoolMachine, PublishedPort } from '../../api/generated/contract';
 import { canKeepAddress } from '../../domain/address';
 import { machineNamer } from '../../domain/naming';
-import { SSH_PORT } from '../../domain/ports';
+import { addressAt, audienceOf, SSH_PORT } from '../../domain/ports';
 import { openAt } from '../../domain/reached';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
@@ -19,14 +19,18 @@ export function Port({ instance, port, on }: { instance: Instance; port: Publish
   const pool = session.pool((state) => state.pool);
   const machine = machineNamer(words).within(on);
   const place = openAt(pool, port, on);
-  const address = `${place.host}:${String(place.port)}`;
+  const isInLan = audienceOf(instance.spec) === 'lan';
+  // At an address of its own all of its ports are open, whatever its machine does with them.
+  const own = isInLan && port.open !== true && instance.lan_address !== undefined ? addressAt(instance.lan_address, port.guest) : undefined;
+  const address = own ?? `${place.host}:${String(place.port)}`;
+  const isForOthers = port.open === true || own !== undefined;
   const taken = instance.ports_given_up?.find(({ guest }) => guest === port.guest)?.host ?? undefined;
   const open = async () => {
     try {
       const opened = await session.platform.call('port_open', { instance: instance.id, guest: port.guest });
       await session.platform.openPage(opened.address);
       // What the browser shows is this app's own way there, and of no use to others.
-      if (port.open === true) {
+      if (isForOthers) {
         session.toasts.getState().show({ kind: 'said', message: { key: 'instance.port.others', values: { address } } }, { ms: TO_PASS_ON_MS });
       }
     } catch (thrown) {
@@ -37,7 +41,7 @@ export function Port({ instance, port, on }: { instance: Instance; port: Publish
     <div>
       {words.t('instance.port', { guest: port.guest })}
       {' → '}
-      {port.open === true ? (
+      {isForOthers ? (
         <>
           <Commands
             inline
@@ -45,8 +49,8 @@ export function Port({ instance, port, on }: { instance: Instance; port: Publish
             text={address}
             copy={[words.t('login.copy'), words.t('login.copied')]}
           />
-          <small>{place.stays ? words.t('address.port') : words.t('instance.port.network', { machine })}</small>
-          {!place.stays && on.host?.links && canKeepAddress(pool) && (
+          {own === undefined && <small>{place.stays ? words.t('address.port') : words.t('instance.port.network', { machine })}</small>}
+          {own === undefined && !place.stays && on.host?.links && canKeepAddress(pool) && (
             <Button kind="quiet" onClick={() => session.view.getState().openDialog({ kind: 'pool_address' })}>
               {words.t('address.port.keep')}
             </Button>
@@ -56,14 +60,14 @@ export function Port({ instance, port, on }: { instance: Instance; port: Publish
         <>
           <code>{`127.0.0.1:${String(port.host)}`}</code>
           <small>{words.t('instance.port.closed', { machine })}</small>
-          {port.guest !== SSH_PORT && (
+          {port.guest !== SSH_PORT && !isInLan && (
             <Button kind="quiet" onClick={() => session.view.getState().openDialog({ kind: 'change_instance', id: instance.id, share: true })}>
               {words.t('instance.port.share')}
             </Button>
           )}
         </>
       )}
-      {taken !== undefined && <small>{words.t('instance.port.given_up', { taken, port: port.host, machine })}</small>}
+      {taken !== undefined && own === undefined && <small>{words.t('instance.port.given_up', { taken, port: port.host, machine })}</small>}
       {/* No browser speaks SSH. */}
       {port.guest !== SSH_PORT && (
         <Button icon="arrow" aria-label={words.t('instance.port.open.label', { guest: port.guest })} onClick={() => void open()}>

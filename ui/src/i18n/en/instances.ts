@@ -80,6 +80,7 @@ export const instances = {
   'journey.failed': 'failed',
 
   'journey.silent': 'It is running, but shows no login on its console. Some systems never do; they may be ready all the same.',
+  'journey.emulated': 'It is emulated, so this can take several minutes. Its console shows how far it is.',
   'first_boot.title': 'First boot',
   'first_boot.goes_on': 'It is still installing and setting up what it was told. You can log in already.',
   'first_boot.silent': 'It has not said that its first boot is complete.',
@@ -141,7 +142,7 @@ export const instances = {
   'console.paste.title_other': 'Paste {{count}} lines?',
   'console.paste.line': 'The instance runs each line at once.',
   'console.paste.yes': 'Paste',
-  'console.size': 'Fit to {{cols}} × {{rows}}',
+  'console.size': 'Fix line wrapping ({{cols}} × {{rows}})',
   'console.size.title': 'Tells the instance how large this console is. It types: {{command}}',
   'console.leave': 'Ctrl+Shift+Esc leaves the console',
   'console.leave.button': 'Leave',
@@ -202,6 +203,7 @@ export const instances = {
   'login.no_port': 'Its SSH port is not published: start it with port 22 to log in from here.',
   'login.console.ask': 'Show the console’s password',
   'login.console.is': 'At the console: {{user}}, with the password',
+  'login.console.password': 'Password for the console',
   'login.console.none': 'It gets one at its first start. Ask again',
   'change.open': 'Change…',
   'change.title': 'Change {{name}}',
@@ -222,5 +224,6 @@ export const instances = {
   'change.disk.full': 'It has as many disks as it can have.',
   'change.save': 'Save',
   'change.restart': 'Save and restart',
+  'change.restarts': '{{name}} restarts, and has the change once it is back.',
   'change.none': 'Nothing has changed, or something is not right yet.',
 } as const;

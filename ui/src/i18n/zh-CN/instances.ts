@@ -83,6 +83,7 @@ export const instances: InWords<typeof english> = {
   'journey.failed': '失败',
 
   'journey.silent': '实例正在运行，但控制台上没有出现登录提示。有些系统从不显示，实例可能早已就绪。',
+  'journey.emulated': '实例以软件模拟方式运行，启动可能需要几分钟。可在控制台查看进展。',
   'first_boot.title': '首次启动',
   'first_boot.goes_on': '仍在安装和设置指定的内容，现在已可登录。',
   'first_boot.silent': '它尚未报告首次启动已完成。',
@@ -144,7 +145,7 @@ export const instances: InWords<typeof english> = {
   'console.paste.title_other': '粘贴 {{count}} 行？',
   'console.paste.line': '实例会立即执行每一行。',
   'console.paste.yes': '粘贴',
-  'console.size': '调整为 {{cols}} × {{rows}}',
+  'console.size': '修正换行（{{cols}} × {{rows}}）',
   'console.size.title': '告诉实例此控制台的大小，将输入：{{command}}',
   'console.leave': 'Ctrl+Shift+Esc 离开控制台',
   'console.leave.button': '离开',
@@ -205,6 +206,7 @@ export const instances: InWords<typeof english> = {
   'login.no_port': '它的 SSH 端口没有发布：启动时加上端口 22 才能从这里登录。',
   'login.console.ask': '显示控制台密码',
   'login.console.is': '在控制台登录：用户 {{user}}，密码',
+  'login.console.password': '控制台密码',
   'login.console.none': '首次启动时生成。再试一次',
   'change.open': '更改…',
   'change.title': '更改 {{name}}',
@@ -225,5 +227,6 @@ export const instances: InWords<typeof english> = {
   'change.disk.full': '磁盘数量已达上限。',
   'change.save': '保存',
   'change.restart': '保存并重启',
+  'change.restarts': '{{name}} 正在重启，重启后更改即生效。',
   'change.none': '没有更改，或有内容需要修正。',
 };

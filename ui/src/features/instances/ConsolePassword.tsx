@@ -1,0 +1,32 @@
+import { useState } from 'react';
+
+import type { ConsoleLogin, Instance, PoolMachine } from '../../api/generated/contract';
+import { useWords } from '../../i18n/useWords';
+import { Button } from '../../primitives/Button';
+import { Commands } from '../../primitives/Commands';
+import { useSession } from '../../session';
+import { tellRefusal } from '../../session/instances';
+
+/** The user and the password for an instance's console, shown when they are asked for. */
+export function ConsolePassword({ machine, instance }: { machine: PoolMachine; instance: Instance }) {
+  const session = useSession();
+  const words = useWords();
+  const [login, setLogin] = useState<ConsoleLogin | null | undefined>(undefined);
+  const ask = async () => {
+    try {
+      setLogin(await session.platform.call('console_login_get', { machine: machine.id, instance: instance.id }));
+    } catch (thrown) {
+      tellRefusal(session.toasts, thrown);
+    }
+  };
+  return login ? (
+    <div>
+      {words.t('login.console.is', { user: login.user })}{' '}
+      <Commands inline label={words.t('login.console.password')} text={login.password} copy={[words.t('login.copy'), words.t('login.copied')]} />
+    </div>
+  ) : (
+    <Button kind="quiet" onClick={() => void ask()}>
+      {words.t(login === null ? 'login.console.none' : 'login.console.ask')}
+    </Button>
+  );
+}
