@@ -12,6 +12,7 @@ import type {
   PoolMachine,
 } from '../../api/generated/contract';
 import { errorWords } from '../../domain/errors';
+import { canLink } from '../../domain/links';
 import { targetOf, nameOfMachine } from '../../domain/naming';
 import { useWords } from '../../i18n/useWords';
 import { CommandRefused } from '../../platform';
@@ -119,7 +120,8 @@ export function AddMachine({ again, upgrade }: { again: MachineAddress | undefin
   return (
     <Dialog
       title={upgraded ? words.t('install.upgrade.title', { machine: upgraded.name }) : words.t('add.title')}
-      line={words.t(upgraded ? 'install.upgrade.line' : 'add.line')}
+      // What is to be installed needs the room, on a laptop's screen.
+      {...((upgraded !== undefined || stage.at !== 'install') && { line: words.t(upgraded ? 'install.upgrade.line' : 'add.line') })}
       closeLabel={words.t('dialog.close')}
       onClose={close}
       firm={stage.at !== 'address'}
@@ -537,6 +539,7 @@ function Added({ machine, later, onNext, onClose }: AddedProps) {
   const session = useSession();
   const words = useWords();
   const name = nameOfMachine(machine, words.t('machine.this_computer'));
+  const mayLink = session.pool((state) => canLink(state.pool.machines.values()));
   const target = machine.address.kind === 'ssh' ? targetOf(machine.address) : undefined;
   return (
     <div className={styles.added}>
@@ -554,6 +557,9 @@ function Added({ machine, later, onNext, onClose }: AddedProps) {
         <Button kind="primary" icon="arrow" onClick={onNext}>
           {words.t('add.next', { name: later[0] })}
         </Button>
+      )}
+      {later.length === 0 && mayLink && (
+        <Button onClick={() => session.view.getState().openDialog({ kind: 'link_machines' })}>{words.t('links.open')}</Button>
       )}
       <Button
         kind={later.length > 0 ? 'quiet' : 'primary'}

@@ -33,7 +33,7 @@ export const joining = {
   'install.group.own': 'only this user may manage it',
   'install.by_hand': 'after a reboot somebody has to start it: there is no systemd',
   'install.sudo': 'The password that sudo asks {{login}} for',
-  'install.sudo.line': 'Goes through the SSH connection, and is not kept.',
+  'install.sudo.line': 'Usually the one to log in with. It goes through the SSH connection, and is not kept.',
   'install.sudo.refused': 'sudo refused: {{said}}',
   'install.again': 'Look what is missing…',
   'install.upgrade': 'Upgrade to {{version}}…',

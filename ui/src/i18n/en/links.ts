@@ -16,8 +16,7 @@ export const links = {
   'links.state.failed': 'not linked',
   'links.state.no_addresses': 'no: instances have no addresses there',
   'links.state.away': 'not connected now: link it later',
-  'links.port':
-    'Each opens one UDP port for WireGuard: 7766, or the next one that is free. Routers need no settings, as long as one of two machines can reach the other.',
+  'links.port': 'Each opens one UDP port for WireGuard: 7766, or the next one that is free. Where the kernel has no WireGuard, wireguard-go is installed from the distribution. Routers need no settings, as long as one of two machines can reach the other.',
   'links.root':
     'Whoever is root on one of these machines can then reach the instances on all of them, and decide which machines are linked.',
   'links.yes': 'Link machines',

@@ -35,7 +35,7 @@ export const joining: InWords<typeof english> = {
   'install.group.own': '只有此用户可以管理',
   'install.by_hand': '没有 systemd，重启后需要手动启动',
   'install.sudo': '{{login}} 的 sudo 密码',
-  'install.sudo.line': '通过 SSH 连接传送，不会保存。',
+  'install.sudo.line': '通常就是登录密码。通过 SSH 连接传送，不会保存。',
   'install.sudo.refused': 'sudo 拒绝了：{{said}}',
   'install.again': '查看缺少什么…',
   'install.upgrade': '升级到 {{version}}…',

@@ -19,8 +19,7 @@ export const links: InWords<typeof english> = {
   'links.state.failed': '未能互联',
   'links.state.no_addresses': '不能互联：该机器上的实例没有独立地址',
   'links.state.away': '目前未连接：请稍后再互联',
-  'links.port':
-    '每台机器会为 WireGuard 开放一个 UDP 端口：7766，或其后第一个空闲端口。两台机器中只要有一台能被另一台访问到即可，路由器无需设置。',
+  'links.port': '每台机器会为 WireGuard 开放一个 UDP 端口：7766，或其后第一个空闲端口。内核不带 WireGuard 的机器会从发行版安装 wireguard-go。两台机器中只要有一台能被另一台访问到即可，路由器无需设置。',
   'links.root': '互联后，任何一台机器的 root 用户都能访问所有这些机器上的实例，并决定哪些机器参与互联。',
   'links.yes': '互联机器',
   'links.busy': '正在互联机器。',
