@@ -2,6 +2,7 @@ import { act, fireEvent, screen, waitFor, within } from '@testing-library/react'
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 
 import { startWords } from '../i18n';
+import { CommandRefused } from '../platform';
 import { idOf, SCENES } from '../platform/testing/scenes';
 import type { Session } from '../session';
 import { openScene } from '../testing/openScene';
@@ -168,7 +169,9 @@ it('prints the recovery key', async () => {
   await user.click(await within(dialog).findByRole('button', { name: 'New recovery key…' }));
   await user.click(await screen.findByRole('button', { name: 'Print' }));
   expect(print).toHaveBeenCalledOnce();
-  expect(screen.getByRole('region', { name: 'Print' })).toHaveTextContent('AGE-SECRET-KEY-1');
+  const sheet = screen.getByRole('region', { name: 'Print' });
+  for (const said of ['AGE-SECRET-KEY-1', 'Printed on', 'Bring an instance back…', 'Keep this sheet secret']) expect(sheet).toHaveTextContent(said);
+  expect(sheet).not.toHaveTextContent('No answer');
   print.mockRestore();
 });
 
@@ -179,4 +182,16 @@ it('shows the recovery key that is typed, for whoever asks', async () => {
   expect(screen.getByLabelText('Recovery key')).toHaveAttribute('type', 'password');
   await user.click(screen.getByRole('button', { name: 'Show' }));
   expect(screen.getByLabelText('Recovery key')).toHaveAttribute('type', 'text');
+});
+
+it('looks for backups at Enter, and blames a key that is cut short on the key', async () => {
+  const { user, dialog, platform } = await backupsOf(/^This computer: /);
+  await user.click(await within(dialog).findByRole('button', { name: 'Bring an instance back…' }));
+  await user.selectOptions(await screen.findByRole('combobox', { name: 'Backups' }), 'In a folder, of any machine');
+  const error = { code: 'backup_failed', message: 'invalid Bech32 encoding', details: {} } as const;
+  vi.spyOn(platform, 'call').mockRejectedValue(new CommandRefused({ error, machine: null, request_id: '1' }));
+  await user.type(screen.getByLabelText('Recovery key'), 'AGE{Enter}');
+  expect(await screen.findByText(/^The key is incomplete/)).toBeVisible();
+  await user.type(screen.getByLabelText('Recovery key'), '-');
+  expect(screen.queryByText(/^The key is incomplete/)).toBeNull();
 });

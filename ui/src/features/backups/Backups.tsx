@@ -16,11 +16,14 @@ import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
 import styles from './Backups.module.css';
 import { BringBack } from './BringBack';
-import { KeepBackups } from './KeepBackups';
+import { everyText, KeepBackups } from './KeepBackups';
 import { Others } from './Others';
 import { RecoveryKey } from './RecoveryKey';
 import { Refusal } from './Refusal';
 import { useBackups, type Standing } from './useBackups';
+
+/** Nothing else shows a restore until its instance appears. */
+const BEGUN_MS = 20_000;
 
 interface BackupsProps {
   machine: string;
@@ -40,7 +43,8 @@ export function Backups({ machine: id, lost, made }: BackupsProps) {
   const [page, setPage] = useState<'standing' | 'change' | 'restore'>(lost === undefined ? 'standing' : 'restore');
   const [asked, setAsked] = useState<AskedBackups | undefined>(undefined);
   const close = () => session.view.getState().openDialog(undefined);
-  if (made) return <RecoveryKey machine={id} text={made.key} problem={made.problem} others={made.others ?? []} />;
+  const place = machine && standing.backups?.keep && placeText(machine, standing.backups.keep, pool, words);
+  if (made) return <RecoveryKey machine={id} text={made.key} problem={made.problem} others={made.others ?? []} place={place} />;
   if (!machine) return null;
   const { backups } = standing;
   const title = words.t('backups.of', { machine: machineNamer(words).within(machine) });
@@ -52,7 +56,7 @@ export function Backups({ machine: id, lost, made }: BackupsProps) {
       return;
     }
     // A machine without backups of its own has nothing to show here, and what was lost is looked for on the map.
-    session.toasts.getState().show({ kind: 'said', message: { key: 'backups.restore.begun' } });
+    session.toasts.getState().show({ kind: 'said', message: { key: 'backups.restore.begun' } }, { ms: BEGUN_MS });
     close();
   };
   // Its form begins with the folder that this machine's own are in.
@@ -87,7 +91,8 @@ export function Backups({ machine: id, lost, made }: BackupsProps) {
         {backups && keep && <Servers machine={id} backups={backups} />}
         <Refusal error={standing.refusal} />
         <Others others={standing.others} />
-        {keep && <p>{placeText(machine, keep, pool, words)}</p>}
+        {keep && <p>{place}</p>}
+        {keep && <p>{words.t('backups.often.is', { every: everyText(keep.every_hours, words) })}</p>}
         {backups && (
           <Ways machine={machine} standing={standing} keep={keep} onChange={() => setPage('change')} onRestore={() => setPage('restore')} />
         )}

@@ -1,4 +1,4 @@
-import { useCallback, useEffect, useState } from 'react';
+import { useCallback, useEffect, useState, type KeyboardEvent } from 'react';
 
 import type { ApiError, BackupPlace, FoundBackup, PoolMachine } from '../../api/generated/contract';
 import { linkedMachines, serversIn } from '../../domain/backups';
@@ -6,6 +6,7 @@ import { formatDate } from '../../domain/format';
 import { hostNamer } from '../../domain/hosts';
 import { machineNamer } from '../../domain/naming';
 import { findInstance } from '../../domain/pool';
+import { isRecoveryKey } from '../../domain/recoveryKey';
 import { useWords } from '../../i18n/useWords';
 import { CommandRefused } from '../../platform';
 import { Button } from '../../primitives/Button';
@@ -87,6 +88,14 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
     setAsked(false);
   };
   const isLooking = isAsked || (from === OWN && !looked && !problem);
+  // In the fields that say where to look, Enter looks there.
+  const lookOnEnter = (event: KeyboardEvent) => {
+    if (event.key !== 'Enter' || event.nativeEvent.isComposing) return;
+    event.preventDefault();
+    if (!isLooking) void look();
+  };
+  // Nothing is wrong with the backups then, whatever the machine says of them.
+  const isMistyped = problem !== undefined && from !== OWN && key.trim() !== '' && !isRecoveryKey(key);
 
   const servers = serversIn(looked?.found ?? []);
   // One that has moved has older ones among those of its earlier machine.
@@ -166,14 +175,19 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
       {from !== OWN && (
         <>
           {from === FOLDER && (
-            <Field label={words.t('backups.folder')} placeholder="/mnt/backups" value={folder} onValue={setFolder} />
+            <Field label={words.t('backups.folder')} placeholder="/mnt/backups" value={folder} onValue={setFolder} onKeyDown={lookOnEnter} />
           )}
           <Field
             type={isKeyShown ? 'text' : 'password'}
             label={words.t('backups.key.typed')}
             hint={words.t('backups.key.typed.hint')}
             value={key}
-            onValue={setKey}
+            onKeyDown={lookOnEnter}
+            problem={isMistyped ? words.t('backups.key.typed.bad') : undefined}
+            onValue={(value) => {
+              setKey(value);
+              setProblem(undefined);
+            }}
             beside={<Button onClick={() => setKeyShown(!isKeyShown)}>{words.t(isKeyShown ? 'backups.key.hide' : 'backups.key.show')}</Button>}
           />
           <Button
@@ -231,7 +245,7 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
           {comesAs === 'new' && <Field label={words.t('backups.restore.name')} value={name} onValue={setTyped} />}
         </>
       )}
-      <Refusal error={problem ?? standing.refusal} />
+      {!isMistyped && <Refusal error={problem ?? standing.refusal} />}
     </FormDialog>
   );
 }

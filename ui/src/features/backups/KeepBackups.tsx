@@ -91,7 +91,7 @@ export function KeepBackups({ title, machine, standing, kept, asked, onAsk, onDo
         <Field
           label={words.t('backups.folder')}
           hint={words.t('backups.folder.hint')}
-          placeholder="/mnt/backups"
+          placeholder={folders[0] ?? '/mnt/backups'}
           value={folder}
           offered={folders}
           onValue={setFolder}
@@ -145,7 +145,8 @@ export function KeepBackups({ title, machine, standing, kept, asked, onAsk, onDo
   );
 }
 
-function everyText(hours: number, words: Words): string {
+/** How often backups are made, in words. */
+export function everyText(hours: number, words: Words): string {
   if (hours === 24) return words.t('backups.every.day');
   if (hours === 168) return words.t('backups.every.week');
   return words.t('backups.every', { count: hours });

@@ -1,6 +1,7 @@
 import { useState } from 'react';
 
 import type { ApiError, MachineOutcome } from '../../api/generated/contract';
+import { formatDate } from '../../domain/format';
 import { machineNamer, namesText } from '../../domain/naming';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
@@ -21,23 +22,27 @@ interface RecoveryKeyProps {
   problem: ApiError | undefined;
   /** How it went on the other machines that were told of it. */
   others: readonly MachineOutcome[];
+  /** Where the backups are, in a sentence, once the machine has said so. */
+  place: string | undefined;
 }
 
 /** The pool's recovery key, the one time that it is shown. */
-export function RecoveryKey({ machine, text, problem, others }: RecoveryKeyProps) {
+export function RecoveryKey({ machine, text, problem, others, place }: RecoveryKeyProps) {
   const session = useSession();
   const words = useWords();
   const machines = session.pool((state) => state.pool.machines);
   const opened = [machine, ...others.filter(({ error }) => error === null).map((other) => other.machine)];
   const names = opened.flatMap((id) => machines.get(id) ?? []).map(machineNamer(words).within);
   const opens = names.length > 0 && <p>{words.t('backups.key.of', { machines: namesText(names, words) })}</p>;
-  const [isPrinted, setPrinted] = useState(false);
+  const silent = [...machines.values()].filter(({ id, link }) => link.state !== 'connected' && !opened.includes(id)).map(machineNamer(words).within);
+  const [printedAt, setPrintedAt] = useState<Date | undefined>(undefined);
   const back = () => session.view.getState().openDialog({ kind: 'backups', machine });
   return (
     <Dialog title={words.t('backups.key')} line={words.t('backups.key.line')}>
       <div className={styles.sheet}>
         <Commands label={words.t('backups.key')} text={text} copy={[words.t('backups.key.copy'), words.t('backups.key.copied')]} />
         {opens}
+        {silent.length > 0 && <p>{words.t('backups.key.silent', { machines: namesText(silent, words) })}</p>}
         <p>{words.t('backups.key.why')}</p>
         <Refusal error={problem} />
         <Others others={others.filter(({ error }) => error !== null)} />
@@ -45,16 +50,20 @@ export function RecoveryKey({ machine, text, problem, others }: RecoveryKeyProps
           <Button kind="primary" onClick={back}>
             {words.t('backups.key.yes')}
           </Button>
-          <Button icon="print" onClick={() => setPrinted(true)}>
+          <Button icon="print" onClick={() => setPrintedAt(new Date())}>
             {words.t('backups.key.print')}
           </Button>
         </Actions>
       </div>
-      {isPrinted && (
-        <Paper label={words.t('backups.key.print')} onDone={() => setPrinted(false)}>
+      {printedAt && (
+        <Paper label={words.t('backups.key.print')} onDone={() => setPrintedAt(undefined)}>
           <h1>{`${words.t('app.name')} · ${words.t('backups.key')}`}</h1>
+          <p>{words.t('backups.key.printed', { date: formatDate(printedAt, words.locale) })}</p>
           <pre>{text}</pre>
           {opens}
+          {place !== undefined && <p>{place}</p>}
+          <p>{words.t('backups.key.use')}</p>
+          <p>{words.t('backups.key.secret')}</p>
         </Paper>
       )}
     </Dialog>
