@@ -20,7 +20,10 @@ export function AddImage({ source: dropped, machines }: { source: string; machin
   const [source, setSource] = useState(dropped);
   const [typed, setTyped] = useState('');
   const [digest, setDigest] = useState('');
-  const [chosen, setChosen] = useState('');
+  const [chosen, setChosen] = useState(() => {
+    const { selection } = session.view.getState();
+    return selection.kind === 'machine' ? selection.id : '';
+  });
   const kind = kindOf(source);
   const name = typed !== '' && isInstanceName(typed) ? typed : calledLike(typed || fileNameOf(source));
   const machine = reached.find(({ id }) => id === chosen) ?? reached[0];

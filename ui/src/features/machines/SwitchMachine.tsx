@@ -26,7 +26,7 @@ export function SwitchMachine({ id, action }: { id: string; action: PowerAction 
     setProblem(undefined);
     try {
       await session.platform.call('machine_switch', { machine: id, action });
-      session.toasts.getState().show({ kind: 'said', message: { key: 'power.asked', values } });
+      session.toasts.getState().show({ kind: 'said', message: { key: `power.${action}.asked`, values } });
       close();
     } catch (thrown) {
       if (!(thrown instanceof CommandRefused)) throw thrown;
@@ -40,7 +40,7 @@ export function SwitchMachine({ id, action }: { id: string; action: PowerAction 
       line={words.t(`power.${action}.line`)}
       closeLabel={words.t('dialog.close')}
       cancel={words.t('dialog.cancel')}
-      submit={{ label: words.t(`power.${action}.yes`), icon: 'power', why: isBusy ? words.t('power.asked', values) : undefined }}
+      submit={{ label: words.t(`power.${action}.yes`), icon: 'power', why: isBusy ? words.t(`power.${action}.asked`, values) : undefined }}
       onClose={close}
       onSubmit={() => {
         if (!isBusy) void submit();

@@ -171,7 +171,7 @@ function machineEntries(session: Session, words: Words): Entry[] {
       icon: 'machine',
       kind: words.t('palette.kind.machine'),
       text: words.t('palette.open', { name: nameOfMachine(machine, words.t('machine.this_computer')) }),
-      also: words.t('palette.also.machine'),
+      also: `${machine.host?.pool?.site ?? ''} ${words.t('palette.also.machine')}`,
       run: () => session.view.getState().select({ kind: 'machine', id: machine.id }),
     }),
   );

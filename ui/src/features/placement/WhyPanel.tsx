@@ -88,6 +88,8 @@ function Sentence({ preview, machine, needed }: { preview: Preview; machine: str
     // Only the one that is chosen needs a reason for that.
     return machine === preview.best && <p className={styles.sentence}>{words.t('why.equal', { machine: name })}</p>;
   }
+  // The scores read alike, and no reason would be found in the rows.
+  if (compared.by < SHOWN) return <p className={styles.sentence}>{words.t('why.tie', { machine: name })}</p>;
   const [first, second] = compared.kind === 'ahead' ? [machine, compared.other] : [compared.other, machine];
   const measured = (of: string, reason: TermName) => {
     const term = preview.verdicts.find((verdict) => verdict.machine === of)?.terms.find(({ name }) => name === reason);
@@ -108,7 +110,7 @@ function Sentence({ preview, machine, needed }: { preview: Preview; machine: str
     <p className={styles.sentence}>
       {words.t(`why.${compared.kind}`, {
         machine: name,
-        difference: compared.by < SHOWN ? words.t('why.hardly') : formatScore(compared.by, words.locale),
+        difference: formatScore(compared.by, words.locale),
         reasons: compared.reasons.map(because).join(words.t('why.and')),
       })}
     </p>

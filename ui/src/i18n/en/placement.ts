@@ -92,7 +92,7 @@ export const placement = {
   'why.behind': '{{machine}} is {{difference}} points ahead: {{reasons}}.',
   'why.measured': '{{reason}} ({{more}}, not {{less}})',
   'why.and': ' and ',
-  'why.hardly': 'less than 0.1',
+  'why.tie': 'As good as {{machine}}: the difference is too small to matter.',
   'why.reason.cpu_left': 'more CPU stays free',
   'why.reason.memory_left': 'more memory stays free',
   'why.reason.disk_left': 'more disk stays free',

@@ -95,7 +95,7 @@ export const placement: InWords<typeof english> = {
   'why.behind': '{{machine}} 高 {{difference}} 分：{{reasons}}。',
   'why.measured': '{{reason}}（{{more}}，而不是 {{less}}）',
   'why.and': '，',
-  'why.hardly': '不到 0.1',
+  'why.tie': '与 {{machine}} 同样合适：差别小到可以忽略。',
   'why.reason.cpu_left': '空闲的 CPU 更多',
   'why.reason.memory_left': '剩余内存更多',
   'why.reason.disk_left': '剩余磁盘更多',
