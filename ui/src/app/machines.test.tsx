@@ -34,6 +34,7 @@ it('asks before it forgets a machine, and says what becomes of its servers', asy
   const dialog = await ask();
   expect(dialog).toHaveTextContent('web and files stay on it as they are');
   expect(dialog).toHaveTextContent('One of them can start again on another machine, from its second copy. Do that first');
+  expect(dialog).toHaveTextContent('can then run twice');
   await user.click(within(dialog).getByRole('button', { name: 'Cancel' }));
   expect(isRemoved()).toBe(false);
   await user.click(within(await ask()).getByRole('button', { name: 'Remove it' }));
