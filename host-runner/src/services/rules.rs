@@ -109,6 +109,8 @@ pub struct Memory {
     busy_since: Option<Duration>,
     idle_since: Option<Duration>,
     short_since: Option<Duration>,
+    /// Since when one is too many that cannot be missed, as another one does not answer.
+    needed_since: Option<Duration>,
     /// Whether it has had all of its members.
     was_whole: bool,
     /// Since when it has them.
@@ -226,6 +228,19 @@ impl Memory {
             .copied()
             .collect();
         surplus(&silent).or_else(|| surplus(&outdated)).map(Act::Remove)
+    }
+
+    /// Which of too many members goes. One that answers stays while too few others do, as when a machine is back whose members still start; if those do
+    /// not answer in time, one of them goes.
+    fn one_too_many(&mut self, members: &[Member], wanted: usize, now: Duration) -> Option<Uuid> {
+        let (answering, silent): (Vec<Member>, Vec<Member>) =
+            members.iter().partition(|member| member.answers);
+        let least_missed = surplus(members)?;
+        if answering.len() > wanted || silent.iter().any(|member| member.id == least_missed) {
+            return Some(least_missed);
+        }
+        let since = *self.needed_since.get_or_insert(now);
+        surplus(&silent).filter(|_| now.saturating_sub(since) >= HANGS)
     }
 
     /// A member that has stopped answering. There is none while another has yet to answer: so they are replaced one at a time, and no more of them where that
@@ -427,8 +442,9 @@ fn needed(demand: &Demand, members: &[Member], memory: &mut Memory, now: Duratio
     (memory.awaited, memory.is_full) = (None, false);
     if members.len() > wanted {
         memory.short_since = None;
-        return surplus(members).map(Act::Remove);
+        return memory.one_too_many(members, wanted, now).map(Act::Remove);
     }
+    memory.needed_since = None;
     if members.len() == wanted {
         if let Some(id) = hanging {
             // The next one waits for no machine to come back.
@@ -645,6 +661,19 @@ mod tests {
             next(scale(2, 2, None), &all, &mut memory, second(2)),
             Some(Act::Remove(all[0].id))
         );
+    }
+
+    #[test]
+    fn who_has_stood_in_for_a_member_goes_once_that_answers_again_and_stays_if_it_does_not() {
+        let (one, mut memory) = (scale(1, 1, None), Memory::default());
+        let both = members(2, 0.0);
+        let mut starting = both.clone();
+        starting[0].answers = false;
+        assert_eq!(next(one, &starting, &mut memory, second(1)), None);
+        let answers_again = next(one, &both, &mut memory.clone(), second(15));
+        assert_eq!(answers_again, Some(Act::Remove(both[1].id)));
+        let never_does = next(one, &starting, &mut memory, second(1) + HANGS);
+        assert_eq!(never_does, Some(Act::Remove(both[0].id)));
     }
 
     #[test]
