@@ -118,7 +118,9 @@ pub(super) fn remedy(err: &ClientError) -> &'static str {
         ClientError::Ssh(error) => match &**error {
             SshError::HostKeyUnknown { .. } => "; connect with `ssh` once, and compare the fingerprint",
             SshError::PassphraseNeeded { .. } => "; unlock the key with `ssh-add` first",
-            SshError::AuthenticationFailed { .. } => "; a key that logs in without a password is needed",
+            SshError::AuthenticationFailed { .. } => {
+                "; a key that logs in without a password is needed: `ssh-copy-id` puts yours there"
+            }
             _ => "",
         },
         _ => "",
