@@ -1,6 +1,6 @@
 //! What there is to tell: derived from what was seen on the machines, whoever caused it.
 
-use api::{ApiError, Instance, Progress, RunState, ServiceChange, ServiceState};
+use api::{ApiError, Instance, Progress, RunState, ServiceChange, ServiceState, Timestamp};
 use uuid::Uuid;
 
 use crate::contract::ActivityKind;
@@ -20,6 +20,10 @@ pub struct Observed {
     pub took_ms: Option<u32>,
     /// Why, for [`ActivityKind::InstanceFailed`].
     pub error: Option<ApiError>,
+    /// When it was by its machine's clock, where that is known.
+    happened_at: Option<Timestamp>,
+    /// How many milliseconds before it was seen it has happened; more than none for what a machine did while it was out of reach.
+    pub ago_ms: i64,
 }
 
 /// What lies between two sights of an instance. Pure; what was missed in between is told too, in the order in which it must have been.
@@ -114,6 +118,8 @@ pub fn observe_services(before: &[ServiceState], after: &[ServiceState]) -> Vec<
                     change: Some(change.clone()),
                     took_ms: None,
                     error: None,
+                    happened_at: Some(change.at),
+                    ago_ms: 0,
                 }),
         );
     }
@@ -121,12 +127,28 @@ pub fn observe_services(before: &[ServiceState], after: &[ServiceState]) -> Vec<
 }
 
 impl Observed {
+    /// Notes that it was seen only when its machine's clock said `now`.
+    pub fn seen_late(&mut self, now: Timestamp) {
+        self.ago_ms = self
+            .happened_at
+            .map_or(0, |at| (now.unix_ms() - at.unix_ms()).max(0));
+    }
+
     fn of(kind: ActivityKind, instance: &Instance) -> Self {
         let failure = instance
             .failure
             .as_ref()
             .filter(|_| kind == ActivityKind::InstanceFailed);
+        let ready_at =
+            || Timestamp::from_unix_ms(instance.started_at?.unix_ms() + i64::from(instance.boot_ms?));
         Self {
+            happened_at: match kind {
+                ActivityKind::InstanceCreated => Some(instance.created_at),
+                ActivityKind::InstanceStarted => instance.started_at,
+                ActivityKind::InstanceReady => ready_at(),
+                _ => None,
+            },
+            ago_ms: 0,
             kind,
             instance: instance.spec.name.clone(),
             instance_id: Some(instance.id),

@@ -4,7 +4,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use api::{ApiError, HostUsage, Mib};
+use api::{ApiError, HostUsage, Mib, Timestamp};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -99,7 +99,9 @@ impl Recorder {
     /// Tells what was seen to happen to instances and services on `machine`.
     pub async fn observed(&self, machine: &str, observed: Vec<Observed>) {
         for observed in observed {
+            let now = clock::now();
             self.tell(NewEntry {
+                at: Timestamp::from_unix_ms(now.unix_ms() - observed.ago_ms).unwrap_or(now),
                 machine: Some(machine.to_owned()),
                 instance: Some(observed.instance),
                 instance_id: observed.instance_id,

@@ -517,7 +517,8 @@ impl LivePicture {
         let witnessed = std::mem::replace(&mut seen.witnessed, true);
         let host = snapshot.host.id;
         (seen.machine.asleep, seen.machine.restarts) = (false, false);
-        seen.machine.clock_ahead_s = ahead_s(seen.machine.clock_ahead_s, snapshot.usage.sampled_at, at);
+        let sampled_at = snapshot.usage.sampled_at;
+        seen.machine.clock_ahead_s = ahead_s(seen.machine.clock_ahead_s, sampled_at, at);
         seen.machine.usage = Some(snapshot.usage);
         seen.machine.images = snapshot.images;
         seen.machine.doubles.clear();
@@ -563,6 +564,9 @@ impl LivePicture {
         }
         if !witnessed {
             observed.clear();
+        }
+        for missed in &mut observed {
+            missed.seen_late(sampled_at);
         }
         Ok(observed)
     }
