@@ -73,9 +73,13 @@ impl RecentPlans {
 pub(crate) async fn make(app: &App, ask: PlanAsk) -> Result<MadePlan, AppError> {
     check(&ask)?;
     let mut inventory = inventory_now(app, PastCarried::Whole);
-    if ask == (PlanAsk::Consolidate {}) {
-        keep_needed_awake(app, &mut inventory);
-    }
+    let kind = match ask {
+        PlanAsk::Drain { machine } => PlanKind::Drain { machine },
+        PlanAsk::Balance {} => PlanKind::Balance,
+        PlanAsk::Consolidate {} => PlanKind::Consolidate,
+        PlanAsk::Failure { .. } | PlanAsk::WhatIf { .. } => PlanKind::WhatIf,
+    };
+    keep_to_what_can_be_done(app, &mut inventory, &kind);
     let (report, added) = tokio::task::spawn_blocking(move || {
         let began = Instant::now();
         let edits = edits_of(&inventory, &ask)?;
@@ -92,11 +96,19 @@ pub(crate) async fn make(app: &App, ask: PlanAsk) -> Result<MadePlan, AppError> 
     })
 }
 
-/// Has a plan leave those machines awake that nobody could wake, or that others rely on.
-fn keep_needed_awake(app: &App, inventory: &mut Inventory) {
-    let awake = app.pool().read(LivePicture::needed_awake);
-    for machine in awake {
-        keep_awake(inventory, machine);
+/// Has a plan that is to be carried out keep to the machines' links, and leave those awake that nobody could wake, or that others rely on.
+fn keep_to_what_can_be_done(app: &App, inventory: &mut Inventory, kind: &PlanKind) {
+    let emptied = match kind {
+        PlanKind::Drain { machine } => Some(*machine),
+        PlanKind::Balance | PlanKind::Consolidate => None,
+        PlanKind::Recover { .. } | PlanKind::WhatIf => return,
+    };
+    app.pool()
+        .read(|picture| picture.keep_to_links(inventory, emptied));
+    if *kind == PlanKind::Consolidate {
+        for machine in app.pool().read(LivePicture::needed_awake) {
+            keep_awake(inventory, machine);
+        }
     }
 }
 
@@ -106,9 +118,7 @@ pub(crate) async fn standing(app: &App, id: Uuid) -> Result<PlanStanding, AppErr
         return Ok(PlanStanding::Forgotten);
     };
     let mut inventory = inventory_now(app, PastCarried::LastHour);
-    if plan.kind == PlanKind::Consolidate {
-        keep_needed_awake(app, &mut inventory);
-    }
+    keep_to_what_can_be_done(app, &mut inventory, &plan.kind);
     tokio::task::spawn_blocking(move || {
         let pool = pool_of(&inventory)?;
         Ok(match plan.still_valid(&pool) {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::Timestamp;
 use api::carrying::is_needed_awake;
 use api::seen::{instance_seen, machine_seen, machine_unseen, with_its_image};
-use planner::inventory::{self, INVENTORY_FORMAT, Inventory, MachineState};
+use planner::inventory::{self, INVENTORY_FORMAT, Inventory, MachineState, Mobility};
 use uuid::Uuid;
 
 use super::picture::LivePicture;
@@ -60,6 +60,31 @@ impl LivePicture {
                     }
                 })
                 .collect(),
+        }
+    }
+
+    /// Has plans move nothing to or from machines that are not linked, such as the laptop with this window: no instance could go that way. Where none are linked,
+    /// or one that is not is to be `emptied`, a plan shows what links would bring.
+    pub fn keep_to_links(&self, inventory: &mut Inventory, emptied: Option<Uuid>) {
+        let is_linked =
+            |machine: &&PoolMachine| machine.host.as_ref().is_some_and(|host| host.links.is_some());
+        let linked: BTreeSet<Uuid> = self
+            .machines()
+            .filter(is_linked)
+            .map(|machine| machine.id)
+            .collect();
+        if linked.len() < 2 || emptied.is_some_and(|machine| !linked.contains(&machine)) {
+            return;
+        }
+        for machine in &mut inventory.machines {
+            if machine.state == MachineState::Ready && !linked.contains(&machine.id) {
+                machine.state = MachineState::Draining;
+            }
+        }
+        for instance in &mut inventory.instances {
+            if instance.machine.is_some_and(|machine| !linked.contains(&machine)) {
+                instance.needs.mobility = Mobility::Fixed;
+            }
         }
     }
 

@@ -118,6 +118,66 @@ fn what_a_member_is_told_at_its_first_boot_is_not_written_down() {
 }
 
 #[test]
+fn what_a_machine_did_while_it_was_out_of_reach_is_told_with_its_own_time() {
+    let mut picture = usual(vec![instance(2, RunState::Stopped, Placement::default())]);
+    // Its clock is an hour ahead.
+    let started = api::Instance {
+        started_at: Some(at(3600 - 20)),
+        boot_ms: Some(13_000),
+        progress: Some(api::Progress::Ready),
+        ..instance(2, RunState::Running, Placement::default())
+    };
+    let usage = HostUsage {
+        sampled_at: at(3600),
+        ..usage(4096)
+    };
+    let back = told(facts("atlas", HOST), usage, vec![started]);
+    let missed = picture.apply_snapshot(id(1), back, connected(), now());
+    let ago_ms: Vec<i64> = missed
+        .expect("the only host")
+        .iter()
+        .map(|one| one.ago_ms)
+        .collect();
+    assert_eq!(ago_ms, [20_000, 7_000]);
+}
+
+#[test]
+fn plans_move_nothing_to_or_from_a_machine_that_is_not_linked() {
+    let running = |number| vec![instance(number, RunState::Running, Placement::default())];
+    let mut picture = usual(running(20));
+    for (number, name, instances) in [(2, "borea", running(21)), (3, "ceres", Vec::new())] {
+        let mut host = facts(name, HOST + number);
+        host.links = Some(api::HostLinks {
+            address: [10, 77, 0, 1].into(),
+            port: 51820,
+            machines: Vec::new(),
+            trouble: None,
+        });
+        picture.add_machine(unseen(id(number), name));
+        let snapshot = told(host, usage(4096), instances);
+        (picture.apply_snapshot(id(number), snapshot, connected(), now())).expect("another host");
+    }
+    let kept_to_links = |emptied| {
+        let mut inventory = seen(&picture);
+        picture.keep_to_links(&mut inventory, Some(id(emptied)));
+        inventory
+    };
+    let inventory = kept_to_links(2);
+    let takes: Vec<bool> = (inventory.machines.iter())
+        .map(|machine| machine.state == MachineState::Ready)
+        .collect();
+    let stays: Vec<bool> = (inventory.instances.iter())
+        .map(|instance| instance.needs.mobility == Mobility::Fixed)
+        .collect();
+    assert_eq!((takes, stays), (vec![false, true, true], vec![true, false]));
+    assert_eq!(
+        kept_to_links(1),
+        seen(&picture),
+        "who empties that one is shown what links would bring"
+    );
+}
+
+#[test]
 fn a_machine_is_ready_draining_or_out_of_reach() {
     let mut picture = usual(Vec::new());
     let state = |picture: &LivePicture| seen(picture).machines[0].state;
