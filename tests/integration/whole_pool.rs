@@ -201,12 +201,8 @@ async fn who_has_a_token_reaches_all_machines_through_one_and_does_what_it_allow
         (403, &"not_allowed".into(), &"change".into())
     );
     let log = atlas.client.audit(&atlas.context, None).await.expect("a log");
-    assert!(
-        log.entries
-            .iter()
-            .any(|entry| entry.login == "token nightly tests"),
-        "{log:#?}"
-    );
+    let mut logins = log.entries.iter().map(|entry| &entry.login);
+    assert!(logins.any(|login| login == "token nightly tests"), "{log:#?}");
 
     // Where it comes to is the planner's to say.
     let whole = token(&borea, &[TokenRight::Look, TokenRight::Change], &[]).await;

@@ -189,7 +189,7 @@ describe('a machine that is left alone', () => {
     const { user, platform } = open('two');
     await user.click(await screen.findByRole('button', { name: /^atlas: / }));
     await user.click(await screen.findByRole('button', { name: 'Start nothing new here' }));
-    expect(await screen.findByText('takes no new instances')).toBeInTheDocument();
+    expect(await screen.findByText('takes no new instances · office')).toBeInTheDocument();
     expect(platform.asked.at(-1)).toMatchObject({ name: 'machine_drain_set', args: { draining: true } });
     expect(await screen.findByRole('button', { name: 'Allow new instances again' })).toBeVisible();
   });
