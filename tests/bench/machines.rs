@@ -209,6 +209,13 @@ async fn upgrade() -> Outcome<()> {
     let mut agent = AgentProcess::start(Place::Here, options)?;
     let web = boot(&client(agent.socket())).await?;
     let port = web.ports.first().ok_or("a published port")?.host;
+    // The first answer can take seconds, which would hide any gap that is shorter.
+    let start = Instant::now();
+    while !answers(port) {
+        if start.elapsed() > PATIENCE {
+            return Err("the guest's page does not answer".into());
+        }
+    }
     let usual = watched(port, || {
         std::thread::sleep(Duration::from_secs(3));
         Ok(())
@@ -224,6 +231,15 @@ async fn upgrade() -> Outcome<()> {
     Ok(())
 }
 
+fn answers(port: u16) -> bool {
+    let read = TcpStream::connect(("127.0.0.1", port)).and_then(|mut page| {
+        page.set_read_timeout(Some(Duration::from_secs(5)))?;
+        page.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
+        page.read(&mut [0; 64])
+    });
+    read.is_ok_and(|read| read > 0)
+}
+
 /// The longest wait for a page while something is done, in milliseconds.
 fn watched(port: u16, done: impl FnOnce() -> Outcome<()>) -> Outcome<f64> {
     let ends = Arc::new(AtomicBool::new(false));
@@ -231,12 +247,7 @@ fn watched(port: u16, done: impl FnOnce() -> Outcome<()>) -> Outcome<f64> {
     let watch = std::thread::spawn(move || {
         let (mut longest, mut last) = (Duration::ZERO, Instant::now());
         while !ended.load(Ordering::Relaxed) {
-            let answers = TcpStream::connect(("127.0.0.1", port)).and_then(|mut page| {
-                page.set_read_timeout(Some(Duration::from_secs(5)))?;
-                page.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
-                page.read(&mut [0; 64])
-            });
-            if answers.is_ok_and(|read| read > 0) {
+            if answers(port) {
                 longest = longest.max(last.elapsed());
                 last = Instant::now();
             }
