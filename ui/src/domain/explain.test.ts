@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import type { Preview, Term, Verdict } from '../api/generated/contract';
-import { compare } from './explain';
+import { compare, shownTerms } from './explain';
 
 function verdict(machine: string, terms: Term[], refused = false): Verdict {
   return {
@@ -65,5 +65,26 @@ describe('a comparison', () => {
   it('has nothing to say about a machine that refuses: its reasons do', () => {
     expect(compare(PREVIEW, 'dione')).toBeUndefined();
     expect(compare(PREVIEW, 'unknown')).toBeUndefined();
+  });
+});
+
+describe('what is shown of a score', () => {
+  const thirds = (...values: [number, number, number]) => terms(...values).map((term) => ({ ...term, weight: 1 / 3 }));
+
+  it('has weights that add up to 100 %', () => {
+    expect(shownTerms(verdict('atlas', thirds(1, 1, 1))).map(({ weight }) => weight)).toEqual([0.34, 0.33, 0.33]);
+  });
+
+  it('has points that add up to the total, the largest remainder rounded up', () => {
+    // 10.03 + 20.04 + 30.02 = 60.09, which reads 60.1.
+    expect(shownTerms(verdict('atlas', thirds(0.3009, 0.6012, 0.9006))).map(({ points }) => points)).toEqual([0.1, 0.201, 0.3]);
+  });
+
+  it('has differences that add up to the lead, and none where two machines are alike', () => {
+    const verdicts = [verdict('atlas', thirds(0.5, 0.6012, 0.6009)), verdict('boreas', thirds(0.5, 0.3, 0.3))];
+    const found = compare({ verdicts, best: 'atlas' }, 'atlas');
+    if (found?.kind !== 'ahead') throw new Error('it is ahead');
+    expect(found.by).toBeCloseTo(0.2, 6);
+    expect(found.differences.map(({ value }) => value)).toEqual([0, 0.1, 0.1]);
   });
 });

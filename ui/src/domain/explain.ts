@@ -1,4 +1,4 @@
-import type { Preview, TermName, Verdict } from '../api/generated/contract';
+import type { Preview, Term, TermName, Verdict } from '../api/generated/contract';
 
 /** One part of what sets two machines apart. */
 export interface Difference {
@@ -18,7 +18,7 @@ export type Comparison =
       readonly by: number;
       /** What speaks most for the one that is ahead, at most two. */
       readonly reasons: readonly TermName[];
-      /** Every term's share in the difference, as seen from the machine itself. */
+      /** Every term's share in the difference as it is shown, seen from the machine itself. */
       readonly differences: readonly Difference[];
     };
 
@@ -27,6 +27,10 @@ const SAME = 1e-9;
 
 /** How many reasons one sentence bears. */
 const REASONS_MAX = 2;
+
+/** In how many steps a whole is shown: a score in tenths of a point, a weight in per cent. */
+const SCORE_STEPS = 1000;
+const WEIGHT_STEPS = 100;
 
 /** Compares a machine that fits; undefined for one that does not. */
 export function compare(preview: Preview, machine: string): Comparison | undefined {
@@ -47,18 +51,41 @@ export function compare(preview: Preview, machine: string): Comparison | undefin
     .filter(({ value }) => value > 0)
     .sort((a, b) => b.value - a.value)
     .slice(0, REASONS_MAX);
+  const shownBy = shown(own.score) - shown(other.score);
+  const parts = apportioned(differences.map(({ value }) => value), shownBy, SCORE_STEPS);
   return {
     kind: ahead ? 'ahead' : 'behind',
     other: other.machine,
-    by: Math.abs(shown(own.score) - shown(other.score)),
+    by: Math.abs(shownBy),
     reasons: reasons.map(({ name }) => name),
-    differences,
+    differences: differences.map(({ name }, index) => ({ name, value: parts[index] ?? 0 })),
   };
 }
 
 /** A score as people read it: what they subtract is to come to what they are told. */
-function shown(score: number): number {
-  return Math.round(score * 1000) / 1000;
+export function shown(score: number): number {
+  return Math.round(score * SCORE_STEPS) / SCORE_STEPS;
+}
+
+/** A term as people read it. */
+export interface ShownTerm extends Term {
+  /** What it adds to the score, 0..=1. */
+  readonly points: number;
+}
+
+/** A verdict's terms, rounded so that their weights add up to the whole, and their points to the score as it is shown. */
+export function shownTerms({ terms, score }: Verdict): readonly ShownTerm[] {
+  const weights = apportioned(terms.map(({ weight }) => weight), 1, WEIGHT_STEPS);
+  const points = apportioned(terms.map(({ weight, value }) => weight * value), shown(score), SCORE_STEPS);
+  return terms.map((term, index) => ({ ...term, weight: weights[index] ?? 0, points: points[index] ?? 0 }));
+}
+
+/** Rounds parts down to steps, and gives the steps that `whole` then lacks to those with the largest remainders. */
+function apportioned(parts: readonly number[], whole: number, steps: number): readonly number[] {
+  const cut = parts.map((part) => ({ down: Math.floor(part * steps), rest: part * steps - Math.floor(part * steps) }));
+  const lacking = Math.round(whole * steps) - cut.reduce((sum, { down }) => sum + down, 0);
+  const raised = new Set([...cut].sort((a, b) => b.rest - a.rest).slice(0, Math.max(0, lacking)));
+  return cut.map((part) => (part.down + (raised.has(part) ? 1 : 0)) / steps);
 }
 
 /** Which terms count does not depend on the machine, but an answer that left one out would be compared by name all the same. */

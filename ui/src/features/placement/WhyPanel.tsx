@@ -1,5 +1,5 @@
 import type { PoolMachine, Preview, Term, TermName, Verdict } from '../../api/generated/contract';
-import { compare } from '../../domain/explain';
+import { compare, shown, shownTerms } from '../../domain/explain';
 import { formatMib, formatPart, formatScore, formatShare, formatSigned } from '../../domain/format';
 import { machineNamer, titleOfTemplate } from '../../domain/naming';
 import { refusalText, verdictText } from '../../domain/verdict';
@@ -176,19 +176,19 @@ function Terms({ preview, machine, verdict, needed }: TermsProps) {
         </tr>
       </thead>
       <tbody>
-        {verdict.terms.map((term) => (
+        {shownTerms(verdict).map((term) => (
           <tr key={term.name}>
             <th scope="row">
               {words.t(`why.term.${term.name}`)}
               <small>
                 <TermDetail term={term} machine={machine} needed={needed} />
                 {' · '}
-                {words.t('why.share', { share: formatShare(term.weight, words.locale) })}
+                {words.t('why.share', { value: formatScore(term.value, words.locale), share: formatShare(term.weight, words.locale) })}
               </small>
               <i style={{ width: `${String(Math.round(term.value * 100))}%` }} />
             </th>
             <td>
-              {formatScore(term.value, words.locale)}
+              {formatScore(term.points, words.locale)}
               <Against value={differences.find(({ name }) => name === term.name)?.value ?? 0} />
             </td>
           </tr>
@@ -197,7 +197,7 @@ function Terms({ preview, machine, verdict, needed }: TermsProps) {
       <tfoot>
         <tr>
           <th scope="row">{words.t('why.total')}</th>
-          <td>{formatScore(verdict.score, words.locale)}</td>
+          <td>{formatScore(shown(verdict.score), words.locale)}</td>
         </tr>
       </tfoot>
     </table>
@@ -252,7 +252,7 @@ function Others({ except, verdicts }: { except: string | undefined; verdicts: re
               <span>
                 {verdict.refusals.length > 0
                   ? words.say(verdictText(verdict, null, namer.within(machine), 0))
-                  : words.t('why.other_score', { score: formatScore(verdict.score, words.locale) })}
+                  : words.t('why.other_score', { score: formatScore(shown(verdict.score), words.locale) })}
               </span>
             </li>
           );

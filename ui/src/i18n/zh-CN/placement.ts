@@ -59,7 +59,7 @@ export const placement: InWords<typeof english> = {
   'why.among_other': '为 {{template}} 比较了 {{count}} 台机器',
   'why.term': '评分项',
   'why.value': '得分',
-  'why.share': '权重 {{share}}',
+  'why.share': '单项评分 {{value}}，权重 {{share}}',
   'why.total': '总分（满分 100）',
   'why.term.cpu_left': '未来一小时的空闲 CPU',
   'why.term.cpu_left.detail': '预计空闲 {{share}}',
