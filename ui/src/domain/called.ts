@@ -72,8 +72,8 @@ export interface Listed {
 }
 
 /**
- * A pasted list of names: one a line, or on one line between commas, or else between blanks. Each gets a name that is valid and its own;
- * what nothing can be kept of is numbered after `prefix`.
+ * A pasted list of names: between line ends, commas and semicolons in any mix, or else between blanks. Each gets a name that is valid and
+ * its own; what nothing can be kept of is numbered after `prefix`.
  */
 export function namesIn(text: string, prefix: string, taken: ReadonlySet<string>): readonly Listed[] {
   const used = new Set<string>();
@@ -98,8 +98,18 @@ export function noteOf({ typed, why }: Listed): string {
   return why === undefined ? '' : typed.slice(0, 100);
 }
 
+/** "Lovelace, Ada", as registers have it. Chinese names are not written so. */
+const SURNAME_FIRST = /^[^,;，；、\p{Script=Han}]+[,;][^,;，；、\p{Script=Han}]+$/u;
+
 function partsOf(text: string): readonly string[] {
-  const between = [/\r\n|\r|\n/, /[,;，；、\t]/, /\s+/].find((one) => one.test(text.trim())) ?? /$^/;
+  const lines = split(text, /[\r\n]/);
+  // A tab within one of several lines parts the cells of a table's row, which is about one person.
+  if (lines.length > 1) return lines.every((line) => SURNAME_FIRST.test(line)) ? lines : split(text, /[\r\n,;，；、]/);
+  const marks = /[,;，；、\t]/;
+  return split(text, marks.test(text.trim()) ? marks : /\s/);
+}
+
+function split(text: string, between: RegExp): readonly string[] {
   return text
     .split(between)
     .map((part) => part.trim())

@@ -61,6 +61,10 @@ describe('a class', () => {
   it.each([
     ['Ada Lovelace\r\nGrace Hopper\n\n', ['ada-lovelace', 'grace-hopper']],
     ['ada, lin，mo', ['ada', 'lin', 'mo']],
+    ['ada, lin，mo\nmax、eva; Tom Lee；\r\nkim', ['ada', 'lin', 'mo', 'max', 'eva', 'tom-lee', 'kim']],
+    ['张伟,李娜\n王芳,刘洋', ['tiny-1', 'tiny-2', 'tiny-3', 'tiny-4']],
+    ['Lovelace, Ada\nHopper, Grace', ['lovelace-ada', 'hopper-grace']],
+    ['Ada\tLovelace\nGrace\tHopper', ['ada-lovelace', 'grace-hopper']],
     ['ada lin  mo', ['ada', 'lin', 'mo']],
     ['ada', ['ada']],
     ['', []],

@@ -11,7 +11,7 @@ export const start = {
   'start.name.will_be': 'It will be called {{name}}.',
   'start.name.numbered': 'Names can have a–z, 0–9 and -. It will be called {{prefix}}- with the next free number.',
   'start.names': 'Names',
-  'start.names.hint': 'One a line. Or all on one line, with only commas or only blanks between them.',
+  'start.names.hint': 'One a line, or with commas or semicolons between them. Where every line is like “Lovelace, Ada”, each is one name.',
   'start.names.kept': 'Instances’ names can have a–z, 0–9 and -. What you typed stays with each instance as a note, and the map shows that.',
   'start.names.none': 'Enter the names first.',
   'start.names.from_list': 'Several, called after a list…',
