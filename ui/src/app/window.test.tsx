@@ -23,6 +23,7 @@ vi.mock('../features/console/terminal', () => ({
     const nothing = () => undefined;
     return {
       write: nothing,
+      clear: nothing,
       paint: nothing,
       setText: nothing,
       focus: () => (terminal.focused += 1),

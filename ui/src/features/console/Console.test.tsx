@@ -8,15 +8,22 @@ import { IN_ENGLISH, ScriptedPlatform } from '../../platform/testing/scripted';
 import { SessionProvider, startSession, type Session } from '../../session';
 import { Console } from './Console';
 
+const terminal = vi.hoisted(() => ({ text: '' }));
+
 // A terminal needs a real screen; the end-to-end tests have one.
 vi.mock('./terminal', () => ({
   openTerminal: () => {
     const nothing = () => undefined;
-    return { write: nothing, paint: nothing, setText: nothing, focus: nothing, dispose: nothing, paste: nothing };
+    const clear = () => (terminal.text = '');
+    const write = (bytes: Uint8Array) => (terminal.text += new TextDecoder().decode(bytes));
+    clear();
+    return { write, clear, paint: nothing, setText: nothing, focus: nothing, dispose: nothing, paste: nothing };
   },
 }));
 
 let session: Session;
+/** Puts the instance of the open console on another machine. */
+let move: () => void;
 
 beforeEach(async () => {
   await startWords('en');
@@ -44,11 +51,13 @@ function openConsole(): StreamListener[] {
     return { write: () => undefined, resize: () => undefined, close: () => undefined };
   };
   session = startSession(platform, IN_ENGLISH);
-  render(
+  const on = (id: string) => (
     <SessionProvider session={session}>
-      <Console machine={machine} instance={instance} />
-    </SessionProvider>,
+      <Console machine={{ ...machine, id }} instance={instance} />
+    </SessionProvider>
   );
+  const { rerender } = render(on(machine.id));
+  move = () => rerender(on('another'));
   return openings;
 }
 
@@ -73,4 +82,38 @@ it('gives up where nothing answers, and is opened again by hand', () => {
   expect(openings).toHaveLength(6);
   act(() => screen.getByRole('button', { name: 'Open again' }).click());
   expect(openings).toHaveLength(7);
+});
+
+const print = (to: StreamListener | undefined, text: string) => act(() => to?.onData(new TextEncoder().encode(text)));
+
+it('keeps what it has shown when its instance moves, and goes on below', () => {
+  const openings = openConsole();
+  print(openings.at(-1), 'before ');
+  // The old machine lets go, and is tried again, before the window hears of the move.
+  act(() => openings.at(-1)?.onClose());
+  pass(800);
+  act(() => openings.at(-1)?.onClose());
+  move();
+  expect(terminal.text).toBe('before ');
+  expect(screen.getByRole('status')).not.toHaveTextContent('closed');
+  print(openings.at(-1), 'after');
+  expect(terminal.text).toBe('before after');
+});
+
+it('shows only once what the same machine replays', () => {
+  const openings = openConsole();
+  print(openings.at(-1), 'login:');
+  act(() => openings.at(-1)?.onClose());
+  pass(800);
+  print(openings.at(-1), 'login:');
+  print(openings.at(-1), ' root');
+  expect(terminal.text).toBe('login: root');
+});
+
+it('says how to get a prompt as long as a machine has nothing to show', () => {
+  const openings = openConsole();
+  pass(1_500);
+  expect(screen.getByRole('status')).toHaveTextContent(/^No output .* Press Enter for a prompt\.$/);
+  print(openings.at(-1), 'login:');
+  expect(screen.getByRole('status')).toHaveTextContent('Connected');
 });

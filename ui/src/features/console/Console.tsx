@@ -17,11 +17,28 @@ import { useAttempts } from './useAttempts';
 /** How much of a text is shown before it is pasted. */
 const PREVIEW_CHARS_MAX = 2_000;
 
+/** How long a console may stay without output before that is said. */
+const SILENT_AFTER_MS = 1_500;
+
 const encoder = new TextEncoder();
 
 /** How many lines a guest would run of a text. */
 function linesOf(text: string): number {
   return text.trimEnd().split(/\r\n|\r|\n/).length;
+}
+
+/** Whether something has been so for `ms` without a break. */
+function useLasting(isSo: boolean, ms: number): boolean {
+  const [lasts, setLasts] = useState(false);
+  useEffect(() => {
+    if (!isSo) return;
+    const timer = setTimeout(() => setLasts(true), ms);
+    return () => {
+      clearTimeout(timer);
+      setLasts(false);
+    };
+  }, [isSo, ms]);
+  return isSo && lasts;
 }
 
 /** A guest's serial console. Leaving it leaves the guest as it is. */
@@ -72,52 +89,66 @@ function LiveConsole({ machine, instance, label, runs, onOpened }: LiveConsolePr
   const leave = useRef<HTMLSpanElement>(null);
   const screen = useRef<TerminalView | undefined>(undefined);
   const stream = useRef<GuestStream | undefined>(undefined);
-  const { state, attempt, again, onShown, onClosed } = useAttempts(runs);
+  /** The machine whose output came last onto the screen. */
+  const filledBy = useRef<string | undefined>(undefined);
+  const measured = useRef<Size | undefined>(undefined);
+  const { state, attempt, again, onShown, onClosed } = useAttempts(runs, machine);
   /** What somebody pastes, until they have said yes. */
   const [pasted, setPasted] = useState<string | undefined>(undefined);
   const [size, setSize] = useState<Size | undefined>(undefined);
   /** The size that the guest was told last. */
   const [told, setTold] = useState<Size | undefined>(undefined);
 
-  // Each attempt has a screen of its own: a machine replays the console's past to every newcomer.
   useEffect(() => {
     if (!host.current) return;
-    const held: { stream?: GuestStream; size?: Size } = {};
     const opened = openTerminal(host.current, {
       label,
       dark: session.settings.store.getState().dark,
       textPx: session.settings.store.getState().settings.console_text_px,
       speaks,
-      onTyped: (text) => held.stream?.write(encoder.encode(text)),
+      onTyped: (text) => stream.current?.write(encoder.encode(text)),
       onPastedLines: setPasted,
       onLeave: () => leave.current?.focus(),
       onText: (px) =>
         void session.settings.choose({ console_text_px: px }).catch((thrown: unknown) => tellRefusal(session.toasts, thrown)),
       onSize: (next) => {
-        held.size = next;
-        held.stream?.resize(next);
+        measured.current = next;
+        stream.current?.resize(next);
         setSize((now) => (now?.cols === next.cols && now.rows === next.rows ? now : next));
       },
     });
     screen.current = opened;
+    return () => {
+      opened.dispose();
+      screen.current = undefined;
+      filledBy.current = undefined;
+    };
+  }, [session, instance, label, speaks]);
+
+  // A machine replays to every newcomer what the guest has printed there. That replaces what the same machine has shown before, and follows
+  // what another one has: after a move, the screen alone still has that.
+  useEffect(() => {
+    let isFirst = true;
     const shown = instance === undefined ? ({ kind: 'shell' } as const) : ({ kind: 'console', instance } as const);
-    stream.current = held.stream = session.platform.openStream(shown, machine, {
+    const opened = session.platform.openStream(shown, machine, {
       onData: (bytes) => {
-        opened.write(bytes);
+        if (isFirst && filledBy.current === machine) screen.current?.clear();
+        isFirst = false;
+        filledBy.current = machine;
+        screen.current?.write(bytes);
         onShown();
         onOpened();
       },
       onClose: onClosed,
     });
-    if (held.size) held.stream.resize(held.size);
-    return () => {
-      held.stream?.close();
-      opened.dispose();
-      screen.current = undefined;
-    };
-    // `onOpened` notes a fact; a new function for it is no reason to open the console anew.
+    stream.current = opened;
+    if (measured.current) opened.resize(measured.current);
+    return () => opened.close();
+    // `onOpened` notes a fact; a new function for it is no reason to open the console anew. A new screen (`label`, `speaks`) needs the replay.
     // eslint-disable-next-line react-hooks/exhaustive-deps
   }, [session, machine, instance, label, attempt, speaks, onShown, onClosed]);
+
+  const isSilent = useLasting(runs && state.is === 'connecting', SILENT_AFTER_MS);
 
   useEffect(() => screen.current?.paint(dark), [dark]);
   useEffect(() => screen.current?.setText(textPx), [textPx]);
@@ -126,6 +157,11 @@ function LiveConsole({ machine, instance, label, runs, onOpened }: LiveConsolePr
     screen.current?.focus();
     session.view.getState().answerCall();
   }, [called, session]);
+
+  const openAgain = () => {
+    again();
+    screen.current?.focus();
+  };
 
   /** A serial line has no way to say how large the terminal is: somebody has to type it. */
   const tellSize = ({ rows, cols }: Size) => {
@@ -157,11 +193,11 @@ function LiveConsole({ machine, instance, label, runs, onOpened }: LiveConsolePr
       </div>
       <footer className={styles.foot}>
         <span role="status">
-          {words.t(`console.${state.is}`)}{' '}
+          {words.t(isSilent ? 'console.silent' : `console.${state.is}`)}{' '}
           {state.is === 'closed' && state.refusal && errorWords(state.refusal.error, words).cause}
         </span>
         {state.is === 'closed' && (
-          <Button kind="quiet" onClick={again}>
+          <Button kind="quiet" onClick={openAgain}>
             {words.t('console.again')}
           </Button>
         )}

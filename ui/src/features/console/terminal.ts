@@ -39,11 +39,16 @@ const LIGHT: ITheme = {
 /** How much may wait to be drawn. */
 const WAITING_BYTES_MAX = 4 * 1024 * 1024;
 
+/** Empties a terminal, its past included, and ends every mode that a guest has set. */
+const FULL_RESET = '\u001bc';
+
 /** By how much each key with Ctrl changes the letters; 0 gives the choice back. */
 const TEXT_STEPS: Readonly<Record<string, number>> = { '+': 1, '=': 1, '-': -1, '0': 0 };
 
 /** A terminal on the screen. */
 export interface TerminalView {
+  /** Makes it as empty as a new one. */
+  readonly clear: () => void;
   readonly write: (bytes: Uint8Array) => void;
   /** Types a text, whatever is in it. */
   readonly paste: (text: string) => void;
@@ -148,6 +153,8 @@ export function openTerminal(host: HTMLElement, options: TerminalOptions): Termi
       waiting += bytes.length;
       terminal.write(bytes, () => (waiting -= bytes.length));
     },
+    // As a sequence, it takes its turn behind what still waits to be drawn.
+    clear: () => terminal.write(FULL_RESET),
     paint: (inDark) => {
       terminal.options.theme = inDark ? DARK : LIGHT;
     },

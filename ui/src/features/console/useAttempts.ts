@@ -24,12 +24,18 @@ export interface Attempts {
   readonly onClosed: (refusal?: CommandRefused) => void;
 }
 
-/** A stream that comes back by itself as long as its guest `runs`. */
-export function useAttempts(runs: boolean): Attempts {
+/** A stream that comes back by itself as long as its guest `runs`, and begins anew when that is on another `machine`. */
+export function useAttempts(runs: boolean, machine?: string): Attempts {
   const [state, setState] = useState<StreamState>(CONNECTING);
   const [attempt, setAttempt] = useState(0);
   /** Since the guest last showed something: each restart of it begins anew. */
   const [tries, setTries] = useState(0);
+  const [triedOn, setTriedOn] = useState(machine);
+  if (triedOn !== machine) {
+    setTriedOn(machine);
+    setState(CONNECTING);
+    setTries(0);
+  }
   const again = useCallback(() => {
     setState(CONNECTING);
     setAttempt((count) => count + 1);
