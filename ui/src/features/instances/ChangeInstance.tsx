@@ -2,7 +2,7 @@ import { useState } from 'react';
 
 import type { Instance, PoolMachine } from '../../api/generated/contract';
 import { findInstance, groupsOf } from '../../domain/pool';
-import { AUDIENCES } from '../../domain/ports';
+import { audienceOf, AUDIENCES } from '../../domain/ports';
 import { storagesOf } from '../../domain/storages';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
@@ -25,7 +25,7 @@ function Form({ machine, instance, share }: { machine: PoolMachine; instance: In
   const words = useWords();
   // What somebody types stays, whatever becomes of the instance meanwhile.
   const [before] = useState(instance);
-  const [form, setForm] = useState(() => ({ ...formOf(before.spec), ...(share && { audience: 'network' }) }));
+  const [form, setForm] = useState(() => ({ ...formOf(before.spec), ...(share && audienceOf(before.spec) === 'me' && { audience: 'network' }) }));
   const close = () => session.view.getState().openDialog(undefined);
   const change = changeFrom(form, before.spec);
   const set = (field: Exclude<keyof ChangeForm, 'disks'>) => (value: string) => setForm((now) => ({ ...now, [field]: value }));

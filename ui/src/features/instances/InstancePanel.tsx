@@ -266,6 +266,16 @@ function ActionRow({ machine, instance }: { machine: PoolMachine; instance: Inst
           >
             {words.t('change.open')}
           </Button>
+          {/* A service has the ports of its members, and at an address of its own all of an instance's are open. */}
+          {instance.spec.placement?.service === undefined && audienceOf(instance.spec) !== 'lan' && (
+            <Button
+              icon="plus"
+              why={machine.link.state === 'connected' ? undefined : words.t('blocked.link')}
+              onClick={() => session.view.getState().openDialog({ kind: 'change_instance', id: instance.id, share: true })}
+            >
+              {words.t('instance.ports.open')}
+            </Button>
+          )}
           {diskOf(instance.spec) > 0 && (
             <Button
               icon="disk"

@@ -1,20 +1,15 @@
 import type { Instance, PoolMachine } from '../../api/generated/contract';
 import { machineNamer } from '../../domain/naming';
-import { audienceOf, SSH_PORT } from '../../domain/ports';
+import { audienceOf } from '../../domain/ports';
 import { useWords } from '../../i18n/useWords';
-import { Button } from '../../primitives/Button';
 import { Commands } from '../../primitives/Commands';
 import { Fact } from '../../primitives/Panel';
-import { useSession } from '../../session';
 import { Port } from './Port';
 
 /** The facts by which an instance is reached: its address in the local network, and its ports. */
 export function Reach({ machine, instance }: { machine: PoolMachine; instance: Instance }) {
-  const session = useSession();
   const words = useWords();
   const { spec, ports } = instance;
-  const mayOpen = machine.link.state === 'connected' && spec.placement?.service === undefined && audienceOf(spec) !== 'lan';
-  const servesNothing = spec.ports.every(({ guest }) => guest === SSH_PORT);
   return (
     <>
       {audienceOf(spec) === 'lan' && (
@@ -27,17 +22,12 @@ export function Reach({ machine, instance }: { machine: PoolMachine; instance: I
         </Fact>
       )}
       <Fact name={words.t('instance.ports')} note={spec.ports.length > 0 && ports.length === 0 ? words.t('instance.ports.off') : undefined}>
-        {ports.length === 0 && spec.ports.length === 0 && !mayOpen && '–'}
+        {ports.length === 0 && spec.ports.length === 0 && '–'}
         {[...ports]
           .sort((one, other) => Number(other.open === true) - Number(one.open === true))
           .map((port) => (
             <Port key={port.guest} instance={instance} port={port} on={machine} />
           ))}
-        {mayOpen && servesNothing && (
-          <Button kind="quiet" icon="plus" onClick={() => session.view.getState().openDialog({ kind: 'change_instance', id: instance.id, share: true })}>
-            {words.t('instance.ports.open')}
-          </Button>
-        )}
       </Fact>
     </>
   );
