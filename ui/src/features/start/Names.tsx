@@ -4,8 +4,12 @@ import { BATCH_MAX } from '../../domain/batch';
 import type { Listed } from '../../domain/called';
 import { useWords, type Words } from '../../i18n/useWords';
 import { Lines } from '../../primitives/Field';
+import { Disclosure } from '../../primitives/Panel';
 import { nameOf, type StartForm } from './form';
 import styles from './NewInstance.module.css';
+
+/** How many changed names are shown unasked: those of a whole class would push the rest of the form out of sight. */
+const IN_SIGHT_MAX = 4;
 
 /** What it will be called, or they, as soon as that is not what was typed. */
 export function nameHint(form: StartForm, prefix: string, names: readonly string[], words: Words): string {
@@ -23,18 +27,34 @@ export function NameList({ text, listed, onText }: { text: string; listed: reado
   const box = useRef<HTMLDivElement>(null);
   // Who has asked for it is about to paste.
   useEffect(() => box.current?.querySelector('textarea')?.focus(), []);
-  const changed = listed.filter(({ why }) => why !== undefined);
-  const key = { letters: 'start.names.as', twice: 'start.names.twice', taken: 'start.names.taken' } as const;
+  // A clash may be a mistake in the list, and comes first.
+  const changed = listed.filter(({ why }) => why !== undefined).sort((a, b) => Number(a.why === 'letters') - Number(b.why === 'letters'));
+  const folded = changed.slice(IN_SIGHT_MAX);
   const problem = listed.length > BATCH_MAX ? words.t('start.names.too_many', { count: listed.length, max: BATCH_MAX }) : undefined;
   return (
     <div ref={box}>
       <Lines label={words.t('start.names')} hint={words.t('start.names.hint')} value={text} onValue={onText} problem={problem} />
       {changed.length > 0 && <p className={styles.kept}>{words.t('start.names.kept')}</p>}
-      <ul className={styles.changed} aria-live="polite">
-        {changed.map(({ typed, name, why = 'letters' }) => (
-          <li key={name}>{words.t(key[why], { typed, name })}</li>
-        ))}
-      </ul>
+      <div aria-live="polite">
+        <Changed names={changed.slice(0, IN_SIGHT_MAX)} />
+      </div>
+      {folded.length > 0 && (
+        <Disclosure title={words.t('start.names.more', { number: folded.length })}>
+          <Changed names={folded} />
+        </Disclosure>
+      )}
     </div>
+  );
+}
+
+function Changed({ names }: { names: readonly Listed[] }) {
+  const words = useWords();
+  const key = { letters: 'start.names.as', twice: 'start.names.twice', taken: 'start.names.taken' } as const;
+  return (
+    <ul className={styles.changed}>
+      {names.map(({ typed, name, why = 'letters' }) => (
+        <li key={name}>{words.t(key[why], { typed, name })}</li>
+      ))}
+    </ul>
   );
 }

@@ -18,6 +18,7 @@ export const start = {
   'start.names.from_count': 'Number them instead',
   'start.names.too_many': 'There are {{count}} names; up to {{max}} can be started at once.',
   'start.names.range': 'They will be called {{first}} to {{last}}.',
+  'start.names.more': 'And {{number}} more',
   'start.names.as': '{{typed}} → {{name}}',
   'start.names.twice': '{{typed}} is in the list more than once → {{name}}',
   'start.names.taken': '{{typed}} already exists → {{name}}',

@@ -21,6 +21,7 @@ export const start: InWords<typeof english> = {
   'start.names.from_count': '改为自动编号',
   'start.names.too_many': '共有 {{count}} 个名称，一次最多启动 {{max}} 个。',
   'start.names.range': '将命名为 {{first}} 至 {{last}}。',
+  'start.names.more': '还有 {{number}} 个',
   'start.names.as': '{{typed}} → {{name}}',
   'start.names.twice': '{{typed}} 在名单中重复 → {{name}}',
   'start.names.taken': '{{typed}} 已存在 → {{name}}',
