@@ -195,3 +195,20 @@ it('looks for backups at Enter, and blames a key that is cut short on the key', 
   await user.type(screen.getByLabelText('Recovery key'), '-');
   expect(screen.queryByText(/^The key is incomplete/)).toBeNull();
 });
+
+it('shows that it is at work from “Bring it back” until the machine has answered', async () => {
+  const { user, platform, dialog } = await backupsOf(/^This computer: /);
+  await user.click(await within(dialog).findByRole('button', { name: 'Bring an instance back…' }));
+  await screen.findByLabelText('As it was');
+  let refuse: () => void = () => undefined;
+  const answer = new Promise<never>((_resolve, reject) => {
+    refuse = () => reject(new CommandRefused({ error: { code: 'backup_failed', message: 'the share is gone', details: {} }, machine: null, request_id: '1' }));
+  });
+  const call = platform.call.bind(platform);
+  vi.spyOn(platform, 'call').mockImplementation((name, args) => (JSON.stringify(args).includes('"restore"') ? answer : call(name, args)));
+  await user.click(screen.getByRole('button', { name: 'Bring it back' }));
+  expect(screen.getByRole('progressbar', { name: /^The backups are being opened/ })).toBeVisible();
+  refuse();
+  await screen.findByText(/The share is gone/);
+  expect(screen.queryByRole('progressbar', { name: /^The backups are being opened/ })).toBeNull();
+});

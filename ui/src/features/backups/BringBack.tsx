@@ -12,6 +12,7 @@ import { CommandRefused } from '../../platform';
 import { Button } from '../../primitives/Button';
 import { Choice, Field } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
+import { Progress } from '../../primitives/Progress';
 import { useSession } from '../../session';
 import { Refusal } from './Refusal';
 import type { Standing } from './useBackups';
@@ -49,6 +50,7 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
   const [isKeyShown, setKeyShown] = useState(false);
   const [looked, setLooked] = useState<{ place: BackupPlace; found: readonly FoundBackup[] } | undefined>(undefined);
   const [isAsked, setAsked] = useState(false);
+  const [isOrdered, setOrdered] = useState(false);
   const [problem, setProblem] = useState<ApiError | undefined>(undefined);
   const [server, setServer] = useState<string | undefined>(undefined);
   const [moment, setMoment] = useState<string | undefined>(undefined);
@@ -152,7 +154,9 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
       submit={{ label: words.t('backups.restore.yes'), icon: 'rewind', why }}
       onClose={onDone}
       onSubmit={() => {
-        if (why === undefined) void restore();
+        if (why !== undefined) return;
+        setOrdered(true);
+        void restore().finally(() => setOrdered(false));
       }}
     >
       <Choice
@@ -245,6 +249,7 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
           {comesAs === 'new' && <Field label={words.t('backups.restore.name')} value={name} onValue={setTyped} />}
         </>
       )}
+      {isOrdered && <Progress text={words.t('backups.restore.opening')} percent={null} />}
       {!isMistyped && <Refusal error={problem ?? standing.refusal} />}
     </FormDialog>
   );

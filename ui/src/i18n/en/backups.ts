@@ -63,6 +63,7 @@ export const backups = {
   'backups.restore.again': 'Try again',
   'backups.untidy': 'Old backups cannot be removed.',
   'backups.restore': 'Bring an instance back…',
+  'backups.restore.opening': 'The backups are being opened. That can take a moment.',
   'backups.restore.begun': 'It is being read, and appears among the machine’s instances when it is whole.',
   'backups.restore.title': 'Bring an instance back',
   'backups.restore.line': 'It starts on {{machine}}, with its disk beside that machine’s own files.',

@@ -66,6 +66,7 @@ export const backups: InWords<typeof english> = {
   'backups.restore.again': '重试',
   'backups.untidy': '旧备份无法删除。',
   'backups.restore': '恢复实例…',
+  'backups.restore.opening': '正在打开备份，可能需要稍等片刻。',
   'backups.restore.begun': '正在读取，完整后会出现在这台机器的实例中。',
   'backups.restore.title': '恢复实例',
   'backups.restore.line': '它将在 {{machine}} 上启动，磁盘放在那台机器自己的文件旁边。',
