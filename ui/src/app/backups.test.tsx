@@ -212,3 +212,21 @@ it('shows that it is at work from “Bring it back” until the machine has answ
   await screen.findByText(/The share is gone/);
   expect(screen.queryByRole('progressbar', { name: /^The backups are being opened/ })).toBeNull();
 });
+
+it.each([
+  ['linked with it', 3, 'same', /^Only if atlas is off\. .* it gives way to this one/],
+  ['not linked with it', 5, 'new', /another address\. If atlas is gone for good, choose “Itself”\. .* the instance runs twice/],
+])('says how the instance of a lost machine comes back on one that is %s, and what follows if the lost one returns', async (_how, on, as, said) => {
+  const scene = SCENES['copied']?.() ?? { version: 1, machines: [], instances: [] };
+  const instances = scene.instances.map((placed) =>
+    placed.instance.spec.name === 'files' ? { ...placed, instance: { ...placed.instance, id: idOf(901) } } : placed,
+  );
+  const { user, session: opened } = openScene('copied', { picture: { ...scene, instances } });
+  session = opened;
+  await waitFor(() => expect(session.pool.getState().read).toBe(true));
+  act(() => session.view.getState().openDialog({ kind: 'backups', machine: idOf(on), lost: idOf(901) }));
+  await user.type(await screen.findByLabelText('Folder'), '/mnt/nas{Enter}');
+  const choice = await screen.findByLabelText('Comes back as');
+  expect(choice).toHaveValue(as);
+  expect(choice).toHaveAccessibleDescription(said);
+});

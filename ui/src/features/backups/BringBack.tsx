@@ -105,17 +105,23 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
   const isAll = server === ALL;
   const chosen = isAll ? undefined : (servers.find(({ id }) => id === server) ?? servers.find(({ backups }) => backups[0] === newestOfLost) ?? servers[0]);
   const backup = chosen?.backups.find((one) => one.backup === moment) ?? chosen?.backups[0];
-  // Nothing takes the place of another instance unasked, nor of one whose machine would not give way.
-  const as = chosenAs ?? (backup && backup.instance === lost && machine.host?.links ? 'same' : 'new');
   const there = backup && findInstance(pool, backup.instance);
   const name = typed ?? (chosen ? `${chosen.name.slice(0, NAME_KEPT)}-restored` : '');
   const other = there?.machine.id === machine.id ? undefined : there?.machine;
+  const givesWay = holders.some((holder) => holder.machine === (other?.host?.id ?? backup?.machine));
+  // Nothing takes the place of another instance unasked, nor of one whose machine would not give way.
+  const as = chosenAs ?? (backup && backup.instance === lost && givesWay ? 'same' : 'new');
   // A machine that does not answer shows what it had, and may be lost with it.
   const runsElsewhere = other?.link.state === 'connected';
   const comesAs = runsElsewhere ? 'new' : as;
+  const onReturn = words.t(givesWay ? 'backups.restore.return.linked' : 'backups.restore.return.apart');
+  const asNew = other
+    ? words.row(words.t('backups.restore.new.hint'), words.t('backups.restore.new.silent', { machine: machineNamer(words).within(other) }), onReturn)
+    : words.t('backups.restore.new.hint');
   const asItself = other
     ? words.row(
         words.t('backups.restore.same.silent', { machine: machineNamer(words).within(other) }),
+        onReturn,
         words.t('backups.restore.elsewhere', { machine: machineNamer(words).within(machine) }),
       )
     : there
@@ -242,7 +248,7 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
                 { value: 'new', label: words.t('backups.restore.new') },
                 { value: 'same', label: words.t('backups.restore.same') },
               ]}
-              {...(as === 'same' && { hint: asItself })}
+              hint={as === 'same' ? asItself : asNew}
               onValue={(value) => setAs(value === 'same' ? 'same' : 'new')}
             />
           )}
