@@ -3,7 +3,7 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 
 import { startWords } from '../i18n';
 import { CommandRefused } from '../platform';
-import { idOf, SCENES } from '../platform/testing/scenes';
+import { idOf, SCENES, storageOf } from '../platform/testing/scenes';
 import type { Session } from '../session';
 import { openScene } from '../testing/openScene';
 
@@ -229,4 +229,23 @@ it.each([
   const choice = await screen.findByLabelText('Comes back as');
   expect(choice).toHaveValue(as);
   expect(choice).toHaveAccessibleDescription(said);
+});
+
+it.each(['Change…', 'Bring an instance back…'])('offers as the folder those storages that answer and are not on the machine’s own disk: %s', async (way) => {
+  const scene = SCENES['storages']?.() ?? { version: 1, machines: [], instances: [] };
+  const own = { ...storageOf('own', '/srv/own'), total_mib: 100_000, available_mib: 50_000 };
+  const storages = [own, storageOf('nas', '/mnt/share'), storageOf('gone', '/mnt/gone', 'it has not answered for 41 s')];
+  const machines = scene.machines.map((machine) => ({
+    ...machine,
+    usage: machine.usage && { ...machine.usage, storages, disk_total_mib: own.total_mib, disk_available_mib: own.available_mib },
+  }));
+  const { user, session: opened } = openScene('storages', { picture: { ...scene, machines } });
+  session = opened;
+  await waitFor(() => expect(session.pool.getState().read).toBe(true));
+  act(() => session.view.getState().openDialog({ kind: 'backups', machine: idOf(1) }));
+  await user.click(await screen.findByRole('button', { name: way }));
+  if (way !== 'Change…') await user.selectOptions(await screen.findByRole('combobox', { name: 'Backups' }), 'In a folder, of any machine');
+  await user.click(await screen.findByRole('button', { name: 'Use the storage nas' }));
+  expect(screen.getByLabelText('Folder')).toHaveValue('/mnt/share');
+  expect(screen.getAllByRole('button', { name: /^Use the storage/ })).toHaveLength(1);
 });

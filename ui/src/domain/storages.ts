@@ -37,3 +37,8 @@ export function isOnOwnDisk({ state, total_mib: total, available_mib: available 
   if (state !== 'ready' || usage?.disk_available_mib === undefined) return false;
   return total > 0 && total === usage.disk_total_mib && Math.abs(available - usage.disk_available_mib) <= SAME_MIB;
 }
+
+/** The storages that can be offered for backups: those that answer, and do not break with the machine's own disk. */
+export function storagesForBackups(machine: Pick<PoolMachine, 'usage'>): readonly Storage[] {
+  return storagesOf(machine).filter((storage) => storage.state === 'ready' && !isOnOwnDisk(storage, machine.usage));
+}

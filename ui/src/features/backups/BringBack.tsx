@@ -14,6 +14,7 @@ import { Choice, Field } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
 import { Progress } from '../../primitives/Progress';
 import { useSession } from '../../session';
+import { FolderField } from './FolderField';
 import { Refusal } from './Refusal';
 import type { Standing } from './useBackups';
 
@@ -184,9 +185,7 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
       />
       {from !== OWN && (
         <>
-          {from === FOLDER && (
-            <Field label={words.t('backups.folder')} placeholder="/mnt/backups" value={folder} onValue={setFolder} onKeyDown={lookOnEnter} />
-          )}
+          {from === FOLDER && <FolderField machine={machine} value={folder} onValue={setFolder} onKeyDown={lookOnEnter} />}
           <Field
             type={isKeyShown ? 'text' : 'password'}
             label={words.t('backups.key.typed')}

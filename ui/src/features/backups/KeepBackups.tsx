@@ -3,14 +3,14 @@ import { useState } from 'react';
 import type { KeepBackups as Kept, PoolMachine } from '../../api/generated/contract';
 import { BACKUP_HOURS, BACKUP_HOURS_USUAL, KEPT, keptFor, linkedMachines, type AskedBackups, type KeptFor } from '../../domain/backups';
 import { hostNamer } from '../../domain/hosts';
-import { storagesOf } from '../../domain/storages';
 import { useWords, type Words } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
-import { Check, Choice, Field } from '../../primitives/Field';
+import { Check, Choice } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
 import { Actions } from '../../primitives/Panel';
 import { Progress } from '../../primitives/Progress';
 import { useSession } from '../../session';
+import { FolderField } from './FolderField';
 import { Refusal } from './Refusal';
 import type { Standing } from './useBackups';
 import { WhichServers } from './WhichServers';
@@ -36,7 +36,6 @@ export function KeepBackups({ title, machine, standing, kept, asked, onAsk, onDo
   const pool = useSession().pool((state) => state.pool);
   const nameOf = hostNamer(pool, words);
   const before = kept ?? asked;
-  const folders = storagesOf(machine).map(({ path }) => path);
   const [folder, setFolder] = useState(before?.folder ?? '');
   const [holder, setHolder] = useState(before?.machine ?? '');
   const others = linkedMachines(machine, kept?.machine);
@@ -87,16 +86,7 @@ export function KeepBackups({ title, machine, standing, kept, asked, onAsk, onDo
           onValue={setHolder}
         />
       )}
-      {holder === '' && (
-        <Field
-          label={words.t('backups.folder')}
-          hint={words.t('backups.folder.hint')}
-          placeholder={folders[0] ?? '/mnt/backups'}
-          value={folder}
-          offered={folders}
-          onValue={setFolder}
-        />
-      )}
+      {holder === '' && <FolderField machine={machine} hint={words.t('backups.folder.hint')} value={folder} onValue={setFolder} />}
       <Choice
         label={words.t('backups.often')}
         value={String(hours)}
