@@ -138,3 +138,22 @@ it('puts the address that everybody can open first, ready to copy', async () => 
   const own = within(panel).getByRole('group', { name: 'Address' });
   expect((address?.compareDocumentPosition(own) ?? 0) & Node.DOCUMENT_POSITION_FOLLOWING).toBeTruthy();
 });
+
+it.each(['restart', 'sleep', 'off'] as const)('leads from the question before a machine is switched to a plan that empties it: %s', async (action) => {
+  const { platform, user } = open('copied');
+  await waitFor(() => expect(session.pool.getState().read).toBe(true));
+  act(() => session.view.getState().openDialog({ kind: 'power', machine: idOf(3), action }));
+  await user.click(await screen.findByRole('button', { name: 'Move its instances away first…' }));
+  expect(screen.queryByRole('dialog')).toBeNull();
+  expect(platform.asked).toContainEqual({ name: 'plan_make', args: { ask: { ask: 'drain', machine: idOf(3) } } });
+  expect(platform.asked.map(({ name }) => name)).not.toContain('machine_switch');
+});
+
+it('offers no moves before a machine is switched where no linked one takes instances', async () => {
+  const scene = SCENES['copied']?.() ?? { version: 1, machines: [], instances: [] };
+  open('copied', { picture: { ...scene, machines: scene.machines.map((machine) => ({ ...machine, draining: machine.id === idOf(1) })) } });
+  await waitFor(() => expect(session.pool.getState().read).toBe(true));
+  act(() => session.view.getState().openDialog({ kind: 'power', machine: idOf(3), action: 'restart' }));
+  await screen.findByText('Running there');
+  expect(screen.queryByRole('button', { name: 'Move its instances away first…' })).toBeNull();
+});

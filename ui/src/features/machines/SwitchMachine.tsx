@@ -2,11 +2,13 @@ import { useState } from 'react';
 
 import type { PowerAction } from '../../api/generated/contract';
 import { refusalText } from '../../domain/errors';
+import { waysFrom } from '../../domain/moves';
 import { NO_INSTANCES } from '../../domain/pool';
 import { useWords } from '../../i18n/useWords';
 import { CommandRefused } from '../../platform';
+import { Button } from '../../primitives/Button';
 import { FormDialog } from '../../primitives/FormDialog';
-import { Notice } from '../../primitives/Panel';
+import { Actions, Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 
 /** The question before a machine is switched, with what runs there. */
@@ -15,6 +17,7 @@ export function SwitchMachine({ id, action }: { id: string; action: PowerAction 
   const words = useWords();
   const machine = session.pool((state) => state.pool.machines.get(id));
   const instances = session.pool((state) => state.pool.instances.get(id) ?? NO_INSTANCES);
+  const hasTaker = session.pool((state) => machine !== undefined && waysFrom(state.pool, machine).some(({ draining }) => !draining));
   const [isBusy, setBusy] = useState(false);
   const [problem, setProblem] = useState<string | undefined>(undefined);
   const close = () => session.view.getState().openDialog(undefined);
@@ -34,6 +37,10 @@ export function SwitchMachine({ id, action }: { id: string; action: PowerAction 
       setBusy(false);
     }
   };
+  const planToEmpty = () => {
+    close();
+    void session.plans.make({ ask: 'drain', machine: id });
+  };
   return (
     <FormDialog
       title={words.t(`power.${action}.title`, values)}
@@ -52,6 +59,13 @@ export function SwitchMachine({ id, action }: { id: string; action: PowerAction 
           {': '}
           {running.map(({ spec }) => spec.name).join(', ')}
         </p>
+      )}
+      {running.length > 0 && hasTaker && !isBusy && (
+        <Actions>
+          <Button icon="arrow" onClick={planToEmpty}>
+            {words.t('power.empty_first')}
+          </Button>
+        </Actions>
       )}
       {action !== 'restart' && (machine.host?.wakes_on ?? []).length === 0 && <Notice tone="warn">{words.t('power.no_wake')}</Notice>}
       {problem !== undefined && (

@@ -93,6 +93,7 @@ export const health = {
   'power.sleep.line': 'Running instances stand still until it is woken.',
   'power.off.line': 'Running instances are shut down first. They start again when it is switched on.',
   'power.running': 'Running there',
+  'power.empty_first': 'Move its instances away first…',
   'power.no_wake': 'It cannot be woken from here. Someone has to press its button.',
   'power.off.asked': '{{machine}} is shutting down.',
   'power.sleep.asked': '{{machine}} is going to sleep.',

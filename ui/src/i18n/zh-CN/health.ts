@@ -93,6 +93,7 @@ export const health: InWords<typeof english> = {
   'power.sleep.line': '正在运行的实例会暂停，直到机器被唤醒。',
   'power.off.line': '正在运行的实例会先关机，机器开机后再次启动。',
   'power.running': '正在那里运行',
+  'power.empty_first': '先迁走它的实例…',
   'power.no_wake': '无法从这里唤醒它，需要有人按下电源键。',
   'power.off.asked': '{{machine}} 正在关机。',
   'power.sleep.asked': '{{machine}} 正在进入睡眠。',
