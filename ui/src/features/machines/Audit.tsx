@@ -1,6 +1,7 @@
 import { useEffect, useState } from 'react';
 
 import type { AuditEntry } from '../../api/generated/contract';
+import { auditText } from '../../domain/audit';
 import { formatMoment } from '../../domain/format';
 import { nameOfMachine } from '../../domain/naming';
 import { useWords } from '../../i18n/useWords';
@@ -47,7 +48,7 @@ export function Audit({ machine }: { machine: string }) {
             <time dateTime={entry.at}>{formatMoment(new Date(entry.at), now, words.locale)}</time>
             <b>{entry.login}</b>
             <span>
-              {words.t(`audit.${entry.action}`, { subject: entry.subject ?? '' })}
+              {words.say(auditText(entry, words.t('activity.something.within')))}
               {!entry.accepted && ` · ${words.t('audit.refused')}`}
             </span>
           </li>

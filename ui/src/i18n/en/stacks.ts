@@ -97,7 +97,9 @@ export const stacks = {
   'plan.fate.awaited_other': '{{count}} members that keep data are missing meanwhile',
   'plan.fate.awaited.line': 'They come back with {{machine}}. Only once that is out of the pool are they made anew, with empty disks.',
   'audit.stack_set': 'made or changed a stack',
+  'audit.stack_set.named': 'made or changed the stack {{subject}}',
   'audit.stack_end': 'ended a stack',
+  'audit.stack_end.named': 'ended the stack {{subject}}',
 
   'error.no_network.stack': 'Instances have no addresses of their own there, so the members of a stack could not reach each other.',
   'error.no_network.stack.remedy': 'Install the package millpond-agent on that machine, or choose one that has it.',

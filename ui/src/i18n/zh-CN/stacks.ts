@@ -100,7 +100,9 @@ export const stacks: InWords<typeof english> = {
   'plan.fate.awaited_other': '{{count}} 个保存数据的成员会暂时缺席',
   'plan.fate.awaited.line': '它们会随 {{machine}} 一起恢复。只有那台机器移出资源池后，才会以空磁盘重新创建。',
   'audit.stack_set': '创建或更改了一个应用栈',
+  'audit.stack_set.named': '创建或更改了应用栈 {{subject}}',
   'audit.stack_end': '结束了一个应用栈',
+  'audit.stack_end.named': '结束了应用栈 {{subject}}',
 
   'error.no_network.stack': '实例在那里没有独立地址，应用栈的成员无法互相访问。',
   'error.no_network.stack.remedy': '请在那台机器上安装 millpond-agent 软件包，或选择已安装它的机器。',
