@@ -130,7 +130,7 @@ pub struct AuditEntry {
     pub login: String,
     /// What.
     pub action: AuditAction,
-    /// Of what: an instance's name, or that of an image or storage.
+    /// Of what: the name of an instance, service, stack, token, image or storage.
     pub subject: Option<String>,
     /// Whether it was done, or at least taken on.
     pub accepted: bool,

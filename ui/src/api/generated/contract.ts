@@ -234,7 +234,7 @@ login: string,
  */
 action: AuditAction, 
 /**
- * Of what: an instance's name, or that of an image or storage.
+ * Of what: the name of an instance, service, stack, token, image or storage.
  */
 subject: string | null, 
 /**
