@@ -1,5 +1,6 @@
 //! The beat by which the pool knows that this machine is there, and the leases that rest on it.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -164,9 +165,11 @@ impl Failover {
         let beat = Write::Put(&beat_key, says.to_owned());
         let sent = clock::now().ok_or(StoreError::NoClock)?;
         let (is_heard, contents) = if let Some(epoch) = memory.epoch.map(|epoch| epoch.to_string()) {
-            gateway
-                .exchange(&[Condition::Is(&epoch_key, &epoch)], &[beat])
-                .await?
+            let (conditions, writes) = ([Condition::Is(&epoch_key, &epoch)], [beat]);
+            tokio::select! {
+                answer = gateway.exchange(&conditions, &writes) => answer?,
+                never = glimpse_meanwhile(gateway, &mut memory.sight) => match never {},
+            }
         } else {
             let first = Write::Put(&epoch_key, "1".to_owned());
             let joined = gateway
@@ -188,4 +191,16 @@ impl Failover {
             read_at,
         }))
     }
+}
+
+/// Looks at the others' beats where the store is slow to answer. If its leader is lost, that machine's last beat would else be seen only after the election, and
+/// its instances would start seconds later.
+async fn glimpse_meanwhile(gateway: &Gateway, sight: &mut Sight) -> Infallible {
+    tokio::time::sleep(SOON).await;
+    if let Ok(contents) = gateway.glimpse().await
+        && let Some(now) = clock::now()
+    {
+        sight.glimpse(&Seen::of(&contents), now);
+    }
+    std::future::pending().await
 }

@@ -84,6 +84,19 @@ impl Sight {
         }
     }
 
+    /// Takes note of newer beats in what may be an old state of the store. A beat was sent before it is seen anywhere, so its wait may begin with that.
+    pub fn glimpse(&mut self, seen: &Seen, now: Duration) {
+        for (machine, last) in &mut self.beats {
+            if let Some(revision) = seen.beats.get(machine).filter(|seen| **seen > last.revision) {
+                *last = Beat {
+                    revision: *revision,
+                    at: now,
+                    has_followed: true,
+                };
+            }
+        }
+    }
+
     /// How long ago a machine's last beat was seen.
     fn age(&self, machine: Uuid, now: Duration) -> Duration {
         let last = self.beats.get(&machine);

@@ -91,6 +91,8 @@ enum Event {
     Look(usize),
     Arrive(usize, Change, Duration),
     Answer(usize, bool, Seen, Duration),
+    /// What the store held some time ago.
+    Glimpse(usize, Seen),
     Guard(usize),
 }
 
@@ -189,6 +191,14 @@ impl World {
                 );
                 self.send(now, index, change, sent);
                 self.at(now + 2_000, Event::Look(index));
+                if self.random.random_bool(0.3) {
+                    let later = now + self.random.random_range(1..6_000);
+                    self.at(later, Event::Glimpse(index, self.store.clone()));
+                }
+            }
+            Event::Glimpse(index, seen) => {
+                let machine = &mut self.machines[index];
+                machine.sight.glimpse(&seen, machine.clock(now));
             }
             Event::Arrive(index, change, sent) => {
                 let is_done = self.change(index, &change);
@@ -506,4 +516,17 @@ fn an_election_in_the_store_delays_no_failover_and_an_outage_has_the_wait_begin_
         })
     };
     assert_eq!([4, 10, 30].map(given_at), [Some(24), Some(24), Some(52)]);
+}
+
+#[test]
+fn the_wait_begins_when_a_last_beat_is_glimpsed_during_an_election_and_an_old_one_changes_nothing() {
+    let store = |beat: i64| seen(&[(1, beat)], &[(1, 1)]);
+    let age_after = |glimpsed: i64| {
+        let mut sight = Sight::default();
+        sight.take(&store(5), second(0));
+        sight.glimpse(&store(glimpsed), second(2));
+        sight.take(&store(6), second(7));
+        sight.age(id(0), second(10))
+    };
+    assert_eq!([6, 5, 4].map(age_after), [8, 3, 3].map(second));
 }

@@ -136,6 +136,17 @@ impl Gateway {
         Ok((answer.succeeded, entries.collect()))
     }
 
+    /// What one of its machines has of it, which may be old. That needs no leader. Source: etcd.io, "etcd API", `serializable`.
+    ///
+    /// # Errors
+    /// Nobody answers in time.
+    pub async fn glimpse(&self) -> Result<Contents, StoreError> {
+        let asked = json!({"key": ALL, "range_end": ALL, "serializable": true});
+        let answer = self.call("/v3/kv/range", Some(&asked.to_string())).await?;
+        let range: Range = serde_json::from_slice(&answer)?;
+        Ok(range.kvs.into_iter().filter_map(Pair::read).collect())
+    }
+
     /// The machines that etcd itself knows.
     ///
     /// # Errors
