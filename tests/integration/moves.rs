@@ -45,6 +45,24 @@ fn is_copied(seen: &Instance) -> bool {
     seen.copy.as_ref().is_some_and(|copy| copy.taken_at.is_some())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_a_move_nor_a_copy_goes_to_the_instances_own_machine_and_no_link_is_blamed() {
+    let atlas = Scene::new();
+    let (server, machine) = (atlas.create("web-1", None).await, atlas.facts().await.id);
+    let keep = KeepCopy {
+        machine,
+        every_minutes: 60,
+        failover: false,
+    };
+    let kept = atlas.client.keep_copy(&atlas.context, server, &keep).await;
+    let order = MoveInstance { machine };
+    let moved = atlas.client.move_instance(&atlas.context, server, &order).await;
+    for answer in [kept, moved] {
+        let said = answer.expect_err("it is refused").to_api().message;
+        assert!(said.contains("the machine which has the instance"), "{said}");
+    }
+}
+
 /// Has a second copy kept on the other machine, and waits until there is one.
 async fn keep_copy(from: &Scene, to: &Scene, server: Uuid) {
     let keep = KeepCopy {

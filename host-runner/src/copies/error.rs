@@ -17,6 +17,9 @@ pub enum CopyError {
         /// What people call it.
         machine: String,
     },
+    /// The other machine is this one.
+    #[error("that is the machine which has the instance; name another one")]
+    SameMachine,
     /// It is to be linked, and there is no way to it yet.
     #[error("{machine} is not found yet")]
     NotFound {
@@ -151,7 +154,8 @@ impl CopyError {
             Self::Silent(error) => {
                 ApiError::new(ErrorCode::Unreachable, format!("{message}: {}", error.to_api()))
             }
-            Self::IsHere { .. }
+            Self::SameMachine
+            | Self::IsHere { .. }
             | Self::StillThere
             | Self::NotSealed { .. }
             | Self::NotGiven

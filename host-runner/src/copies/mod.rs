@@ -174,6 +174,14 @@ impl Copies {
         })
     }
 
+    /// Refuses a machine that no instance of this one can be sent to.
+    fn may_send_to(&self, machine: Uuid) -> Result<(), CopyError> {
+        if machine == self.machine() {
+            return Err(CopyError::SameMachine);
+        }
+        self.client(machine).map(drop)
+    }
+
     /// Whether another machine that is linked with this one tells of the instance.
     pub fn is_elsewhere(&self, id: Uuid) -> bool {
         self.links.moves_of(id).is_some()
@@ -205,7 +213,7 @@ impl Copies {
                 given: keep.every_minutes,
             });
         }
-        self.client(keep.machine)?;
+        self.may_send_to(keep.machine)?;
         self.failed().remove(&id);
         let mut left = None;
         let kept = self.instances.intend(id, |held, _| {

@@ -36,7 +36,7 @@ impl Copies {
     /// # Errors
     /// There is no such instance, it has no disk, or the machine is not linked with this one.
     pub async fn begin_move(&self, id: Uuid, order: MoveInstance) -> Result<Instance, CopyError> {
-        self.client(order.machine)?;
+        self.may_send_to(order.machine)?;
         let begun = self.instances.intend(id, |held, _| {
             if held.moves_to().is_some_and(|moving| moving.to == order.machine) {
                 // Somebody has not heard the answer.
