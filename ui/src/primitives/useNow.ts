@@ -1,13 +1,15 @@
-import { useEffect, useState } from 'react';
+import { useLayoutEffect, useState } from 'react';
 
 /** The time, read anew every `everyMs` while `running` and while the window is seen. */
 export function useNow(everyMs: number, running = true): number {
   const [now, setNow] = useState(() => Date.now());
-  useEffect(() => {
+  // Before anything is drawn: the time at which it last ran may be long ago.
+  useLayoutEffect(() => {
     if (!running) return;
     const read = () => {
       if (!document.hidden) setNow(Date.now());
     };
+    read();
     const timer = setInterval(read, everyMs);
     document.addEventListener('visibilitychange', read);
     return () => {
