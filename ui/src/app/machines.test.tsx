@@ -39,7 +39,7 @@ it('asks before it forgets a machine, and says what becomes of its servers', asy
   expect(isRemoved()).toBe(false);
   await user.click(within(await ask()).getByRole('button', { name: 'Remove it' }));
   await waitFor(() => expect(isRemoved()).toBe(true));
-  expect(await screen.findByText('atlas was removed from this pool. Nothing on it has changed.')).toBeVisible();
+  expect(await screen.findByText('atlas was removed from this pool. Nothing on it was deleted.')).toBeVisible();
 });
 
 it('says what a machine lacks that could not be linked, with the command that brings it', async () => {
