@@ -27,7 +27,7 @@ export const activity = {
   'activity.service_scaled': '{{instance}} is to have another number of members',
   'activity.instance_recovered': '{{instance}} started again on {{machine}}, as its own machine did not answer',
   'activity.snapshot_taken': 'A snapshot of {{instance}} was taken',
-  'activity.instance_moved': '{{instance}} moved to {{machine}}',
+  'activity.instance_moved': '{{instance}} is on {{machine}} now',
   'activity.command_refused': 'Something could not be done',
   'activity.refused.connect': 'Could not connect to {{machine}}',
   'activity.refused.start': 'Could not start {{instance}}',

@@ -30,7 +30,7 @@ export const activity: InWords<typeof english> = {
   'activity.service_scaled': '{{instance}} 的成员数量有了变化',
   'activity.instance_recovered': '{{instance}} 已在 {{machine}} 上重新启动，因为原来的机器没有应答',
   'activity.snapshot_taken': '{{instance}} 已保存快照',
-  'activity.instance_moved': '{{instance}} 已迁移到 {{machine}}',
+  'activity.instance_moved': '{{instance}} 现在位于 {{machine}}',
   'activity.command_refused': '有一项操作未能完成',
   'activity.refused.connect': '无法连接 {{machine}}',
   'activity.refused.start': '无法启动 {{instance}}',
