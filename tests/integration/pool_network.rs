@@ -7,6 +7,7 @@ use api::{
     CapabilityName, CapabilityState, CreateInstance, DiskSpec, ErrorCode, Instance, InstanceSpec, LanNetwork,
     Mib, NetworkMode, NetworkSpec, Progress, RunState, StopInstance, TakeSnapshot,
 };
+use futures::future::join_all;
 use support::{Place, Process, run, wait_until_async};
 use uuid::Uuid;
 
@@ -354,5 +355,23 @@ async fn the_port_of_an_instance_that_is_gone_is_the_next_ones_at_once() {
         scene.client.delete(&scene.context, id).await.expect("it goes");
         let gone = wait_until_async("it is gone", SOON, async || seen().await.is_none().then_some(()));
         gone.await.expect("it is");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn instances_that_start_together_each_have_an_open_port_of_their_own() {
+    let scene = Scene::new();
+    let names = ["ada", "bob", "cy", "di"];
+    let ids = join_all(names.map(|name| scene.create_for(name, None, true))).await;
+    let mut ports = Vec::new();
+    for id in &ids {
+        ports.push(scene.until_ready(*id).await.ports[0].host);
+    }
+    assert_eq!(ports.iter().filter(|port| **port == 80).count(), 1, "{ports:?}");
+    for (name, port) in names.into_iter().zip(ports) {
+        let address = format!("{}:{port}", scene.machine.address());
+        let own = async || scene.page(&address).contains(&format!(">{name}<")).then_some(());
+        let served = wait_until_async("its own page is there", SOON, own).await;
+        served.unwrap_or_else(|_| panic!("{name} at {port}: {}", scene.page(&address)));
     }
 }

@@ -18,7 +18,7 @@ mod which;
 pub use choice::{Engines, FailedEngine, Obstacle};
 pub use description::{Description, ENGINES, Finding, Overheads, describe};
 pub use error::EngineError;
-pub use ports::{candidates, choose_ports};
+pub use ports::{OthersPorts, candidates, choose_ports};
 pub use process::{cap_log, end_with_agent, has_open};
 pub use process_stat::ProcessStat;
 pub use user::{GuestUser, guest_user};

@@ -19,27 +19,40 @@ pub fn candidates() -> impl Iterator<Item = u16> {
     std::iter::repeat_with(|| rand::random_range(CHOSEN_FROM))
 }
 
+/// The ports of the machine's other instances.
+#[derive(Debug, Default)]
+pub struct OthersPorts {
+    /// Taken, whether or not anybody has bound them yet.
+    pub have: BTreeSet<u16>,
+    /// Free, and wanted again by those who had them.
+    pub had: BTreeSet<u16>,
+}
+
 /// Chooses a free port of the machine wherever none is asked for: the one that was published `before`, where it is free still, for one that is
-/// open to others the guest's own number, else the first of `candidates` that is free, and that is not in `reserved`: those are what other
-/// instances had, and want to have again.
+/// open to others the guest's own number, else the first of `candidates` that is free; of the last two none that `others` had.
 ///
 /// Another program can still take one before the engine does; the engine then says so, and the launch is tried again with others.
 pub fn choose_ports(
     wanted: &[PortRequest],
     before: &[PublishedPort],
-    reserved: &BTreeSet<u16>,
+    others: &OthersPorts,
     candidates: impl Iterator<Item = u16>,
 ) -> Result<Vec<PublishedPort>, EngineError> {
     // The listeners are kept until all ports are chosen, so that none is chosen twice.
     let mut held = Vec::with_capacity(wanted.len());
     let mut published = Vec::with_capacity(wanted.len());
-    let mut candidates = candidates.filter(|port| !reserved.contains(port)).take(TRIES);
+    let mut candidates = candidates.filter(|port| !others.had.contains(port)).take(TRIES);
     for request in wanted {
         let PortRequest { guest, open, .. } = *request;
         let asked = request.host.unwrap_or(0);
-        let bind = |port| TcpListener::bind((published_at(open), port));
+        let bind = |port| {
+            if others.have.contains(&port) {
+                return Err(io::ErrorKind::AddrInUse.into());
+            }
+            TcpListener::bind((published_at(open), port))
+        };
         // People know it by that number.
-        let usual = Some(guest).filter(|port| open && !reserved.contains(port));
+        let usual = Some(guest).filter(|port| open && !others.had.contains(port));
         let earlier = before
             .iter()
             .find(|port| port.guest == guest && port.open == open);
@@ -81,7 +94,7 @@ mod tests {
     use super::*;
 
     fn choose(wanted: &[PortRequest], before: &[PublishedPort]) -> Result<Vec<PublishedPort>, EngineError> {
-        choose_ports(wanted, before, &BTreeSet::new(), candidates())
+        choose_ports(wanted, before, &OthersPorts::default(), candidates())
     }
 
     #[test]
@@ -136,11 +149,45 @@ mod tests {
         )
         .unwrap();
         let [first, second] = [two[0].host, two[1].host];
-        let reserved = BTreeSet::from([first]);
+        let reserved = OthersPorts {
+            had: BTreeSet::from([first]),
+            ..OthersPorts::default()
+        };
         let chosen = choose_ports(&wanted, &[], &reserved, [first, second].into_iter()).unwrap();
         assert_eq!(chosen[0].host, second);
         let chosen = choose_ports(&wanted, &[], &reserved, [first].into_iter()).unwrap();
         assert_ne!(chosen[0].host, first);
+    }
+
+    #[test]
+    fn what_another_instance_has_is_taken_in_every_way_though_nobody_has_bound_it() {
+        let free = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).unwrap();
+        let guest = free.local_addr().unwrap().port();
+        drop(free);
+        let others = OthersPorts {
+            have: BTreeSet::from([guest]),
+            ..OthersPorts::default()
+        };
+        let before = [PublishedPort {
+            guest,
+            host: guest,
+            open: true,
+            pool: None,
+        }];
+        let ask = |host| {
+            choose_ports(
+                &[PortRequest {
+                    guest,
+                    host,
+                    open: true,
+                }],
+                &before,
+                &others,
+                [guest].into_iter(),
+            )
+        };
+        assert_ne!(ask(None).unwrap()[0].host, guest);
+        assert_eq!(ask(Some(guest)).unwrap_err().to_api().code, ErrorCode::PortTaken);
     }
 
     #[test]

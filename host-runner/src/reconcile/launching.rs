@@ -1,25 +1,22 @@
 //! The launch of an instance's guest: on which engine, with which ports, and what of that is written down before.
 
-use std::collections::BTreeSet;
-
 use api::{
     ApiError, DiskSpec, EngineChoice, EngineRequest, ErrorCode, FirstBootProgress, NetworkMode, NetworkSpec,
     Progress, PublishedPort,
 };
-use uuid::Uuid;
 
-use super::World;
 use super::snapshots::{self, on_disk};
+use super::{World, ports};
 use crate::apart::apart;
 use crate::disks::Disk;
 use crate::engines::cgroups::{Budget, GroupWatch, GuestGroup};
 use crate::engines::{
     CardPort, Engine, EngineError, FailedEngine, Guest, GuestDisk, LaunchOrder, Membership, NetworkCard,
-    candidates, choose_ports, describe,
+    describe,
 };
 use crate::first_boot::{self, FirstBootDisk};
 use crate::images::{BootFiles, KernelFiles};
-use crate::ledger::{Launch, Record};
+use crate::ledger::{Launch, LedgerError, Record};
 use crate::mac_address::MacAddress;
 use crate::network::{MTU, PoolAddress, lan_card, lan_mtu, port_of};
 use crate::own_kernel::{self, NoKernel};
@@ -44,6 +41,12 @@ enum NotMade {
     Engine(EngineError),
     /// Before an engine was told.
     Before(ApiError),
+}
+
+impl From<LedgerError> for NotMade {
+    fn from(error: LedgerError) -> Self {
+        Self::Before(error.to_api())
+    }
 }
 
 impl Launching<'_> {
@@ -173,20 +176,18 @@ impl Launching<'_> {
             tracing::warn!(change, "the virtual hardware is not as it was");
             choice.reason = format!("{}; {change}", choice.reason);
         }
-        let mut tries = 0;
+        let mut refused = Vec::new();
         loop {
-            tries += 1;
             world.network.release(record.id).await;
-            order.ports = ports(world, record, tries == 1).await?;
             order.group = self.group.renew(&world.limits, record.id, budget);
             // Forgotten first, written down second, made third: whatever the agent dies between, the next pass can tell.
             engine.prepare(record.id).map_err(NotMade::Engine)?;
             let settled = snapshots::settle(&world.files, record.id);
             settled.map_err(|error| NotMade::Engine(error.into()))?;
-            let written = write_down(world, record, &choice, &order, address).await;
-            if !written.map_err(NotMade::Before)? {
+            let Some(ports) = write_down(world, record, &choice, &order, address, &refused).await? else {
                 return Ok(None);
-            }
+            };
+            order.ports = ports;
             if address.is_some()
                 && let Err(error) = world.network.plug(record.id, choice.kind).await
             {
@@ -203,15 +204,18 @@ impl Launching<'_> {
                 world.network.release(record.id).await;
                 address = None;
                 order.networks = networks(record, None);
-                let written = write_down(world, record, &choice, &order, None).await;
-                if !written.map_err(NotMade::Before)? {
+                let Some(ports) = write_down(world, record, &choice, &order, None, &refused).await? else {
                     return Ok(None);
-                }
+                };
+                order.ports = ports;
             }
             match engine.launch(&order).await {
                 Ok(guest) => return Ok(Some(guest)),
-                Err(EngineError::PortTaken { port }) if tries < PORT_TRIES && may_differ(record, port) => {
+                Err(EngineError::PortTaken { port })
+                    if refused.len() < PORT_TRIES && ports::may_differ(record, port) =>
+                {
                     tracing::info!(port, "a chosen port was taken in between; choosing again");
+                    refused.push(port);
                 }
                 Err(error) => return Err(NotMade::Engine(error)),
             }
@@ -258,15 +262,16 @@ fn with_earlier(failed: &[FailedEngine], last: api::EngineKind, error: ApiError)
     ApiError { message, ..error }
 }
 
-/// Returns whether that power-on is still asked for. Who has stopped the instance meanwhile was told that it has stopped, and others may have
-/// been promised what it held.
+/// Writes the launch down, and returns its ports, without those that the engine has `refused`; `None` where that power-on is no longer asked for. Who has stopped the instance meanwhile was told that it has
+/// stopped, and others may have been promised what it held.
 async fn write_down(
     world: &World,
     record: &Record,
     choice: &EngineChoice,
     order: &LaunchOrder,
     address: Option<PoolAddress>,
-) -> Result<bool, ApiError> {
+    refused: &[u16],
+) -> Result<Option<Vec<PublishedPort>>, NotMade> {
     let run = record.intent.run;
     let had = record.launch.as_ref().and_then(|launch| launch.address);
     // One that comes while it runs has started long ago, and one that remembers has come as far as it had.
@@ -275,7 +280,7 @@ async fn write_down(
         run,
         boot_id: world.boot_id.clone(),
         engine: choice.clone(),
-        ports: order.ports.clone(),
+        ports: Vec::new(),
         // It keeps one that it has no use for now.
         address: address.map(|address| address.ipv4).or(had),
         ipv6: address.and_then(|address| address.ipv6),
@@ -293,29 +298,33 @@ async fn write_down(
         power_cut_after_ms: None,
         ended: false,
     };
-    let mut is_asked_for = false;
-    world
-        .registry
-        .change(record.id, |record| {
+    let mut chosen = None;
+    let write = |records: &Records| {
+        let is_asked_for = |record: &&Record| {
             let intent = &record.intent;
-            is_asked_for = intent.wanted_running && intent.run == run && !intent.deleting;
-            if !is_asked_for {
-                return;
-            }
-            let known = ports_known(world, record);
-            for port in launch.ports.iter_mut().filter(|port| port.open) {
-                let before = known.iter().find(|before| before.guest == port.guest);
-                port.pool = before.and_then(|before| before.pool);
-            }
-            record.launch = Some(launch);
-            if !order.hardware.is_null() {
-                let engine = describe(choice.kind).word.to_owned();
-                record.hardware.insert(engine, order.hardware.clone());
-            }
-        })
-        .await
-        .map_err(|error| error.to_api())?;
-    Ok(is_asked_for)
+            intent.wanted_running && intent.run == run && !intent.deleting
+        };
+        let Some(mut held) = records.get(&record.id).filter(is_asked_for).cloned() else {
+            return Ok(None);
+        };
+        let known = ports::known(&held, &world.left_ports);
+        let mut others = ports::of_others(&held, records, &world.boot_id);
+        others.have.extend(refused);
+        launch.ports = ports::choose(&mut held, &known, others).map_err(NotMade::Engine)?;
+        chosen = Some(launch.ports.clone());
+        for port in launch.ports.iter_mut().filter(|port| port.open) {
+            let before = known.iter().find(|before| before.guest == port.guest);
+            port.pool = before.and_then(|before| before.pool);
+        }
+        held.launch = Some(launch);
+        if !order.hardware.is_null() {
+            let engine = describe(choice.kind).word.to_owned();
+            held.hardware.insert(engine, order.hardware.clone());
+        }
+        Ok::<_, NotMade>(Some(held))
+    };
+    world.registry.transact(record.id, write).await?;
+    Ok(chosen)
 }
 
 /// What is known of its first boot: that it begins now, or how it has ended before. Who starts anew before it had ended may never say so.
@@ -375,57 +384,6 @@ async fn disks(world: &World, record: &Record) -> Result<Vec<GuestDisk>, ApiErro
     .await
 }
 
-/// Chooses the machine's ports for a guest; those at which people know it, where they are to be `as_known`.
-async fn ports(world: &World, record: &Record, as_known: bool) -> Result<Vec<PublishedPort>, NotMade> {
-    let others = |records: &Records| ports_of_others(record.id, records);
-    let mut reserved = world.registry.read(others).await;
-    let mut known = if as_known {
-        ports_known(world, record)
-    } else {
-        Vec::new()
-    };
-    let mut record = record.clone();
-    loop {
-        // Who was promised one may not have bound it yet.
-        for taken in record.intent.ports_given_up.iter().filter_map(|port| port.host) {
-            reserved.insert(taken);
-            known.retain(|port| port.host != taken);
-        }
-        let is_asked_for = |port| record.spec.ports.iter().any(|request| request.host == Some(port));
-        match choose_ports(&record.spec.ports, &known, &reserved, candidates()) {
-            Err(EngineError::PortTaken { port }) if record.intent.stands_in && is_asked_for(port) => {
-                tracing::warn!(
-                    port,
-                    "another program has the port; the instance gets another one"
-                );
-                let noted = world.registry.change(record.id, |held| held.give_up_port(port));
-                noted.await.map_err(|error| NotMade::Before(error.to_api()))?;
-                record.give_up_port(port);
-            }
-            chosen => return chosen.map_err(NotMade::Engine),
-        }
-    }
-}
-
-/// The ports at which people know an instance: its own, or at its first start those of the one whose place it takes.
-fn ports_known(world: &World, record: &Record) -> Vec<PublishedPort> {
-    match &record.launch {
-        Some(launch) => launch.ports.clone(),
-        None => world.left_ports.of(&record.spec.name),
-    }
-}
-
-/// The ports that it had last: people have them in their bookmarks.
-fn ports_before(record: &Record) -> &[PublishedPort] {
-    record.launch.as_ref().map_or(&[], |launch| &launch.ports)
-}
-
-/// What the other instances have, or had when they ran last.
-fn ports_of_others(id: Uuid, records: &Records) -> BTreeSet<u16> {
-    let others = records.values().filter(|other| other.id != id);
-    others.flat_map(ports_before).map(|port| port.host).collect()
-}
-
 /// Its address on the pool's network; `None` where the machine has none, or no address is left.
 async fn address(world: &World, record: &Record) -> Option<PoolAddress> {
     let facts = &world.starts.facts;
@@ -460,9 +418,4 @@ fn networks(record: &Record, address: Option<PoolAddress>) -> Vec<NetworkCard> {
         },
     };
     record.macs.iter().zip(&record.spec.networks).map(card).collect()
-}
-
-/// Whether the machine may choose another port in place of this one.
-fn may_differ(record: &Record, port: u16) -> bool {
-    record.intent.stands_in || record.spec.ports.iter().all(|request| request.host != Some(port))
 }

@@ -9,6 +9,7 @@ mod failure;
 mod launching;
 mod left_ports;
 mod owner;
+mod ports;
 mod resets;
 mod snapshots;
 mod stopping;

@@ -272,11 +272,11 @@ pub async fn accept(listener: UnixListener) -> io::Result<UnixStream> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
     use std::io::{Read as _, Write as _};
 
     use super::super::arp_announcement::answer_for_test;
     use super::*;
+    use crate::engines::{OthersPorts, candidates, choose_ports};
 
     /// A guest's request for an address, as Ethernet carries it, and behind its length.
     fn discover() -> Vec<u8> {
@@ -320,9 +320,7 @@ mod tests {
             host: None,
             open: false,
         }];
-        let ports =
-            crate::engines::choose_ports(&wanted, &[], &BTreeSet::new(), crate::engines::candidates())
-                .unwrap();
+        let ports = choose_ports(&wanted, &[], &OthersPorts::default(), candidates()).unwrap();
         let (mut guest, connection) = UnixStream::pair().unwrap();
         let process = join(
             Path::new(super::super::PASST),
@@ -375,9 +373,7 @@ mod tests {
             host: None,
             open: false,
         }];
-        let ports =
-            crate::engines::choose_ports(&wanted, &[], &BTreeSet::new(), crate::engines::candidates())
-                .unwrap();
+        let ports = choose_ports(&wanted, &[], &OthersPorts::default(), candidates()).unwrap();
         assert!(Network::adopt(folder.path()).is_none());
         announce(folder.path(), &ports).unwrap();
         let mut next = Network::adopt(folder.path()).unwrap();
@@ -423,9 +419,7 @@ mod tests {
             host: None,
             open: false,
         }];
-        let ports =
-            crate::engines::choose_ports(&wanted, &[], &BTreeSet::new(), crate::engines::candidates())
-                .unwrap();
+        let ports = choose_ports(&wanted, &[], &OthersPorts::default(), candidates()).unwrap();
         let (_monitor, connection) = UnixStream::pair().unwrap();
         let first = join(passt, folder.path(), connection, &ports, &group)
             .await
