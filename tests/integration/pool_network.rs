@@ -375,3 +375,20 @@ async fn instances_that_start_together_each_have_an_open_port_of_their_own() {
         served.unwrap_or_else(|_| panic!("{name} at {port}: {}", scene.page(&address)));
     }
 }
+
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_guest_without_a_serial_console_is_ready_once_its_port_answers() {
+        let scene = Scene::new();
+        let path = scene.agent.state_dir().join("images/manifests/tiny-linux.json");
+        let manifest = std::fs::read_to_string(&path).expect("a manifest");
+        let silent = manifest.replace("console=ttyS0", "8250.nr_uarts=0");
+        std::fs::write(&path, silent).expect("another one");
+        let ready = scene.until_ready(scene.create("box", None).await).await;
+        assert_eq!(ready.boot_ms, None, "no login was seen");
+        let page = scene.page(&format!("127.0.0.1:{}", ready.ports[0].host));
+        assert!(page.contains("<h1>box</h1>"), "{page}");
+    }
+}

@@ -6,6 +6,7 @@ mod apart;
 mod creation;
 mod decide;
 mod failure;
+mod knocking;
 mod launching;
 mod left_ports;
 mod owner;

@@ -15,7 +15,7 @@ use super::failure::{Cause, failure, with_remedy};
 use super::launching::Launching;
 use super::resets::ResetStreak;
 use super::snapshots::{self, DiskStep, Tidying, Undone};
-use super::{Consoles, Decision, GuestSeen, LastLaunch, Seen, Step, StopSoFar, World, decide};
+use super::{Consoles, Decision, GuestSeen, LastLaunch, Seen, Step, StopSoFar, World, decide, knocking};
 use crate::console::replay::Replay;
 use crate::console::{ConsoleHub, Sighting};
 use crate::description::Description;
@@ -436,6 +436,12 @@ impl Owner {
             .unwrap_or_default();
         let sighting = Sighting::or_ready(sighting, report.ready_at);
         let boot_ms = sighting.and_then(|sighting| self.boot_ms(sighting));
+        let serves = match &record.launch {
+            Some(launch) if seen.guest == GuestSeen::Alive(GuestStatus::Running) => {
+                knocking::answers(launch, ledger::now()).await
+            }
+            _ => false,
+        };
         let first_boot = self.hub.as_ref().and_then(|hub| hub.first_boot());
         let trouble = self.trouble(decision.state, record.status.failure.as_ref());
         let shown = |now: &mut Record| {
@@ -457,6 +463,9 @@ impl Owner {
             if let (Some(launch), Some(sighting)) = (&mut record.launch, sighting) {
                 launch.progress = launch.progress.max(sighting.progress);
                 launch.boot_ms = launch.boot_ms.or(boot_ms);
+            }
+            if let Some(launch) = record.launch.as_mut().filter(|_| serves) {
+                launch.progress = Progress::Ready;
             }
             if let Some(launch) = &mut record.launch
                 && launch.first_boot.is_some()

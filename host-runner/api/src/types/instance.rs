@@ -477,7 +477,7 @@ pub enum RunState {
     Unknown,
 }
 
-/// How far a running guest has come, as seen on its serial console or told by itself. A guest that prints and tells nothing stays at
+/// How far a running guest has come, as seen on its serial console or told by itself. A guest that prints, tells and serves nothing stays at
 /// `powered_on`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema, TS)]
 #[serde(rename_all = "snake_case")]
@@ -486,7 +486,7 @@ pub enum Progress {
     PoweredOn,
     /// The guest's firmware or kernel prints.
     Booting,
-    /// A login prompt is up, or the guest has said that it is ready.
+    /// A login prompt is up, or the guest has said that it is ready; or, after a minute without either, one of its ports answers.
     Ready,
     /// One that this version does not know.
     #[serde(other)]

@@ -4052,7 +4052,7 @@ errors: number, } | { "kind": "machine_silent",
 machine: string, } | { "kind": "unknown" };
 
 /**
- * How far a running guest has come, as seen on its serial console or told by itself. A guest that prints and tells nothing stays at
+ * How far a running guest has come, as seen on its serial console or told by itself. A guest that prints, tells and serves nothing stays at
  * `powered_on`.
  */
 export type Progress = "powered_on" | "booting" | "ready" | "unknown";
