@@ -1,4 +1,4 @@
-import type { HostUsage } from '../api/generated/contract';
+import type { HostUsage, PoolMachine } from '../api/generated/contract';
 
 /** A machine with less than this is almost full, however large its disk is. */
 const LITTLE_MIB = 10_240;
@@ -8,4 +8,9 @@ export function littleRoom(usage: HostUsage | null | undefined): number | undefi
   const available = usage?.disk_available_mib;
   if (!usage || available === undefined) return undefined;
   return available < Math.min(LITTLE_MIB, usage.disk_total_mib / 20) ? available : undefined;
+}
+
+/** What of the offered memory is neither promised nor free: the engines take it, those of the instances that run and that of the next one. */
+export function enginesMib({ host, usage }: PoolMachine): number {
+  return host && usage ? Math.max(0, host.memory_offered_mib - usage.memory_promised_mib - usage.memory_free_mib) : 0;
 }

@@ -7,6 +7,7 @@ import { orderedAway, standingText } from '../../domain/health';
 import { phaseOf } from '../../domain/lifecycle';
 import { namedWithNote, nameOfMachine, targetOf } from '../../domain/naming';
 import { NO_INSTANCES } from '../../domain/pool';
+import { enginesMib } from '../../domain/room';
 import { isOlder } from '../../domain/version';
 import { useWords } from '../../i18n/useWords';
 import { Badge } from '../../primitives/Badge';
@@ -259,9 +260,11 @@ function Trouble({ machine }: { machine: PoolMachine }) {
   );
 }
 
-function Gauges({ machine: { host, usage, link } }: { machine: PoolMachine }) {
+function Gauges({ machine }: { machine: PoolMachine }) {
   const words = useWords();
+  const { host, usage, link } = machine;
   if (!host || !usage) return null;
+  const engines = enginesMib(machine);
   const memory = formatPart(usage.memory_promised_mib, host.memory_offered_mib, words.locale);
   const disk = usage.disk_promised_mib + usage.disk_free_mib;
   const diskPart = formatPart(usage.disk_promised_mib, disk, words.locale);
@@ -283,7 +286,7 @@ function Gauges({ machine: { host, usage, link } }: { machine: PoolMachine }) {
           label={words.t('machine.memory')}
           value={words.t('map.quantity', memory)}
           share={usage.memory_promised_mib / Math.max(1, host.memory_offered_mib)}
-          note={words.t('machine.memory.more', { total: formatMib(host.memory_total_mib, words.locale) })}
+          note={words.t(engines > 0 ? 'machine.memory.engines' : 'machine.memory.more', { total: formatMib(host.memory_total_mib, words.locale), engines })}
         />
         <Gauge
           layout="block"

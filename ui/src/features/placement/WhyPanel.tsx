@@ -2,6 +2,7 @@ import type { PoolMachine, Preview, Term, TermName, Verdict } from '../../api/ge
 import { compare, shown, shownTerms } from '../../domain/explain';
 import { formatMib, formatPart, formatScore, formatShare, formatSigned } from '../../domain/format';
 import { machineNamer, titleOfTemplate } from '../../domain/naming';
+import { enginesMib } from '../../domain/room';
 import { refusalText, verdictText } from '../../domain/verdict';
 import { useWords, type Words } from '../../i18n/useWords';
 import { Icon } from '../../primitives/Icon';
@@ -216,7 +217,8 @@ function TermDetail({ term, machine, needed }: { term: Term; machine: PoolMachin
   switch (term.name) {
     case 'memory_left': {
       const { part, whole } = formatPart(memoryAfter(machine, needed), machine.host?.memory_offered_mib ?? 0, words.locale);
-      return words.t('why.term.memory_left.detail', { left: part, whole });
+      const engines = enginesMib(machine);
+      return words.t(engines > 0 ? 'why.term.memory_left.engines' : 'why.term.memory_left.detail', { left: part, whole, engines });
     }
     case 'evenness':
     case 'headroom':

@@ -12,6 +12,7 @@ export const machines = {
   'machine.up': 'up {{duration}}',
   'machine.memory': 'Memory',
   'machine.memory.more': '{{total}} in all; the rest is kept for the machine itself',
+  'machine.memory.engines': '{{total}} in all; the rest is kept for the machine itself. Of what is offered, another {{engines, mib}} is kept for the engines that run the instances',
   'machine.address': 'Connection',
   'machine.address.local': 'direct, no password',
   'machine.address.ssh': 'over SSH: {{target}}',

@@ -62,6 +62,7 @@ export const placement = {
   'why.term.cpu_left.detail': '{{share}} expected to be free',
   'why.term.memory_left': 'Memory left after',
   'why.term.memory_left.detail': '{{left}} of {{whole}}',
+  'why.term.memory_left.engines': '{{left}} of {{whole}}, after {{engines, mib}} for the engines that run the instances',
   'why.term.disk_left': 'Disk left after',
   'why.term.disk_left.detail': '{{share}} of its disk, with all that is on it',
   'why.term.evenness': 'Spreads the load evenly',

@@ -15,6 +15,7 @@ export const machines: InWords<typeof english> = {
   'machine.up': '已运行 {{duration}}',
   'machine.memory': '内存',
   'machine.memory.more': '总计 {{total}}，其余留给机器自身',
+  'machine.memory.engines': '总计 {{total}}，其余留给机器自身。可分配的内存中另有 {{engines, mib}} 留给运行实例的引擎',
   'machine.address': '连接方式',
   'machine.address.local': '直接连接，无需密码',
   'machine.address.ssh': '通过 SSH：{{target}}',

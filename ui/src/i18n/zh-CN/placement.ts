@@ -65,6 +65,7 @@ export const placement: InWords<typeof english> = {
   'why.term.cpu_left.detail': '预计空闲 {{share}}',
   'why.term.memory_left': '之后剩余的内存',
   'why.term.memory_left.detail': '{{left}} / {{whole}}',
+  'why.term.memory_left.engines': '{{left}} / {{whole}}，已扣除运行实例的引擎所需的 {{engines, mib}}',
   'why.term.disk_left': '之后剩余的磁盘',
   'why.term.disk_left.detail': '剩余 {{share}}，已计入磁盘上的其他文件',
   'why.term.evenness': '让负载更均衡',
