@@ -45,3 +45,8 @@ describe('memory that is neither promised nor left', () => {
     expect(await screen.findByText(/another 336 MiB is kept for the engines/)).toBeVisible();
   });
 });
+
+it('a weight is shown in tenths of a per cent', async () => {
+  const why = await lift(open('one_running').user);
+  expect(await why.findByRole('row', { name: /Memory left after/ })).toHaveTextContent('weight 60.0%');
+});

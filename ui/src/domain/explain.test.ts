@@ -72,7 +72,16 @@ describe('what is shown of a score', () => {
   const thirds = (...values: [number, number, number]) => terms(...values).map((term) => ({ ...term, weight: 1 / 3 }));
 
   it('has weights that add up to 100 %', () => {
-    expect(shownTerms(verdict('atlas', thirds(1, 1, 1))).map(({ weight }) => weight)).toEqual([0.34, 0.33, 0.33]);
+    expect(shownTerms(verdict('atlas', thirds(1, 1, 1))).map(({ weight }) => weight)).toEqual([0.334, 0.333, 0.333]);
+  });
+
+  it('has weights that give the points when the ratings are multiplied by them', () => {
+    const uneven: Term[] = [
+      { name: 'memory_left', value: 0.989, weight: 0.0243 },
+      { name: 'evenness', value: 0.444, weight: 0.7552 },
+      { name: 'headroom', value: 0.9, weight: 0.2205 },
+    ];
+    for (const { value, weight, points } of shownTerms(verdict('atlas', uneven))) expect(Math.abs(value * weight - points)).toBeLessThan(0.001);
   });
 
   it('has points that add up to the total, the largest remainder rounded up', () => {

@@ -28,9 +28,9 @@ const SAME = 1e-9;
 /** How many reasons one sentence bears. */
 const REASONS_MAX = 2;
 
-/** In how many steps a whole is shown: a score in tenths of a point, a weight in per cent. */
+/** In how many steps a whole is shown: a score in tenths of a point, a weight in tenths of a per cent. */
 const SCORE_STEPS = 1000;
-const WEIGHT_STEPS = 100;
+const WEIGHT_STEPS = 1000;
 
 /** Compares a machine that fits; undefined for one that does not. */
 export function compare(preview: Preview, machine: string): Comparison | undefined {

@@ -59,6 +59,11 @@ export function formatShare(share: number, locale = 'en'): string {
   return formatter(locale, { style: 'percent', maximumFractionDigits: 0 }).format(share);
 }
 
+/** A term's weight, 0..=1, fine enough to multiply by: "2.4%". */
+export function formatWeight(weight: number, locale = 'en'): string {
+  return formatter(locale, { style: 'percent', minimumFractionDigits: 1, maximumFractionDigits: 1 }).format(weight);
+}
+
 /** A score or one of its terms, 0..=1, as points out of 100: "87.6". Machines that are much alike differ in the last digit. */
 export function formatScore(score: number, locale = 'en'): string {
   return formatter(locale, { minimumFractionDigits: 1, maximumFractionDigits: 1 }).format(score * 100);

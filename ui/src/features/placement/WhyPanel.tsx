@@ -1,6 +1,6 @@
 import type { PoolMachine, Preview, Term, TermName, Verdict } from '../../api/generated/contract';
 import { compare, shown, shownTerms } from '../../domain/explain';
-import { formatMib, formatPart, formatScore, formatShare, formatSigned } from '../../domain/format';
+import { formatMib, formatPart, formatScore, formatShare, formatSigned, formatWeight } from '../../domain/format';
 import { machineNamer, titleOfTemplate } from '../../domain/naming';
 import { enginesMib } from '../../domain/room';
 import { refusalText, verdictText } from '../../domain/verdict';
@@ -184,7 +184,7 @@ function Terms({ preview, machine, verdict, needed }: TermsProps) {
               <small>
                 <TermDetail term={term} machine={machine} needed={needed} />
                 {' · '}
-                {words.t('why.share', { value: formatScore(term.value, words.locale), share: formatShare(term.weight, words.locale) })}
+                {words.t('why.share', { value: formatScore(term.value, words.locale), share: formatWeight(term.weight, words.locale) })}
               </small>
               <i style={{ width: `${String(Math.round(term.value * 100))}%` }} />
             </th>
