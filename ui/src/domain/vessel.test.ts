@@ -56,6 +56,12 @@ describe('the scale', () => {
     const { vesselWidth, gap } = scaleFor(3, MAP);
     expect(3 * vesselWidth + 2 * gap + 56).toBeGreaterThan(MAP.width - 20);
   });
+  it('has four machines in one row use the height of a low map', () => {
+    const low = { width: 700, height: 540 };
+    const { vesselWidth, gap, heightMax } = scaleFor(4, low);
+    expect(4 * vesselWidth + 3 * gap + 56).toBeLessThanOrEqual(low.width);
+    expect(heightMax).toBeGreaterThan(250);
+  });
   it('shrinks where a console takes the map’s room', () =>
     expect(scaleFor(1, { width: 356, height: 687 }).vesselWidth).toBeLessThan(scaleFor(1, MAP).vesselWidth));
 });

@@ -111,9 +111,11 @@ function grow(scale: Growing, machines: number, rowsMax: number, room: Room): Sc
     const height = (room.height - AROUND.title) / Math.ceil(machines / across) - AROUND.caption;
     const width = (room.width - AROUND.sides - beside + scale.gap) / across - scale.gap;
     const vesselWidth = Math.floor(Math.min(width, height * SHAPE.wide, LARGEST.width));
-    if (vesselWidth < scale.vesselWidth || vesselWidth <= (largest?.vesselWidth ?? 0)) continue;
-    const heightMax = Math.min(height, vesselWidth * SHAPE.high, LARGEST.height);
-    largest = { ...scale, vesselWidth, heightMax: heightMax - (heightMax % 10) };
+    if (vesselWidth < scale.vesselWidth) continue;
+    const highest = Math.min(height, vesselWidth * SHAPE.high, LARGEST.height);
+    const heightMax = highest - (highest % 10);
+    // By area: one more row can make them a pixel wider, and half as high.
+    if (!largest || vesselWidth * heightMax > largest.vesselWidth * largest.heightMax) largest = { ...scale, vesselWidth, heightMax };
   }
   return largest;
 }
