@@ -1,6 +1,7 @@
 import { act, screen, within } from '@testing-library/react';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
+import type { ActivityEntry } from '../api/generated/contract';
 import { startWords } from '../i18n';
 import type { Session } from '../session';
 import { openScene } from '../testing/openScene';
@@ -49,4 +50,21 @@ describe('memory that is neither promised nor left', () => {
 it('a weight is shown in tenths of a per cent', async () => {
   const why = await lift(open('one_running').user);
   expect(await why.findByRole('row', { name: /Memory left after/ })).toHaveTextContent('weight 60.0%');
+});
+
+describe('the activity list', () => {
+  function hear(id: number, at: string, about: Partial<ActivityEntry>) {
+    const nothing = { machine: null, instance: null, instance_id: null, took_ms: null, error: null, request_id: null };
+    act(() => session.activity.getState().add({ ...nothing, id, at, kind: 'instance_started', ...about }));
+  }
+
+  it('is in the order of its times, also where a machine that returns tells of earlier things', async () => {
+    const { user } = open('one_running');
+    await screen.findByRole('button', { name: /^This computer: / });
+    hear(901, '2026-01-05T10:00:08Z', { kind: 'machine_connected', machine: 'pc2' });
+    hear(902, '2026-01-05T09:59:45Z', { instance: 'later' });
+    hear(903, '2026-01-05T09:59:41Z', { instance: 'earlier' });
+    await user.click(screen.getByRole('button', { name: /^Activity/ }));
+    expect(screen.getByRole('region', { name: 'Activity' })).toHaveTextContent(/pc2 connected.*later was.*earlier was/);
+  });
 });

@@ -92,3 +92,8 @@ export function toMark<Entry extends Pick<ActivityEntry, 'kind'>>(entries: reado
   const kept = new Set([...entries.filter(isTrouble), ...entries.filter((entry) => !isTrouble(entry))].slice(0, most));
   return entries.filter((entry) => kept.has(entry));
 }
+
+/** Entries by when they happened, the latest first. That is not the order they were heard in: a machine that returns tells what it did meanwhile. */
+export function latestFirst(entries: readonly ActivityEntry[]): readonly ActivityEntry[] {
+  return [...entries].sort((a, b) => Date.parse(b.at) - Date.parse(a.at) || b.id - a.id);
+}

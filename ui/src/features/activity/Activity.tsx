@@ -6,7 +6,7 @@ import { formatClock, formatDuration, formatMoment } from '../../domain/format';
 import { calledNamer, ownNameIn } from '../../domain/naming';
 import { calledNow } from '../../domain/pool';
 import { changeText } from '../../domain/services';
-import { entryText, placeOnLine, toMark, weightOf } from '../../domain/timeline';
+import { entryText, latestFirst, placeOnLine, toMark, weightOf } from '../../domain/timeline';
 import { useWords } from '../../i18n/useWords';
 import { Button, IconButton } from '../../primitives/Button';
 import { Disclosure } from '../../primitives/Panel';
@@ -129,7 +129,7 @@ function List({ entries }: { entries: readonly ActivityEntry[] }) {
   return (
     <section className={styles.list} aria-label={words.t('activity.title')}>
       <ol>
-        {entries.map((entry) => (
+        {latestFirst(entries).map((entry) => (
           <Entry key={entry.id} entry={entry} now={now} />
         ))}
       </ol>
