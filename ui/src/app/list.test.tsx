@@ -30,6 +30,17 @@ describe('the list of instances', () => {
     expect(screen.queryByRole('button', { name: /^This computer: / })).toBeNull();
   });
 
+  it('has addresses beside the names, where the edge of a narrow list does not cut them', async () => {
+    const { platform } = open('one_running');
+    await rowOf('build-1');
+    const [machine, held = []] = [...session.pool.getState().pool.instances][0] ?? [];
+    const instance = held.find(({ state }) => state === 'running');
+    if (machine === undefined || !instance) throw new Error('the scene has an instance that runs');
+    act(() => platform.change({ instances: [{ machine, instance: { ...instance, ports: [{ guest: 80, host: 28_963, open: true }] } }] }));
+    await waitFor(() => expect(screen.getAllByRole('columnheader')[2]).toHaveTextContent('Ports'), { timeout: 3000 });
+    expect(within(await rowOf(instance.spec.name)).getByRole('rowheader').nextElementSibling).toHaveTextContent('28963');
+  });
+
   it('gives way to the map while a card is in the hand, which needs machines to drop it on', async () => {
     const { user } = open('seven');
     await rowOf('files');

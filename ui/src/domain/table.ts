@@ -7,6 +7,15 @@ import { foundAt } from './reached';
 export const COLUMNS = ['name', 'group', 'machine', 'state', 'cpu', 'memory', 'ports', 'age'] as const;
 export type Column = (typeof COLUMNS)[number];
 
+/**
+ * The columns that rows need, in order. Addresses are read off and typed, so they stand beside the names: at the far end the edge of a
+ * narrow list would cut their ports short, with no sign of it.
+ */
+export function columnsFor(hasGroups: boolean, hasAddresses: boolean): readonly Column[] {
+  const columns = COLUMNS.filter((column) => column !== 'group' || hasGroups);
+  return hasAddresses ? ['name', 'ports', ...columns.filter((column) => column !== 'name' && column !== 'ports')] : columns;
+}
+
 /** An instance as the table shows and sorts it. */
 export interface Row {
   readonly id: string;

@@ -4,7 +4,7 @@ import { formatDuration, formatMib, formatShare } from '../../domain/format';
 import { loadOf } from '../../domain/lifecycle';
 import { rowAfter, take, takeAll, takingWith, type Picked } from '../../domain/picked';
 import { namedWithNote, nameParts } from '../../domain/naming';
-import { COLUMNS, isShared, sortingAfter, type Row, type Sorting } from '../../domain/table';
+import { columnsFor, isShared, sortingAfter, type Row, type Sorting } from '../../domain/table';
 import { useWords } from '../../i18n/useWords';
 import { Icon } from '../../primitives/Icon';
 import { Name } from '../../primitives/Name';
@@ -37,7 +37,8 @@ export function Table({ rows, sorting, onSort, picked, onPick, onDelete, onType,
   const { scroller, from, to, page, show } = useWindow(rows.length);
   const order = rows.map(({ id }) => id);
   const hasGroups = rows.some(({ group }) => group !== '');
-  const columns = COLUMNS.filter((column) => column !== 'group' || hasGroups);
+  const hasAddresses = rows.some(({ instance }) => isShared(instance));
+  const columns = columnsFor(hasGroups, hasAddresses);
   const open = (id: string) => session.view.getState().select({ kind: 'instance', id, tab: 'overview' });
   const onClick = (event: MouseEvent) => {
     const { target } = event;
@@ -81,7 +82,7 @@ export function Table({ rows, sorting, onSort, picked, onPick, onDelete, onType,
         aria-label={words.t('machine.instances')}
         aria-multiselectable="true"
         data-groups={hasGroups}
-        data-addresses={rows.some(({ instance }) => isShared(instance))}
+        data-addresses={hasAddresses}
         aria-rowcount={rows.length + 1}
         aria-activedescendant={picked.at === undefined ? undefined : `${base}-${picked.at}`}
         onKeyDown={onKeyDown}
@@ -124,6 +125,7 @@ export function Table({ rows, sorting, onSort, picked, onPick, onDelete, onType,
               at={picked.at === row.id}
               now={now}
               hasGroups={hasGroups}
+              hasAddresses={hasAddresses}
             />
           ))}
           <Gap rows={rows.length - to} />
@@ -147,12 +149,14 @@ interface LineProps {
   at: boolean;
   now: number;
   hasGroups: boolean;
+  hasAddresses: boolean;
 }
 
 /** Scrolling draws dozens of them in a frame: those that stay are not drawn again. */
-const Line = memo(function Line({ id, row, index, selected, at, now, hasGroups }: LineProps) {
+const Line = memo(function Line({ id, row, index, selected, at, now, hasGroups, hasAddresses }: LineProps) {
   const words = useWords();
   const { instance, cpuShare } = row;
+  const ports = <td data-tip={row.ports}>{row.ports}</td>;
   return (
     <tr id={id} data-row={row.id} aria-rowindex={index} aria-selected={selected} data-at={at}>
       <td className={styles.tick} data-tick>
@@ -162,6 +166,7 @@ const Line = memo(function Line({ id, row, index, selected, at, now, hasGroups }
         <Name parts={nameParts(row.name)} />
         {row.note !== '' && <small>{row.note}</small>}
       </th>
+      {hasAddresses && ports}
       {hasGroups && <td data-tip={row.group}>{row.group}</td>}
       <td data-tip={row.place}>
         <Name parts={nameParts(row.place)} />
@@ -178,7 +183,7 @@ const Line = memo(function Line({ id, row, index, selected, at, now, hasGroups }
         )}
       </td>
       <td className={styles.number}>{formatMib(instance.spec.memory_mib, words.locale)}</td>
-      <td data-tip={row.ports}>{row.ports}</td>
+      {!hasAddresses && ports}
       <td className={styles.number}>{now - row.created < MINUTE_MS ? words.t('list.age.new') : formatDuration(now - row.created, words.locale)}</td>
     </tr>
   );
