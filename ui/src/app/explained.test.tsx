@@ -3,6 +3,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
 import type { ActivityEntry } from '../api/generated/contract';
 import { startWords } from '../i18n';
+import { en } from '../i18n/en';
 import type { Session } from '../session';
 import { openScene } from '../testing/openScene';
 
@@ -67,4 +68,12 @@ describe('the activity list', () => {
     await user.click(screen.getByRole('button', { name: /^Activity/ }));
     expect(screen.getByRole('region', { name: 'Activity' })).toHaveTextContent(/pc2 connected.*later was.*earlier was/);
   });
+});
+
+it('the form of new instances asks who uses them above a list of names, which may grow long', async () => {
+  const { user } = open('one_running');
+  await user.click(await screen.findByRole('button', { name: 'New instance…' }));
+  await user.click(await screen.findByRole('button', { name: en['start.names.from_list'] }));
+  const names = screen.getByRole('textbox', { name: en['start.names'] });
+  expect(screen.getByRole('combobox', { name: 'Who uses them' }).compareDocumentPosition(names)).toBe(Node.DOCUMENT_POSITION_FOLLOWING);
 });

@@ -129,6 +129,15 @@ export function NewInstance({ template, firstImage }: { template: Template | und
           chosen={machine}
         />
       )}
+      {/* Above all that grows long, such as a list of names: nobody starts without having seen who is let in. */}
+      <Field label={words.t('start.ports')} value={form.ports} onValue={set('ports')} problem={problem('ports')} hint={words.t('start.ports.hint')} />
+      <Choice
+        label={words.t('start.audience')}
+        value={form.audience}
+        onValue={set('audience')}
+        options={AUDIENCES.map((audience) => ({ value: audience, label: words.t(`start.audience.${audience}`) }))}
+        hint={words.t(`start.audience.${audience}.hint`)}
+      />
       {listed === undefined ? (
         <Field label={words.t('start.name')} value={form.name} onValue={set('name')} hint={nameHint(form, prefix, names, words)} />
       ) : (
@@ -163,14 +172,6 @@ export function NewInstance({ template, firstImage }: { template: Template | und
           hint={words.t('start.user_data.hint')}
         />
       )}
-      <Field label={words.t('start.ports')} value={form.ports} onValue={set('ports')} problem={problem('ports')} hint={words.t('start.ports.hint')} />
-      <Choice
-        label={words.t('start.audience')}
-        value={form.audience}
-        onValue={set('audience')}
-        options={AUDIENCES.map((audience) => ({ value: audience, label: words.t(`start.audience.${audience}`) }))}
-        hint={words.t(`start.audience.${audience}.hint`)}
-      />
       <div className={styles.numbers}>
         <Field inputMode="numeric" label={words.t('start.vcpus')} value={form.vcpus} onValue={set('vcpus')} problem={problem('vcpus')} />
         <Field inputMode="numeric" label={words.t('start.memory')} value={form.memory} onValue={set('memory')} problem={problem('memory')} hint={sizeHint('memory')} />
