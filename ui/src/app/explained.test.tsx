@@ -77,3 +77,14 @@ it('the form of new instances asks who uses them above a list of names, which ma
   const names = screen.getByRole('textbox', { name: en['start.names'] });
   expect(screen.getByRole('combobox', { name: 'Who uses them' }).compareDocumentPosition(names)).toBe(Node.DOCUMENT_POSITION_FOLLOWING);
 });
+
+it('a machine that is not the best is said to be behind it, and each number is said with its machine', async () => {
+  const { user } = open('seven');
+  const why = await lift(user);
+  await why.findByText(/points ahead of/);
+  const { preview } = session.drag.getState();
+  const other = preview?.verdicts.find(({ machine, refusals }) => machine !== preview.best && refusals.length === 0);
+  if (!other) throw new Error('the scene has another machine that fits');
+  act(() => session.drag.setState({ target: { kind: 'machine', id: other.machine } }));
+  expect(await why.findByText(/points behind/)).toHaveTextContent(/points behind (.+)\. In favour of \1: .+ \(\1: .+; .+: .+\)/);
+});

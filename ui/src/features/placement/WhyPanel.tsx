@@ -83,8 +83,11 @@ function Sentence({ preview, machine, needed }: { preview: Preview; machine: str
   if (compared.kind === 'only') return preview.verdicts.length > 1 && <p className={styles.sentence}>{words.t('why.only')}</p>;
   const { machines, instances } = session.pool.getState().pool;
   const running = (of: string) => (instances.get(of) ?? []).filter(({ state }) => state === 'running').length;
-  const other = machines.get(compared.other);
-  const name = other ? machineNamer(words).within(other) : compared.other;
+  const nameOf = (id: string) => {
+    const found = machines.get(id);
+    return found ? machineNamer(words).within(found) : id;
+  };
+  const name = nameOf(compared.other);
   if (compared.kind === 'equal') {
     // Only the one that is chosen needs a reason for that.
     return machine === preview.best && <p className={styles.sentence}>{words.t('why.equal', { machine: name })}</p>;
@@ -100,11 +103,12 @@ function Sentence({ preview, machine, needed }: { preview: Preview; machine: str
     const text = words.t(`why.reason.${reason}`);
     const [more, less] = [measured(first, reason), measured(second, reason)];
     if (more === undefined || less === undefined) return text;
-    if (more !== less) return words.t('why.measured', { reason: text, more, less });
+    const about = { reason: text, first: nameOf(first), second: nameOf(second) };
+    if (more !== less) return words.t('why.measured', { ...about, more, less });
     // Of two that are equally busy now, more is to be expected on the one with more instances.
     const [fewer, others] = [running(first), running(second)];
     return isAboutLoad(reason) && fewer < others
-      ? words.t('why.measured', { reason: text, more: words.t('map.running', { count: fewer }), less: others })
+      ? words.t('why.measured', { ...about, more: words.t('map.running', { count: fewer }), less: words.t('map.running', { count: others }) })
       : text;
   };
   return (
