@@ -2,7 +2,7 @@ import { act, screen, within } from '@testing-library/react';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
 import type { ActivityEntry } from '../api/generated/contract';
-import { startWords } from '../i18n';
+import { speak, startWords } from '../i18n';
 import { en } from '../i18n/en';
 import type { Session } from '../session';
 import { openScene } from '../testing/openScene';
@@ -67,6 +67,19 @@ describe('the activity list', () => {
     hear(903, '2026-01-05T09:59:41Z', { instance: 'earlier' });
     await user.click(screen.getByRole('button', { name: /^Activity/ }));
     expect(screen.getByRole('region', { name: 'Activity' })).toHaveTextContent(/pc2 connected.*later was.*earlier was/);
+  });
+
+  it('switches on an instance, and not the person whom its note names', async () => {
+    const { platform, user } = open('one_running');
+    await screen.findByRole('button', { name: /^This computer: / });
+    const [machine, [instance] = []] = [...session.pool.getState().pool.instances][0] ?? [];
+    if (machine === undefined || !instance) throw new Error('the scene has an instance');
+    act(() => platform.change({ instances: [{ machine, instance: { ...instance, spec: { ...instance.spec, note: '张伟' } } }] }));
+    await screen.findAllByRole('button', { name: /张伟/ });
+    await act(() => speak('zh-CN'));
+    hear(901, '2026-01-05T10:00:08Z', { instance: instance.spec.name, instance_id: instance.id });
+    await user.click(screen.getByRole('button', { name: '显示动态列表' }));
+    expect(screen.getByRole('region', { name: '动态' })).toHaveTextContent('实例“张伟”已开机');
   });
 });
 

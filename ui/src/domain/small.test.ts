@@ -75,6 +75,7 @@ describe('the activity list', () => {
     called: calledNamer(own, { t: (key: string) => key }),
     machine: 'a machine',
     instance: { title: 'An instance', within: 'an instance' },
+    noted: { title: (note: string) => `Instance “${note}”`, within: (note: string) => `instance “${note}”` },
     duration: (ms: number) => `${String(ms)} ms`,
   };
   it('says how long a boot took', () => {

@@ -19,14 +19,15 @@ export function weightOf(kind: ActivityKind): Weight {
   return WEIGHTS[kind] ?? 'plain';
 }
 
-/** An entry in words. `names` are what to call this computer, and what has no name. */
-export function entryText(entry: ActivityEntry, names: EntryNames): Message {
+/** An entry in words. `names` are what to call this computer, and what has no name; `note` is what its instance is known by. */
+export function entryText(entry: ActivityEntry, names: EntryNames, note?: string): Message {
   const refused = entry.kind === 'command_refused';
   // What became of a machine begins with its name; any other sentence has it further on.
   const place = entry.kind.startsWith('machine_') ? 'title' : 'within';
+  const instancePlace = refused || entry.kind === 'snapshot_taken' ? 'within' : 'title';
   const values = {
     machine: entry.machine === null ? names.machine : names.called[place](entry.machine),
-    instance: entry.instance ?? names.instance[refused ? 'within' : 'title'],
+    instance: note === undefined ? (entry.instance ?? names.instance[instancePlace]) : names.noted[instancePlace](note),
   };
   if (entry.kind === 'instance_ready' && entry.took_ms !== null) {
     return { key: 'activity.instance_ready_in', values: { ...values, took: names.duration(entry.took_ms) } };
@@ -75,6 +76,8 @@ export interface EntryNames {
   readonly called: Readonly<Record<'title' | 'within', (name: string) => string>>;
   readonly machine: string;
   readonly instance: Readonly<Record<'title' | 'within', string>>;
+  /** A note is often a person's name, and it is not the person who is switched on. */
+  readonly noted: Readonly<Record<'title' | 'within', (note: string) => string>>;
   readonly duration: (ms: number) => string;
 }
 

@@ -28,7 +28,7 @@ export function resolveLanguage(chosen: string | null, preferred: readonly strin
  */
 const CATALOGUES: Readonly<Record<LanguageTag, Catalogue>> = { en, 'zh-CN': zhCN };
 
-const GAP = /(?<=\p{Script=Han}) +(?=\p{Script=Han})/gu;
+const GAP = /(?<=[\p{Script=Han}”]) +(?=\p{Script=Han})/gu;
 
 /**
  * Sentences leave room around a name that is put in, as Chinese does around Latin letters; around a Chinese name there is none. Where a

@@ -4,7 +4,7 @@ import type { ActivityEntry } from '../../api/generated/contract';
 import { errorWords } from '../../domain/errors';
 import { formatClock, formatDuration, formatMoment } from '../../domain/format';
 import { calledNamer, ownNameIn } from '../../domain/naming';
-import { calledNow } from '../../domain/pool';
+import { findInstance } from '../../domain/pool';
 import { changeText } from '../../domain/services';
 import { entryText, latestFirst, placeOnLine, toMark, weightOf } from '../../domain/timeline';
 import { useWords } from '../../i18n/useWords';
@@ -73,13 +73,17 @@ function useWhat(): (entry: ActivityEntry) => string {
       called: calledNamer(own, words),
       machine: words.t('activity.someone'),
       instance: { title: words.t('activity.something'), within: words.t('activity.something.within') },
+      noted: {
+        title: (note: string) => words.t('activity.noted', { note }),
+        within: (note: string) => words.t('activity.noted.within', { note }),
+      },
       duration: (ms: number) => formatDuration(ms, words.locale),
     };
     return (entry) => {
       const { instance, instance_id: id } = entry;
       if (entry.change && instance !== null) return changeText(instance, entry.change, words);
-      const called = instance === null || id === null ? instance : calledNow(session.pool.getState().pool, id, instance);
-      return words.say(entryText({ ...entry, instance: called }, names));
+      const spec = id === null ? undefined : findInstance(session.pool.getState().pool, id)?.instance.spec;
+      return words.say(entryText({ ...entry, instance: spec?.name ?? instance }, names, spec?.note));
     };
   }, [own, words, session]);
 }

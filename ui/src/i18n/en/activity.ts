@@ -38,4 +38,6 @@ export const activity = {
   'activity.someone': 'A machine',
   'activity.something': 'An instance',
   'activity.something.within': 'an instance',
+  'activity.noted': 'Instance “{{note}}”',
+  'activity.noted.within': 'instance “{{note}}”',
 } as const;

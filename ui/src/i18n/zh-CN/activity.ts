@@ -24,7 +24,7 @@ export const activity: InWords<typeof english> = {
   'activity.instance_ready_in': '{{instance}} 已就绪，启动用时 {{took}}',
   'activity.instance_stopped': '{{instance}} 已停止',
   'activity.instance_failed': '{{instance}} 出现故障',
-  'activity.instance_deleted': '实例 {{instance}} 已删除',
+  'activity.instance_deleted': '{{instance}} 已删除',
   'activity.instance_reset': '{{instance}} 已重置',
   'activity.member_left': '{{instance}} 已被它的服务移除',
   'activity.service_scaled': '{{instance}} 的成员数量有了变化',
@@ -41,4 +41,6 @@ export const activity: InWords<typeof english> = {
   'activity.someone': '某台机器',
   'activity.something': '某个实例',
   'activity.something.within': '一个实例',
+  'activity.noted': '实例“{{note}}”',
+  'activity.noted.within': '实例“{{note}}”',
 };
