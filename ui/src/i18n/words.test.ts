@@ -204,3 +204,8 @@ function rawTextIn(path: string): string[] {
   look(source);
   return found;
 }
+
+it('Chinese leaves room around the name of a machine, which is mostly in Latin letters', () => {
+  const tight = /\p{Script=Han}\{\{machines?\}\}|\{\{machines?\}\}\p{Script=Han}/u;
+  expect(Object.values(zhCN).filter((text) => tight.test(text))).toEqual([]);
+});

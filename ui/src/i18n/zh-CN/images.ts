@@ -16,7 +16,7 @@ export const images: InWords<typeof english> = {
   'images.delete.label': '从 {{machine}} 删除 {{image}}',
   'images.newest': '获取最新版',
   'images.start': '启动…',
-  'images.start.label': '用{{machine}}上的 {{image}} 启动实例',
+  'images.start.label': '用 {{machine}} 上的 {{image}} 启动实例',
   'images.newest.label': '为 {{machine}} 获取最新的 {{image}}',
   'images.newest.title': '供新实例使用。已有实例的磁盘不变。',
   'images.add': '添加镜像',

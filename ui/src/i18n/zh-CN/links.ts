@@ -8,7 +8,7 @@ export const links: InWords<typeof english> = {
   'links.some': '已互联机器上的实例可以互相访问。尚未互联：{{machines}}',
   'links.all': '机器已互联：它们上面的实例能在分组允许的范围内互相访问。',
   'links.broken': '{{machines}} 的互联没有正常工作，原因见机器面板。',
-  'links.outside': '{{machines}}不在其中：那里的实例没有独立地址。',
+  'links.outside': '{{machines}} 不在其中：那里的实例没有独立地址。',
   'links.unadded': '资源池中还有 {{machines}}。在这里添加之后，才会显示上面运行的实例。',
   'links.unadded.open': '添加其余机器…',
   'links.open': '互联机器…',

@@ -76,7 +76,7 @@ export const machines: InWords<typeof english> = {
   'storages.add.everywhere.hint': '同时添加到 {{machines}}：适用于每台机器都挂载在同一文件夹的网络共享。',
   'storages.add.yes': '添加',
   'storages.add.asking': '机器正在检查该文件夹。',
-  'storages.added': '今后{{machine}}上的新磁盘可以放在 {{name}} 上。',
+  'storages.added': '今后 {{machine}} 上的新磁盘可以放在 {{name}} 上。',
 
   'machine.ahead': '提前规划',
   'machine.silent': '它没有应答。',

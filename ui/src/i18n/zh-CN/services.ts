@@ -105,7 +105,7 @@ export const services: InWords<typeof english> = {
   'services.ask': '用 {{name}} 创建服务？',
   'services.ask.line': '多个实例分担它的工作，并互为备用。访问任意一台机器上该服务的端口，都会到达一个有应答的成员。',
   'services.ask.stays': '成员是新的实例；{{name}} 保持不变。',
-  'services.ask.alone': '所有成员都将在{{machine}}上，也只能通过它访问：它没有与其他机器互联。',
+  'services.ask.alone': '所有成员都将在 {{machine}} 上，也只能通过它访问：它没有与其他机器互联。',
   'services.ask.disk': '成员从它的镜像 {{image}} 启动，而不是从它的磁盘，也不保留自己的数据。要让它们与这个实例现在的状态相同，请先把它保存为镜像。',
   'services.name': '名称',
   'services.members': '成员数量',
