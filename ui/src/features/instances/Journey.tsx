@@ -41,7 +41,11 @@ export function Journey({ instance }: { instance: Instance }) {
           {words.t('instance.elapsed', { duration: formatDuration(now - since, words.locale) })}
         </p>
       )}
-      {why !== undefined && <p className={styles.time}>{words.t(`journey.${why}`)}</p>}
+      {why !== undefined && (
+        <p className={styles.time}>
+          {words.row(words.t(`journey.${why}`), words.t('journey.waits'), instance.has_screen ? words.t('journey.screen') : undefined)}
+        </p>
+      )}
       {!moving && instance.boot_ms !== null && (
         <p className={styles.time} data-ready>
           {words.t('instance.ready_in', { duration: formatDuration(instance.boot_ms, words.locale) })}

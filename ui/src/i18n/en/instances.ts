@@ -79,8 +79,10 @@ export const instances = {
   'journey.ahead': 'to come',
   'journey.failed': 'failed',
 
-  'journey.silent': 'It is running, but shows no login on its console. Some systems never do; they may be ready all the same.',
-  'journey.emulated': 'It is emulated, so this can take several minutes. Its console shows how far it is.',
+  'journey.silent': 'It is running, but has shown no login on its console. Some systems never do, and may be usable all the same.',
+  'journey.emulated': 'It is emulated, so this can take several minutes.',
+  'journey.waits': 'It counts as ready once its console shows a login, or one of its ports answers.',
+  'journey.screen': 'Some systems show their login under “Screen” alone.',
   'first_boot.title': 'First boot',
   'first_boot.goes_on': 'It is still installing and setting up what it was told. You can log in already.',
   'first_boot.silent': 'It has not said that its first boot is complete.',

@@ -82,8 +82,10 @@ export const instances: InWords<typeof english> = {
   'journey.ahead': '未开始',
   'journey.failed': '失败',
 
-  'journey.silent': '实例正在运行，但控制台上没有出现登录提示。有些系统从不显示，实例可能早已就绪。',
-  'journey.emulated': '实例以软件模拟方式运行，启动可能需要几分钟。可在控制台查看进展。',
+  'journey.silent': '实例正在运行，但控制台上没有出现登录提示。有些系统从不显示，实例可能已经可用。',
+  'journey.emulated': '实例以软件模拟方式运行，启动可能需要几分钟。',
+  'journey.waits': '控制台出现登录提示或它的某个端口有应答后，才算就绪。',
+  'journey.screen': '有些系统只在“屏幕”中显示登录提示。',
   'first_boot.title': '首次启动',
   'first_boot.goes_on': '仍在安装和设置指定的内容，现在已可登录。',
   'first_boot.silent': '它尚未报告首次启动已完成。',

@@ -1,0 +1,34 @@
+import { act, screen, waitFor } from '@testing-library/react';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+
+// Read with this file: what waits for it would wait for a busy computer.
+import '../features/instances/InstancePanel';
+import type { Instance } from '../api/generated/contract';
+import { startWords } from '../i18n';
+import { idOf, instanceOf, pictureOf } from '../platform/testing/scenes';
+import type { Session } from '../session';
+import { openScene } from '../testing/openScene';
+
+let session: Session;
+
+beforeEach(() => startWords('en'));
+afterEach(() => session.end());
+
+const HOMEBOX = instanceOf({ number: 1, machine: 2, name: 'homebox', mib: 1024, user: 'ada' });
+
+/** The window with the panel of its one instance open. */
+async function openPanel(instance: Instance) {
+  const picture = { ...pictureOf([{ number: 2, name: 'atlas', gib: 8 }], []), instances: [{ machine: idOf(2), instance }] };
+  const opened = openScene('one', { picture });
+  session = opened.session;
+  await waitFor(() => expect(session.pool.getState().read).toBe(true));
+  act(() => session.view.getState().select({ kind: 'instance', id: instance.id, tab: 'overview' }));
+  return { ...opened, panel: await screen.findByRole('region', { name: 'Instance' }) };
+}
+
+it.each([true, false])('says with the first hint on a long boot what “ready” waits for, and names the screen where there is one (%s)', async (hasScreen) => {
+  const started = new Date(Date.now() - 60_000).toISOString();
+  const { panel } = await openPanel({ ...HOMEBOX, progress: 'powered_on', boot_ms: null, started_at: started, has_screen: hasScreen });
+  expect(panel).toHaveTextContent('can take several minutes. It counts as ready once its console shows a login, or one of its ports answers.');
+  expect(panel.textContent.includes('Some systems show their login under “Screen” alone.')).toBe(hasScreen);
+});
