@@ -32,3 +32,18 @@ it.each([true, false])('says with the first hint on a long boot what “ready”
   expect(panel).toHaveTextContent('can take several minutes. It counts as ready once its console shows a login, or one of its ports answers.');
   expect(panel.textContent.includes('Some systems show their login under “Screen” alone.')).toBe(hasScreen);
 });
+
+it('does not vouch for the user of somebody’s own image until its cloud-init has been heard', async () => {
+  const doubt = 'The user ada exists only if this system has cloud-init';
+  const waiting = { ...HOMEBOX, spec: { ...HOMEBOX.spec, image: 'homebox' }, first_boot: { has_ended: false, errors: [] } };
+  const { panel, platform } = await openPanel(waiting);
+  const become = (instance: Instance) => act(() => platform.change({ instances: [{ machine: idOf(2), instance }] }));
+  expect(panel).toHaveTextContent(doubt);
+  become({ ...waiting, first_boot: { has_ended: true, errors: [] } });
+  await waitFor(() => expect(panel).not.toHaveTextContent(doubt));
+});
+
+it('has no doubt about the user of a system of the catalogue', async () => {
+  const { panel } = await openPanel({ ...HOMEBOX, spec: { ...HOMEBOX.spec, image: 'ubuntu-24-04' } });
+  await waitFor(() => expect(panel).not.toHaveTextContent('only if this system has cloud-init'));
+});

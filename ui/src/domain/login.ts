@@ -1,4 +1,4 @@
-import type { Instance, PoolMachine } from '../api/generated/contract';
+import type { Instance, PoolMachine, Template } from '../api/generated/contract';
 import type { Pool } from './pool';
 import { SSH_PORT } from './ports';
 
@@ -16,6 +16,13 @@ export function sshCommand({ address: machine }: PoolMachine, instance: Instance
   if (to === undefined) return undefined;
   const through = machine.kind === 'ssh' ? ` -J ${jump(machine)}` : '';
   return `ssh${through} -o HostKeyAlias=${id} ${to}`;
+}
+
+/** The user that an instance was told to make, while nothing shows that it has the cloud-init to do so. The catalogue's systems all have it. */
+export function unprovenUser({ spec, first_boot: told }: Instance, templates: readonly Template[]): string | undefined {
+  // A first boot that has not ended is only one that the agent waits for.
+  const hasCloudInit = told?.has_ended === true || templates.some(({ catalogue }) => catalogue?.name === spec.image);
+  return hasCloudInit ? undefined : spec.first_boot?.user;
 }
 
 /** Whether the app itself can log in to an instance: through its published port. */

@@ -1,4 +1,4 @@
-import { useState } from 'react';
+import { useState, type ReactNode } from 'react';
 
 import type { ConsoleLogin, Instance, PoolMachine } from '../../api/generated/contract';
 import { useWords } from '../../i18n/useWords';
@@ -7,8 +7,8 @@ import { Commands } from '../../primitives/Commands';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
 
-/** The user and the password for an instance's console, shown when they are asked for. */
-export function ConsolePassword({ machine, instance }: { machine: PoolMachine; instance: Instance }) {
+/** The user and the password for an instance's console, shown when they are asked for; `caveat` is shown with them. */
+export function ConsolePassword({ machine, instance, caveat }: { machine: PoolMachine; instance: Instance; caveat?: ReactNode }) {
   const session = useSession();
   const words = useWords();
   const [login, setLogin] = useState<ConsoleLogin | null | undefined>(undefined);
@@ -23,6 +23,7 @@ export function ConsolePassword({ machine, instance }: { machine: PoolMachine; i
     <div>
       {words.t('login.console.is', { user: login.user })}{' '}
       <Commands inline label={words.t('login.console.password')} text={login.password} copy={[words.t('login.copy'), words.t('login.copied')]} />
+      {caveat}
     </div>
   ) : (
     <Button kind="quiet" onClick={() => void ask()}>

@@ -31,6 +31,7 @@ import { Journey } from './Journey';
 import { Login } from './Login';
 import { Reach } from './Reach';
 import { Snapshots } from './Snapshots';
+import { UnprovenUser } from './UnprovenUser';
 import { Unreached } from './Unreached';
 
 interface InstancePanelProps {
@@ -86,7 +87,7 @@ export function InstancePanel({ id, tab, console, screen, internet, backups }: I
         {tab === 'console' && console(machine, instance)}
         {tab === 'console' && instance.spec.first_boot && !consoleBlocked(instance, machine.link) && (
           <Actions>
-            <ConsolePassword key={id} machine={machine} instance={instance} />
+            <ConsolePassword key={id} machine={machine} instance={instance} caveat={<UnprovenUser instance={instance} />} />
           </Actions>
         )}
         {tab === 'screen' && screen(machine, instance)}

@@ -7,6 +7,7 @@ import { Section, Stack } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
 import { ConsolePassword } from './ConsolePassword';
+import { UnprovenUser } from './UnprovenUser';
 
 /** How somebody gets in: over SSH by what is there to be copied, at the console with a password that is shown when it is asked for. */
 export function Login({ machine, instance }: { machine: PoolMachine; instance: Instance }) {
@@ -17,6 +18,7 @@ export function Login({ machine, instance }: { machine: PoolMachine; instance: I
   return (
     <Section title={words.t('login.title')}>
       <Stack>
+        <UnprovenUser instance={instance} />
         {command === undefined ? (
           <p>{words.t(instance.state === 'running' ? 'login.no_port' : 'login.off')}</p>
         ) : (

@@ -194,6 +194,7 @@ export const instances = {
   'autostart.save': 'Save',
   'autostart.unchanged': 'Nothing has changed.',
   'login.title': 'Log in',
+  'login.unproven': 'The user {{user}} exists only if this system has cloud-init, which is not known. Without it, log in as one of the image’s own users.',
   'login.ssh': 'Command for a terminal',
   'login.copy': 'Copy',
   'login.copied': 'Copied',

@@ -197,6 +197,7 @@ export const instances: InWords<typeof english> = {
   'autostart.save': '保存',
   'autostart.unchanged': '没有更改。',
   'login.title': '登录',
+  'login.unproven': '只有系统带有 cloud-init 时，用户 {{user}} 才存在，目前还不知道它是否带有。如果没有，请用镜像自带的用户登录。',
   'login.ssh': '终端命令',
   'login.copy': '复制',
   'login.copied': '已复制',
