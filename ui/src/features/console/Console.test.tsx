@@ -113,7 +113,7 @@ it('shows only once what the same machine replays', () => {
 it('says how to get a prompt as long as a machine has nothing to show', () => {
   const openings = openConsole();
   pass(1_500);
-  expect(screen.getByRole('status')).toHaveTextContent(/^No output .* Press Enter for a prompt\.$/);
+  expect(screen.getByRole('status')).toHaveTextContent(/^No output here yet\. If the instance is up, Enter may bring a prompt\.$/);
   print(openings.at(-1), 'login:');
   expect(screen.getByRole('status')).toHaveTextContent('Connected');
 });

@@ -137,7 +137,7 @@ export const instances = {
 
   'console.label': 'Console of {{name}}',
   'console.connecting': 'Opening the console…',
-  'console.silent': 'No output from this machine yet, as is usual after a move. Press Enter for a prompt.',
+  'console.silent': 'No output here yet. If the instance is up, Enter may bring a prompt.',
   'console.open': 'Connected',
   'console.closed': 'The console is closed.',
   'console.again': 'Open again',

@@ -140,7 +140,7 @@ export const instances: InWords<typeof english> = {
 
   'console.label': '{{name}} 的控制台',
   'console.connecting': '正在打开控制台…',
-  'console.silent': '这台机器上还没有输出，实例迁移后通常如此。按 Enter 键可调出提示符。',
+  'console.silent': '这里还没有输出。如果实例已启动完毕，按 Enter 键可能会调出提示符。',
   'console.open': '已连接',
   'console.closed': '控制台已关闭。',
   'console.again': '重新打开',
