@@ -6,9 +6,9 @@ import '../features/instances/InstancePanel';
 import '../features/links/LinkMachines';
 import '../features/machines/MachinePanel';
 import '../features/machines/RemoveMachine';
-import type { MachineOutcome } from '../api/generated/contract';
+import type { MachineOutcome, PoolMachine } from '../api/generated/contract';
 import { startWords } from '../i18n';
-import { idOf, SCENES } from '../platform/testing/scenes';
+import { idOf, pictureOf, SCENES } from '../platform/testing/scenes';
 import type { Session } from '../session';
 import { openScene } from '../testing/openScene';
 
@@ -156,4 +156,17 @@ it('offers no moves before a machine is switched where no linked one takes insta
   act(() => session.view.getState().openDialog({ kind: 'power', machine: idOf(3), action: 'restart' }));
   await screen.findByText('Running there');
   expect(screen.queryByRole('button', { name: 'Move its instances away first…' })).toBeNull();
+});
+
+/** A pool of one machine, which has not let the app in after what was `tried`. */
+function lockedOut(tried: string) {
+  const error = { code: 'authentication_failed', message: '', details: { user: 'ada', login: 'ada@nuc:22', tried } } as const;
+  const link: PoolMachine['link'] = { state: 'refused', error };
+  return open('one', { picture: pictureOf([{ number: 2, name: 'nuc', gib: 8, link }], []) });
+}
+
+it('does not say that nothing runs while a machine has not let it in', async () => {
+  lockedOut('');
+  expect(await screen.findByText('not known what is running')).toBeVisible();
+  expect(screen.queryByText('nothing running yet')).toBeNull();
 });

@@ -103,7 +103,7 @@ function MapTitle() {
   const machines = session.pool((state) => state.pool.order.length);
   const running = session.pool((state) => totalsOf(state.pool).running);
   // What they run is not known, so it is not said that nothing runs.
-  const isAnyAway = session.pool((state) => [...state.pool.machines.values()].some(({ link }) => link.state === 'unreachable'));
+  const isAnyAway = session.pool((state) => [...state.pool.machines.values()].some(({ link }) => link.state !== 'connected'));
   const isPlanned = useIsPlanned();
   if (machines === 0) return null;
   return (

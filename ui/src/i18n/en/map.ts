@@ -62,7 +62,7 @@ export const map = {
   'map.running_one': '1 instance running',
   'map.running_other': '{{count}} instances running',
   'map.running.none': 'nothing running yet',
-  'map.running.unknown': 'nothing else running',
+  'map.running.unknown': 'not known what is running',
   'map.help': 'Arrow keys move between machines; down goes to a machine’s instances; Enter opens.',
   'map.here': 'Drag {{template}} here',
   'map.here.more': '{{free, mib}} free',

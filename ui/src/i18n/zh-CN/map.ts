@@ -63,7 +63,7 @@ export const map: InWords<typeof english> = {
   'map.running_one': '1 个实例运行中',
   'map.running_other': '{{count}} 个实例运行中',
   'map.running.none': '尚无实例运行',
-  'map.running.unknown': '其余机器上没有实例运行',
+  'map.running.unknown': '运行情况未知',
   'map.help': '方向键在机器之间移动；向下进入该机器的实例；回车打开。',
   'map.here': '把 {{template}} 拖到这里',
   'map.here.more': '可用 {{free, mib}}',
