@@ -33,6 +33,12 @@ describe('places for disks beside a machine’s own', () => {
     expect(await screen.findByText(/^Its disk is on nas, which this computer cannot reach now/)).toBeVisible();
   });
 
+  it('say that their figure leaves out what other machines keep there', async () => {
+    const { user } = open();
+    await user.click(await screen.findByRole('button', { name: 'nas cannot be reached' }));
+    expect(await screen.findByRole('group', { name: 'bulk' })).toHaveTextContent('/mnt/bulk · counts only this machine’s disks');
+  });
+
   it('are added by their folder, and given up with a press', async () => {
     const { user, asked } = open();
     await user.click(await screen.findByRole('button', { name: 'nas cannot be reached' }));

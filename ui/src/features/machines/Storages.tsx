@@ -53,7 +53,7 @@ function One({ machine, storage }: { machine: PoolMachine; storage: Storage }) {
           label={name}
           value={words.t('map.quantity', formatPart(promised, size, words.locale))}
           share={size > 0 ? promised / size : 0}
-          note={path}
+          note={`${path} · ${words.t('storages.counted')}`}
         />
       ) : (
         <Notice tone="warn">

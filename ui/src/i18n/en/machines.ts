@@ -58,6 +58,7 @@ export const machines = {
 
   'storages.title': 'More places for disks',
   'storages.none': 'Disks are kept beside the machine’s own files. They can be on another disk, too, or on a NAS.',
+  'storages.counted': 'counts only this machine’s disks',
   'storages.lost': '{{name}} cannot be reached.',
   'storages.lost.remedy': 'Instances with disks there wait for it. Is {{path}} mounted, and is the machine that it belongs to switched on?',
   'storages.own_disk': 'This seems to be the machine’s own disk. If that breaks, both are lost.',

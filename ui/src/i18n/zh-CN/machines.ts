@@ -60,6 +60,7 @@ export const machines: InWords<typeof english> = {
 
   'storages.title': '更多存放磁盘的位置',
   'storages.none': '磁盘与机器自身的文件放在一起，也可以放在另一块硬盘或 NAS 上。',
+  'storages.counted': '只统计这台机器的磁盘',
   'storages.lost': '无法访问 {{name}}。',
   'storages.lost.remedy': '磁盘在那里的实例会等待它恢复。{{path}} 是否已挂载？它所在的机器是否已开机？',
   'storages.own_disk': '这似乎就是机器自己的磁盘。如果它损坏，两处的数据都会丢失。',
