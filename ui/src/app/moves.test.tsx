@@ -143,3 +143,13 @@ it('says that an instance runs twice, and stops the one that is not shown', asyn
   await user.click(screen.getByRole('button', { name: 'Stop it here' }));
   expect(call).toHaveBeenCalledWith('instance_act', { machine: other.id, instance: instance.id, action: 'stop' });
 });
+
+it('leaves the console of an instance open when its move is confirmed', async () => {
+  const { user, instance } = await served('rack', 'shop');
+  const watched = { kind: 'instance', id: instance.id, tab: 'console' } as const;
+  act(() => session.view.getState().select(watched));
+  act(() => session.view.getState().openDialog({ kind: 'move', id: instance.id, to: undefined }));
+  await user.click(within(await screen.findByRole('dialog')).getByRole('button', { name: 'Move' }));
+  await screen.findByText(/^shop moves to /);
+  expect(session.view.getState().selection).toEqual(watched);
+});

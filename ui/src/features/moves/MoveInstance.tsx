@@ -47,7 +47,9 @@ export function MoveInstance({ id, to }: { id: string; to: string | undefined })
   const close = () => session.view.getState().openDialog(undefined);
   const move = async (target: string) => {
     close();
-    session.view.getState().follow({ kind: 'instance', id, tab: 'overview' });
+    const { selection, follow } = session.view.getState();
+    // Who watches its console or its screen goes on doing so.
+    if (selection.kind !== 'instance' || selection.id !== id) follow({ kind: 'instance', id, tab: 'overview' });
     try {
       await session.platform.call('instance_travel', { machine: machine.id, instance: id, action: { kind: 'move', to: target } });
       if (chosen && reached !== '') {
