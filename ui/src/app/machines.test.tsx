@@ -170,3 +170,14 @@ it('does not say that nothing runs while a machine has not let it in', async () 
   expect(await screen.findByText('not known what is running')).toBeVisible();
   expect(screen.queryByText('nothing running yet')).toBeNull();
 });
+
+it.each([
+  ['key ~/.ssh/id_ed25519', 'It asks for its password again.', 'Login failed for ada.'],
+  ['key ~/.ssh/id_ed25519, password', 'Login failed for ada.', 'It asks for its password again.'],
+])('calls a login failed only where a password was given: after %s', async (tried, said, unsaid) => {
+  const { user } = lockedOut(tried);
+  await user.click(await screen.findByRole('button', { name: /^nuc: / }));
+  expect(await screen.findByText(said)).toBeVisible();
+  expect(screen.queryByText(unsaid)).toBeNull();
+  expect(screen.getByLabelText(/^Password for /)).toBeVisible();
+});

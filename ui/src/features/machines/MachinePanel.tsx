@@ -151,6 +151,12 @@ function secretAsked({ code, details }: ApiError): { secret: 'password' | 'passp
   return code === 'passphrase_needed' ? { secret: 'passphrase', for: String(details['path'] ?? '') } : undefined;
 }
 
+/** Whether a login has failed with no password given, as after each start of the app: then nobody has typed anything wrong. */
+function lacksPassword(error: ApiError): boolean {
+  const tried = String(error.details['tried'] ?? '').split(', ');
+  return secretAsked(error)?.secret === 'password' && !tried.includes('password') && !tried.includes('keyboard-interactive');
+}
+
 /** Why the link is down, what to do, and a way to do it. */
 function Trouble({ machine }: { machine: PoolMachine }) {
   const session = useSession();
@@ -183,9 +189,12 @@ function Trouble({ machine }: { machine: PoolMachine }) {
   if (link.state !== 'unreachable' && link.state !== 'refused') return null;
   // Who asks a machine that is switched off waits in vain; it is not busy.
   const isSilent = link.state === 'unreachable' && link.error.code === 'timed_out';
+  const isAsking = lacksPassword(link.error);
   const { cause, remedy, details } = isSilent
     ? { cause: words.t('machine.silent'), remedy: words.t('machine.silent.remedy'), details: link.error.message }
-    : errorWords(link.error, words);
+    : isAsking
+      ? { cause: words.t('machine.password.again'), remedy: words.t('machine.password.again.line'), details: link.error.message }
+      : errorWords(link.error, words);
   const asks = secretAsked(link.error);
   const fingerprint = link.error.code === 'host_key_unknown' ? link.error.details['fingerprint'] : undefined;
   const agent = link.error.code === 'another_agent' ? link.error.details['found'] : undefined;
@@ -219,7 +228,7 @@ function Trouble({ machine }: { machine: PoolMachine }) {
     >
       <Stack>
         {isTried && go}
-        <Notice tone={link.state === 'refused' ? 'no' : 'warn'}>
+        <Notice tone={link.state === 'refused' && !isAsking ? 'no' : 'warn'}>
           <b>{cause}</b>
           {remedy !== undefined && <p>{remedy}</p>}
           <Disclosure title={words.t('details.technical')}>{details}</Disclosure>

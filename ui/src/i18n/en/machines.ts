@@ -33,6 +33,8 @@ export const machines = {
   'machine.accept_agent': 'Use this one from now on',
   'machine.reconnect': 'Connect now',
   'machine.password': 'Password for {{login}}',
+  'machine.password.again': 'It asks for its password again.',
+  'machine.password.again.line': 'The app keeps no password once it is closed, and no key was accepted.',
   'machine.passphrase': 'Passphrase of the key file',
   'machine.site': 'Where it stands',
   'machine.site.hint': 'office, cellar, rented…',

@@ -36,6 +36,8 @@ export const machines: InWords<typeof english> = {
   'machine.accept_agent': '今后使用这一个',
   'machine.reconnect': '立即连接',
   'machine.password': '{{login}} 的密码',
+  'machine.password.again': '它需要重新输入密码。',
+  'machine.password.again.line': '应用关闭后不会保留密码，也没有密钥被接受。',
   'machine.passphrase': '密钥文件的口令',
   'machine.site': '所在地点',
   'machine.site.hint': '办公室、地下室、租用…',
