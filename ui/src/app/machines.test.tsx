@@ -181,3 +181,18 @@ it.each([
   expect(screen.queryByText(unsaid)).toBeNull();
   expect(screen.getByLabelText(/^Password for /)).toBeVisible();
 });
+
+it.each([
+  ['restart mini', 'Restart mini?'],
+  ['sleep mini', 'Send mini to sleep?'],
+  ['switch off mini', 'Switch mini off?'],
+])('finds “%s” in the palette, and asks before it does so', async (typed, question) => {
+  const scene = pictureOf([{ number: 2, name: 'mini', gib: 8 }], []);
+  const machines = scene.machines.map((one) => ({ ...one, host: one.host && { ...one.host, privileged: true } }));
+  const { platform, user } = open('one', { picture: { ...scene, machines } });
+  await screen.findByRole('button', { name: /^mini: / });
+  await user.keyboard('{Control>}k{/Control}');
+  await user.type(await screen.findByRole('combobox'), `${typed}{Enter}`);
+  expect(await screen.findByRole('dialog', { name: question })).toBeVisible();
+  expect(platform.asked.some(({ name }) => name === 'machine_switch')).toBe(false);
+});

@@ -156,6 +156,11 @@ export function orderedAway({ asleep, restarts, link }: PoolMachine): 'asleep' |
   return restarts ? 'restarts' : asleep ? 'asleep' : undefined;
 }
 
+/** Whether a machine can be switched from here. An older agent cannot be asked, a plain user's is refused, and who sits at this computer has its own buttons. */
+export function canSwitch({ address, link, host }: PoolMachine): boolean {
+  return address.kind !== 'local' && link.state === 'connected' && host?.health !== undefined && host.privileged;
+}
+
 /** Whether a machine does not answer, and nobody has told it to. */
 export function isMissed(machine: PoolMachine): boolean {
   return machine.link.state === 'unreachable' && orderedAway(machine) === undefined;

@@ -1,5 +1,5 @@
 import type { PoolMachine, PowerAction } from '../../api/generated/contract';
-import { orderedAway } from '../../domain/health';
+import { canSwitch, orderedAway } from '../../domain/health';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
 import type { IconName } from '../../primitives/Icon';
@@ -64,8 +64,7 @@ export function Power({ machine, name }: { machine: PoolMachine; name: string })
       </Section>
     );
   }
-  // An older agent cannot be asked, a plain user's is refused, and who sits at this computer has its own buttons.
-  if (machine.address.kind === 'local' || link.state !== 'connected' || !host?.health || !host.privileged) return null;
+  if (!canSwitch(machine)) return null;
   return (
     <Section title={words.t('power.title')}>
       <Actions>

@@ -3,6 +3,7 @@ import { useId, useMemo, useState, type KeyboardEvent } from 'react';
 import type { PlanAsk, Settings } from '../../api/generated/contract';
 import { ACTIONS, blocked, consoleBlocked } from '../../domain/actions';
 import { FAILOVER_MACHINES_MIN, failoverOf } from '../../domain/failover';
+import { canSwitch } from '../../domain/health';
 import { diskOf } from '../../domain/limits';
 import { canLink, linkingOf } from '../../domain/links';
 import { machineNamer, namedWithNote, nameOfMachine, titleOfTemplate } from '../../domain/naming';
@@ -187,7 +188,19 @@ function machineEntries(session: Session, words: Words): Entry[] {
         run: () => session.view.getState().openDialog({ kind: 'backups', machine: machine.id }),
       }),
     );
-  return [add, ...machines, ...backups];
+  const switches = [...pool.machines.values()].filter(canSwitch).flatMap((machine) =>
+    (['restart', 'sleep', 'off'] as const).map(
+      (action): Entry => ({
+        id: `power-${action}-${machine.id}`,
+        icon: 'power',
+        kind: words.t('palette.kind.machine'),
+        text: words.t(`palette.power.${action}`, { machine: machine.name }),
+        also: words.t(`palette.also.${action}`),
+        run: () => session.view.getState().openDialog({ kind: 'power', machine: machine.id, action }),
+      }),
+    ),
+  );
+  return [add, ...machines, ...backups, ...switches];
 }
 
 /** What the pool's panel offers, where it can be done now. */
