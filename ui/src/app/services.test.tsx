@@ -244,3 +244,13 @@ it('keeps a new service’s place, unless a machine tells of it already', async 
   });
   expect(screen.getByText('It is being set up.').closest('li')).toHaveTextContent('blog');
 });
+
+it('shows that it is at work until the machines have the pool’s address', async () => {
+  const { user, platform } = await serving();
+  const call = platform.call.bind(platform);
+  vi.spyOn(platform, 'call').mockImplementation((name, args) => (name === 'upkeep_set' ? new Promise<never>(() => undefined) : call(name, args)));
+  await user.click(await screen.findByRole('button', { name: 'One address…' }));
+  const dialog = within(await screen.findByRole('dialog'));
+  await user.type(dialog.getByLabelText('Address'), '192.168.1.200{Enter}');
+  expect(dialog.getByRole('button', { name: 'Working on it…' })).toHaveAttribute('aria-disabled', 'true');
+});

@@ -19,6 +19,8 @@ interface FormDialogProps {
     /** Whether something is lost by it. */
     readonly isDanger?: boolean;
   };
+  /** What its button says instead while the work that it has begun goes on. */
+  working?: string | undefined;
   onClose: () => void;
   /** Enter in a field does it, too: whether the form is good is for the caller to look. */
   onSubmit: () => void;
@@ -26,7 +28,7 @@ interface FormDialogProps {
 }
 
 /** A dialog that is one form: its fields, and at the end a way out and a way on. */
-export function FormDialog({ title, line, closeLabel, cancel, submit, onClose, onSubmit, children }: FormDialogProps) {
+export function FormDialog({ title, line, closeLabel, cancel, submit, working, onClose, onSubmit, children }: FormDialogProps) {
   return (
     <Dialog title={title} line={line} closeLabel={closeLabel} onClose={onClose}>
       <form
@@ -41,8 +43,8 @@ export function FormDialog({ title, line, closeLabel, cancel, submit, onClose, o
           <Button kind="quiet" onClick={onClose}>
             {cancel}
           </Button>
-          <Button kind={submit.isDanger === true ? 'danger' : 'primary'} type="submit" why={submit.why} {...(submit.icon && { icon: submit.icon })}>
-            {submit.label}
+          <Button kind={submit.isDanger === true ? 'danger' : 'primary'} type="submit" why={submit.why ?? working} {...(submit.icon && { icon: submit.icon })}>
+            {working ?? submit.label}
           </Button>
         </div>
       </form>

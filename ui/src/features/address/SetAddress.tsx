@@ -31,6 +31,7 @@ export function SetAddress() {
       closeLabel={words.t('dialog.close')}
       cancel={words.t('dialog.cancel')}
       submit={{ label: words.t(address === '' && now !== '' ? 'address.end' : 'address.yes'), why }}
+      working={isBusy ? words.t('dialog.working') : undefined}
       onClose={close}
       onSubmit={() => {
         if (!isBusy && why === undefined) void submit();

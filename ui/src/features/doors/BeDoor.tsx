@@ -23,6 +23,7 @@ export function BeDoor({ machine: id }: { machine: string }) {
       closeLabel={words.t('dialog.close')}
       cancel={words.t('dialog.cancel')}
       submit={{ label: words.t('doors.yes'), why: isBusy ? words.t('doors.busy') : undefined }}
+      working={isBusy ? words.t('dialog.working') : undefined}
       onClose={close}
       onSubmit={() => {
         if (!isBusy) void submit();

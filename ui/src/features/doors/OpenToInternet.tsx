@@ -57,6 +57,7 @@ function Form({ id, name, guest, isService, doors, first }: FormProps) {
       closeLabel={words.t('dialog.close')}
       cancel={words.t('dialog.cancel')}
       submit={{ label: words.t('doors.open.yes'), why: problem ?? bad(behind) }}
+      working={isBusy ? words.t('dialog.working') : undefined}
       onClose={close}
       onSubmit={() => {
         if (outer !== undefined && behind !== undefined && !isBusy) void submit(outer, behind);

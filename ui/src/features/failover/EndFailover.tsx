@@ -19,6 +19,7 @@ export function EndFailover() {
       closeLabel={words.t('dialog.close')}
       cancel={words.t('dialog.cancel')}
       submit={{ label: words.t('failover.end.yes'), why: isBusy ? words.t('failover.busy') : undefined }}
+      working={isBusy ? words.t('dialog.working') : undefined}
       onClose={close}
       onSubmit={() => {
         if (!isBusy) void order(session.platform.call('failover_end', {}), { key: 'failover.ended' });

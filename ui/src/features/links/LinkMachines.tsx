@@ -39,6 +39,7 @@ export function LinkMachines() {
       closeLabel={words.t('dialog.close')}
       cancel={words.t('dialog.cancel')}
       submit={{ label: words.t('links.yes'), why }}
+      working={isBusy ? words.t('dialog.working') : undefined}
       onClose={close}
       onSubmit={() => {
         if (why === undefined) void submit();

@@ -33,6 +33,7 @@ export function Certificate({ id }: { id: string }) {
       closeLabel={words.t('dialog.close')}
       cancel={words.t('dialog.cancel')}
       submit={{ label: words.t(ends ? 'services.certificate.end' : 'services.certificate.yes'), why }}
+      working={isBusy ? words.t('dialog.working') : undefined}
       onClose={close}
       onSubmit={() => {
         if (!isBusy && why === undefined) void submit();

@@ -25,6 +25,7 @@ export function EndStack({ id }: { id: string }) {
       closeLabel={words.t('dialog.close')}
       cancel={words.t('dialog.cancel')}
       submit={{ label: words.t('services.end.yes'), why: undefined, isDanger: true }}
+      working={isBusy ? words.t('dialog.working') : undefined}
       onClose={close}
       onSubmit={() => {
         if (!isBusy) void submit();

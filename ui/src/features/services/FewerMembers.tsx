@@ -31,6 +31,7 @@ function Question({ served: { service, machine } }: { served: Served }) {
       closeLabel={words.t('dialog.close')}
       cancel={words.t('dialog.cancel')}
       submit={{ label: words.t('stacks.fewer.yes'), why: undefined, isDanger: true }}
+      working={isBusy ? words.t('dialog.working') : undefined}
       onClose={close}
       onSubmit={() => {
         if (!isBusy) void submit();

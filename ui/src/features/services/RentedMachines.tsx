@@ -42,6 +42,7 @@ function Form({ served: { service, machine }, sites }: { served: Served; sites: 
       closeLabel={words.t('dialog.close')}
       cancel={words.t('dialog.cancel')}
       submit={{ label: words.t('services.hours.yes'), why: whyNot() }}
+      working={isBusy ? words.t('dialog.working') : undefined}
       onClose={close}
       onSubmit={() => {
         if (!isBusy) void submit();

@@ -49,6 +49,7 @@ function Form({ served: { service, machine }, spec }: { served: Served; spec: In
       closeLabel={words.t('dialog.close')}
       cancel={words.t('dialog.cancel')}
       submit={{ label: words.t('services.roll.yes'), why: problems.vcpus ?? problems.memory ?? (isSame ? words.t('services.roll.same') : undefined) }}
+      working={isBusy ? words.t('dialog.working') : undefined}
       onClose={close}
       onSubmit={() => {
         if (cpus !== undefined && mib !== undefined && !isBusy) void submit({ image, vcpus: cpus, memory_mib: mib });

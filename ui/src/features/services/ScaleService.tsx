@@ -75,6 +75,7 @@ function Form({ served: { service, machine } }: { served: Served }) {
       closeLabel={words.t('dialog.close')}
       cancel={words.t('dialog.cancel')}
       submit={{ label: words.t('services.hours.yes'), why }}
+      working={isBusy ? words.t('dialog.working') : undefined}
       onClose={close}
       onSubmit={() => {
         if (!isBusy) void submit();

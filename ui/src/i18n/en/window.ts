@@ -103,4 +103,5 @@ export const window = {
 
   'dialog.close': 'Close',
   'dialog.cancel': 'Cancel',
+  'dialog.working': 'Working on it…',
 } as const;

@@ -106,4 +106,5 @@ export const window: InWords<typeof english> = {
 
   'dialog.close': '关闭',
   'dialog.cancel': '取消',
+  'dialog.working': '正在处理…',
 };
