@@ -1,7 +1,7 @@
 import { act, screen, waitFor, within } from '@testing-library/react';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 
-import type { PlanStanding } from '../api/generated/contract';
+import type { MadePlan, PlanStanding } from '../api/generated/contract';
 import { startWords } from '../i18n';
 import { idOf, SCENES } from '../platform/testing/scenes';
 import type { Session } from '../session';
@@ -40,6 +40,24 @@ describe('a plan', () => {
     expect(apply).toHaveAttribute('aria-disabled', 'true');
     expect(apply).toHaveAccessibleDescription(/^The machines are not linked yet/);
     expect(platform.asked.some(({ name }) => name === 'instance_act')).toBe(false);
+  });
+
+  it.each([
+    [{ reason: 'too_busy', expected_percent: 101, limit_percent: 100 }, true],
+    [{ reason: 'insufficient_memory', needed_mib: 128, free_mib: 0 }, false],
+  ] as const)('that cannot empty a machine advises to drag single instances where that would work: %o', async (refusal, isAdvised) => {
+    const { user, platform } = open('rack');
+    const call = platform.call.bind(platform);
+    const stranded = [{ instance: idOf(100_001), name: 'shop', nearest: idOf(3), refusals: [refusal] }];
+    const refused = (made: MadePlan): MadePlan => ({ ...made, report: { ...made.report, steps: [], stranded } });
+    vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
+      const answer = await call(name, args);
+      return name === 'plan_make' ? (refused(answer) as typeof answer) : answer;
+    });
+    await user.click(await screen.findByRole('button', { name: /^atlas: / }));
+    await user.click(await screen.findByRole('button', { name: 'Plan to empty it…' }));
+    await screen.findByText(/^atlas cannot be emptied/);
+    expect(screen.queryByText(/you can still drag single instances/) !== null).toBe(isAdvised);
   });
 
   it('shows how far it is while it is carried out, and can be paused', async () => {

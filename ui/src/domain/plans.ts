@@ -93,6 +93,11 @@ export function headline(ask: PlanAsk, plan: PlanReport, nameOf: NameOf): Messag
   }
 }
 
+/** Whether load alone keeps something from a place: a move by hand is not refused for that. */
+export function isHeldByLoad({ stranded }: Pick<PlanReport, 'stranded'>): boolean {
+  return stranded.some(({ refusals }) => refusals.length > 0 && refusals.every(({ reason }) => reason === 'too_busy'));
+}
+
 function savedWatts(plan: Pick<PlanReport, 'before' | 'after'>): number {
   return Math.max(0, plan.before.power_w - plan.after.power_w);
 }

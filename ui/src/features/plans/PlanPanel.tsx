@@ -11,6 +11,7 @@ import {
   headline,
   isAway,
   isCarried,
+  isHeldByLoad,
   leftOutGroups,
   moveReason,
   movesOf,
@@ -110,6 +111,7 @@ function Made({ ask, made: { id, report, added } }: { ask: PlanAsk; made: MadePl
           {words.say(headline(ask, report, nameOf))}
         </p>
       )}
+      {ask.ask === 'drain' && isHeldByLoad(report) && <p>{words.t('plan.drain.by_hand')}</p>}
       {!isAllLost && <StrandedList plan={report} nameOf={nameOf} />}
       {ask.ask === 'failure' ? <Fates machine={ask.machine} nameOf={nameOf} /> : <LostDisks machines={report.disks_lost} nameOf={nameOf} />}
       {!isAllLost && <Figures plan={report} nameOf={nameOf} />}

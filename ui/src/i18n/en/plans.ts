@@ -22,6 +22,7 @@ export const plans = {
   'plan.drain.moves_other': '{{machine}} can be emptied with {{count}} moves.',
   'plan.drain.stranded_one': '{{machine}} cannot be emptied: 1 instance finds no room elsewhere.',
   'plan.drain.stranded_other': '{{machine}} cannot be emptied: {{count}} instances find no room elsewhere.',
+  'plan.drain.by_hand': 'Only plans mind how busy the others would be: you can still drag single instances onto a linked machine.',
   'plan.failure.ask': 'What if it failed?',
   'plan.recover.ask': 'Plan a recovery…',
   'plan.failure.nothing': 'Nothing runs on {{machine}} that would have to start elsewhere.',

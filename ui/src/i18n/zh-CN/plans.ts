@@ -25,6 +25,7 @@ export const plans: InWords<typeof english> = {
   'plan.drain.moves_other': '移动 {{count}} 次即可清空 {{machine}}。',
   'plan.drain.stranded_one': '无法清空 {{machine}}：1 个实例在其他机器上没有空间。',
   'plan.drain.stranded_other': '无法清空 {{machine}}：{{count}} 个实例在其他机器上没有空间。',
+  'plan.drain.by_hand': '只有计划会考虑其他机器是否过忙：你仍可以把实例逐个拖到已互联的机器上。',
   'plan.failure.ask': '假如它出故障？',
   'plan.recover.ask': '计划恢复…',
   'plan.failure.nothing': '{{machine}} 上没有需要在别处启动的实例。',
