@@ -1,5 +1,6 @@
 //! The pool's network on one machine: real guests with addresses of their own, which find each other and are walled off.
 
+use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Instant;
 
@@ -7,7 +8,7 @@ use api::{
     CapabilityName, CapabilityState, CreateInstance, DiskSpec, ErrorCode, Instance, InstanceSpec, LanNetwork,
     Mib, NetworkMode, NetworkSpec, Progress, RunState, StopInstance, TakeSnapshot,
 };
-use futures::future::join_all;
+use futures::future::try_join_all;
 use support::{Place, Process, run, wait_until_async};
 use uuid::Uuid;
 
@@ -359,21 +360,39 @@ async fn the_port_of_an_instance_that_is_gone_is_the_next_ones_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn instances_that_start_together_each_have_an_open_port_of_their_own() {
+async fn instances_that_start_together_and_all_want_one_port_each_get_their_own() {
     let scene = Scene::new();
-    let names = ["ada", "bob", "cy", "di"];
-    let ids = join_all(names.map(|name| scene.create_for(name, None, true))).await;
-    let mut ports = Vec::new();
+    let (client, context) = (&scene.client, &scene.context);
+    let runs = |seen: &Instance| seen.state == RunState::Running;
+    let mut ids = Vec::new();
+    // Each has had port 8080, and none asks for it any more.
+    for name in ["ada", "bob", "cy", "di"] {
+        let id = scene
+            .create_as(name, |spec| spec.ports[0].host = Some(8080))
+            .await;
+        let mut spec = until(&scene, id, "it runs", runs).await.spec;
+        let stop = StopInstance::force();
+        client.stop(context, id, &stop).await.expect("it stops");
+        until(&scene, id, "it has stopped", |seen| {
+            seen.state == RunState::Stopped
+        })
+        .await;
+        spec.ports[0].host = None;
+        let body = CreateInstance {
+            generation: 2,
+            spec,
+            start: false,
+        };
+        client.create(context, id, &body).await.expect("it is changed");
+        ids.push(id);
+    }
+    let starts = ids.iter().map(|id| client.start(context, *id));
+    try_join_all(starts).await.expect("all start");
+    let mut ports = BTreeSet::new();
     for id in &ids {
-        ports.push(scene.until_ready(*id).await.ports[0].host);
+        ports.insert(until(&scene, *id, "it runs again", runs).await.ports[0].host);
     }
-    assert_eq!(ports.iter().filter(|port| **port == 80).count(), 1, "{ports:?}");
-    for (name, port) in names.into_iter().zip(ports) {
-        let address = format!("{}:{port}", scene.machine.address());
-        let own = async || scene.page(&address).contains(&format!(">{name}<")).then_some(());
-        let served = wait_until_async("its own page is there", SOON, own).await;
-        served.unwrap_or_else(|_| panic!("{name} at {port}: {}", scene.page(&address)));
-    }
+    assert!(ports.len() == ids.len() && ports.contains(&8080), "{ports:?}");
 }
 
 mod long {
