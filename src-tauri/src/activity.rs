@@ -1,6 +1,6 @@
 //! What there is to tell: derived from what was seen on the machines, whoever caused it.
 
-use api::{ApiError, Instance, Progress, RunState, ServiceChange, ServiceState, Timestamp};
+use api::{ApiError, Instance, MoveStep, Progress, RunState, ServiceChange, ServiceState, Timestamp};
 use uuid::Uuid;
 
 use crate::contract::ActivityKind;
@@ -91,7 +91,10 @@ pub fn observe_moved(now: &Instance) -> Observed {
 pub fn observe_deleted(last: &Instance) -> Option<Observed> {
     // One that keeps data goes only where somebody says so.
     let is_replaceable = last.spec.placement.service.is_some() && !last.spec.placement.keeps_data;
-    let kind = if is_replaceable {
+    let has_moved = (last.moving.as_ref()).is_some_and(|moving| moving.step == MoveStep::HandingOver);
+    let kind = if has_moved {
+        ActivityKind::InstanceLeft
+    } else if is_replaceable {
         ActivityKind::MemberLeft
     } else {
         ActivityKind::InstanceDeleted
@@ -166,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_that_goes_was_not_deleted_by_anybody() {
+    fn neither_a_member_that_goes_nor_who_moves_away_was_deleted_by_anybody() {
         let instance = json!({
             "id": Uuid::from_u128(1), "generation": 1, "state": "running", "wanted_running": true, "created_at": "2026-01-01T00:00:00Z", "ports": [],
             "spec": {"name": "web-1", "image": "tiny-linux", "vcpus": 1, "memory_mib": 128},
@@ -185,6 +188,12 @@ mod tests {
         assert_eq!(
             observe_deleted(&instance).expect("told").kind,
             ActivityKind::InstanceDeleted
+        );
+        let moving = json!({"machine": Uuid::from_u128(3), "step": "handing_over"});
+        instance.moving = serde_json::from_value(moving).expect("a move");
+        assert_eq!(
+            observe_deleted(&instance).expect("told").kind,
+            ActivityKind::InstanceLeft
         );
     }
 

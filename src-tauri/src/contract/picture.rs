@@ -188,6 +188,8 @@ pub enum ActivityKind {
     InstanceReset,
     /// An instance was deleted.
     InstanceDeleted,
+    /// An instance has moved away, and the machine that has it now was not heard.
+    InstanceLeft,
     /// A member of a service has gone, as that does not need it or has another in its place.
     MemberLeft,
     /// A service is to have another number of members.

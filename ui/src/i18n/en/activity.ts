@@ -23,6 +23,7 @@ export const activity = {
   'activity.instance_failed': '{{instance}} failed',
   'activity.instance_deleted': '{{instance}} deleted',
   'activity.instance_reset': '{{instance}} was reset',
+  'activity.instance_left': '{{instance}} moved from {{machine}} to another machine',
   'activity.member_left': '{{instance}} was removed by its service',
   'activity.service_scaled': '{{instance}} is to have another number of members',
   'activity.instance_recovered': '{{instance}} started again on {{machine}}, as its own machine did not answer',

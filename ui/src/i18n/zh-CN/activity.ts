@@ -26,6 +26,7 @@ export const activity: InWords<typeof english> = {
   'activity.instance_failed': '{{instance}} 出现故障',
   'activity.instance_deleted': '{{instance}} 已删除',
   'activity.instance_reset': '{{instance}} 已重置',
+  'activity.instance_left': '{{instance}} 已从 {{machine}} 迁移到另一台机器',
   'activity.member_left': '{{instance}} 已被它的服务移除',
   'activity.service_scaled': '{{instance}} 的成员数量有了变化',
   'activity.instance_recovered': '{{instance}} 已在 {{machine}} 上重新启动，因为原来的机器没有应答',
