@@ -89,11 +89,13 @@ describe('what is shown of a score', () => {
     expect(shownTerms(verdict('atlas', thirds(0.3009, 0.6012, 0.9006))).map(({ points }) => points)).toEqual([0.1, 0.201, 0.3]);
   });
 
-  it('has differences that add up to the lead, and none where two machines are alike', () => {
+  it('has differences that are those of the points shown, and add up to the lead', () => {
     const verdicts = [verdict('atlas', thirds(0.5, 0.6012, 0.6009)), verdict('boreas', thirds(0.5, 0.3, 0.3))];
     const found = compare({ verdicts, best: 'atlas' }, 'atlas');
     if (found?.kind !== 'ahead') throw new Error('it is ahead');
     expect(found.by).toBeCloseTo(0.2, 6);
-    expect(found.differences.map(({ value }) => value)).toEqual([0, 0.1, 0.1]);
+    const [own = [], other = []] = verdicts.map((one) => shownTerms(one).map(({ points }) => points));
+    expect(found.differences.map(({ value }) => value)).toEqual(own.map((points, row) => expect.closeTo(points - (other[row] ?? 0), 6) as number));
+    expect(found.differences.reduce((sum, { value }) => sum + value, 0)).toBeCloseTo(0.2, 6);
   });
 });

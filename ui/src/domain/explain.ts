@@ -52,13 +52,13 @@ export function compare(preview: Preview, machine: string): Comparison | undefin
     .sort((a, b) => b.value - a.value)
     .slice(0, REASONS_MAX);
   const shownBy = shown(own.score) - shown(other.score);
-  const parts = apportioned(differences.map(({ value }) => value), shownBy, SCORE_STEPS);
+  const theirs = new Map(shownTerms(other).map(({ name, points }) => [name, points]));
   return {
     kind: ahead ? 'ahead' : 'behind',
     other: other.machine,
     by: Math.abs(shownBy),
     reasons: reasons.map(({ name }) => name),
-    differences: differences.map(({ name }, index) => ({ name, value: parts[index] ?? 0 })),
+    differences: shownTerms(own).map(({ name, points }) => ({ name, value: shown(points - (theirs.get(name) ?? 0)) })),
   };
 }
 

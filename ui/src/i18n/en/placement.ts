@@ -57,7 +57,7 @@ export const placement = {
   'why.term': 'What counts',
   'why.value': 'Points',
   'why.share': 'rated {{value}}, weight {{share}}',
-  'why.total': 'Score, out of 100',
+  'why.total': 'Score out of 100, all rounded',
   'why.term.cpu_left': 'CPU free in the next hour',
   'why.term.cpu_left.detail': '{{share}} expected to be free',
   'why.term.memory_left': 'Memory left after',

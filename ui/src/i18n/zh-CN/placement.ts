@@ -60,7 +60,7 @@ export const placement: InWords<typeof english> = {
   'why.term': '评分项',
   'why.value': '得分',
   'why.share': '单项评分 {{value}}，权重 {{share}}',
-  'why.total': '总分（满分 100）',
+  'why.total': '总分（满分 100，各项为约数）',
   'why.term.cpu_left': '未来一小时的空闲 CPU',
   'why.term.cpu_left.detail': '预计空闲 {{share}}',
   'why.term.memory_left': '之后剩余的内存',
