@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { formatChange, formatClock, formatDuration, formatMib, formatMoment, formatPart, formatScore, formatShare } from './format';
+import { formatChange, formatClock, formatDuration, formatMib, formatMoment, formatPart, formatScore, formatShare, formatTook } from './format';
 
 describe('a size', () => {
   it.each([
@@ -41,6 +41,11 @@ describe('a duration', () => {
     [7_200_000, '2 h'],
     [3_542_400_000, '41 days'],
   ])('of %d ms reads %s', (ms, words) => expect(formatDuration(ms)).toBe(words));
+
+  it('keeps its seconds where it was measured', () => {
+    expect([3740, 60_400, 94_000].map((ms) => formatTook(ms))).toEqual(['3.7 s', '1 min', '1 min 34 s']);
+    expect(formatTook(94_000, 'zh-CN')).toBe('1 分钟 34 秒');
+  });
 
   it('speaks Chinese', () => {
     expect(formatDuration(3_542_400_000, 'zh-CN')).toBe('41 天');

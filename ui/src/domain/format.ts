@@ -109,8 +109,17 @@ const SYMBOLS: Readonly<Record<string, string>> = { second: 's', minute: 'min', 
 export function formatDuration(ms: number, locale = 'en'): string {
   const seconds = Math.max(0, ms) / 1000;
   const [unit, length] = STEPS.find(([, step]) => seconds >= step) ?? (['second', 1] as const);
-  const value = seconds / length;
-  const decimals = unit === 'second' && seconds < 10 ? 1 : 0;
+  return inUnit(seconds / length, unit, unit === 'second' && seconds < 10 ? 1 : 0, locale);
+}
+
+/** How long something took, where that is measured: "3.7 s", "1 min 30 s". */
+export function formatTook(ms: number, locale = 'en'): string {
+  const seconds = Math.floor(ms / 1000) % 60;
+  const whole = formatDuration(ms, locale);
+  return ms > 60_000 && ms < 3_600_000 && seconds > 0 ? `${whole} ${inUnit(seconds, 'second', 0, locale)}` : whole;
+}
+
+function inUnit(value: number, unit: DurationUnit, decimals: number, locale: string): string {
   const cut = Math.floor(value * 10 ** decimals) / 10 ** decimals;
   const digits = { minimumFractionDigits: decimals, maximumFractionDigits: decimals };
   const symbol = locale.startsWith('zh') ? undefined : SYMBOLS[unit];

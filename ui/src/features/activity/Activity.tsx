@@ -2,7 +2,7 @@ import { useMemo } from 'react';
 
 import type { ActivityEntry } from '../../api/generated/contract';
 import { errorWords } from '../../domain/errors';
-import { formatClock, formatDuration, formatMoment } from '../../domain/format';
+import { formatClock, formatTook, formatMoment } from '../../domain/format';
 import { calledNamer, ownNameIn } from '../../domain/naming';
 import { findInstance } from '../../domain/pool';
 import { changeText } from '../../domain/services';
@@ -77,7 +77,7 @@ function useWhat(): (entry: ActivityEntry) => string {
         title: (note: string) => words.t('activity.noted', { note }),
         within: (note: string) => words.t('activity.noted.within', { note }),
       },
-      duration: (ms: number) => formatDuration(ms, words.locale),
+      duration: (ms: number) => formatTook(ms, words.locale),
     };
     return (entry) => {
       const { instance, instance_id: id } = entry;

@@ -1,5 +1,5 @@
 import type { Instance } from '../../api/generated/contract';
-import { formatDuration, formatShare } from '../../domain/format';
+import { formatDuration, formatShare, formatTook } from '../../domain/format';
 import { JOURNEY, journeyOf, phaseOf, whyStillBooting } from '../../domain/lifecycle';
 import { useWords } from '../../i18n/useWords';
 import { Icon } from '../../primitives/Icon';
@@ -48,7 +48,7 @@ export function Journey({ instance }: { instance: Instance }) {
       )}
       {!moving && instance.boot_ms !== null && (
         <p className={styles.time} data-ready>
-          {words.t('instance.ready_in', { duration: formatDuration(instance.boot_ms, words.locale) })}
+          {words.t('instance.ready_in', { duration: formatTook(instance.boot_ms, words.locale) })}
         </p>
       )}
     </Section>
