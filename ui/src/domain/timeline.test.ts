@@ -2,8 +2,9 @@ import { expect, it } from 'vitest';
 
 import { toMark } from './timeline';
 
-it('trouble stays on the line, however much has happened since', () => {
-  const lost = { kind: 'machine_unreachable' } as const;
-  const since = Array.from({ length: 200 }, () => ({ kind: 'instance_ready' }) as const);
-  expect(toMark([...since, lost], 3)).toEqual([since[0], since[1], lost]);
+it('trouble and earlier minutes stay on the line, however much has happened since', () => {
+  const lost = { kind: 'machine_unreachable', at: '2026-01-01T10:00:00Z' } as const;
+  const since = Array.from({ length: 200 }, () => ({ kind: 'instance_ready', at: '2026-01-01T10:30:00Z' }) as const);
+  const earlier = { kind: 'instance_ready', at: '2026-01-01T10:10:00Z' } as const;
+  expect(toMark([...since, earlier, lost], 3)).toEqual([since[0], earlier, lost]);
 });

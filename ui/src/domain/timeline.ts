@@ -89,10 +89,11 @@ export function placeOnLine(at: string, nowMs: number, spanMs: number): number |
   return 1 - Math.max(0, age) / spanMs;
 }
 
-/** At most so many of the entries, which are newest first. Trouble is kept before all else: a busy minute must not make the hour look clean. */
-export function toMark<Entry extends Pick<ActivityEntry, 'kind'>>(entries: readonly Entry[], most: number): readonly Entry[] {
+/** At most so many of the entries, which are newest first. Trouble is kept before all else, then one of each minute: a busy minute must not make the hour look clean or empty. */
+export function toMark<Entry extends Pick<ActivityEntry, 'kind' | 'at'>>(entries: readonly Entry[], most: number): readonly Entry[] {
   const isTrouble = ({ kind }: Entry) => weightOf(kind) === 'trouble';
-  const kept = new Set([...entries.filter(isTrouble), ...entries.filter((entry) => !isTrouble(entry))].slice(0, most));
+  const ofMinutes = new Map(entries.map((entry) => [Math.floor(Date.parse(entry.at) / 60_000), entry]));
+  const kept = new Set([...new Set([...entries.filter(isTrouble), ...ofMinutes.values(), ...entries])].slice(0, most));
   return entries.filter((entry) => kept.has(entry));
 }
 
