@@ -32,6 +32,13 @@ describe('a new instance', () => {
     expect(requestFrom({ ...form, user: 'ada' }, undefined, images[0])?.spec.first_boot).toBeUndefined();
   });
 
+  it('gives a whole system of somebody’s own room to work in', () => {
+    const [machine] = SCENES['one_running']?.().machines ?? [];
+    if (!machine) throw new Error('there is no such scene');
+    const images = imagesOf([{ ...machine, images: [{ ...image('homebox', 256, 1090), has_kernel: false }] }], []);
+    expect(initialForm(undefined, images, 'homebox')).toMatchObject({ memory: '1024', disk: '1090' });
+  });
+
   it('begins with no less than its image needs', () => {
     expect(initialForm(undefined, [DEBIAN, TINY])).toMatchObject({ image: 'debian', memory: '256', disk: '2048' });
     expect(initialForm(undefined, [TINY])).toMatchObject({ memory: '128', disk: '0' });

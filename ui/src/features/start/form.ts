@@ -146,6 +146,11 @@ function portsOf(image: ImageChoice | undefined): string {
 /** What the installers of most systems ask for. */
 const TO_INSTALL: Offered = { memory_mib: 2048, disk_mib: 32_768, ports: '22' };
 
+/** What a whole system gets that has no card: the least that it starts with is too little to work with. */
+function toRun(image: ImageChoice): Offered | undefined {
+  return isWhole(image) ? { memory_mib: Math.max(1024, image.memory_min_mib), disk_mib: image.disk_min_mib, ports: '22' } : undefined;
+}
+
 /** Whether an image is a system with a boot loader of its own. */
 function isWhole(image: ImageChoice | undefined): boolean {
   return image?.has_kernel === false;
@@ -195,7 +200,7 @@ export function imagesOf(machines: Iterable<PoolMachine>, templates: readonly Te
     for (const image of machine.images) byName.set(image.name, image);
   }
   for (const [name, image] of byName) {
-    const offered = image.is_installer ? TO_INSTALL : cards.get(name);
+    const offered = image.is_installer ? TO_INSTALL : (cards.get(name) ?? toRun(image));
     if (offered) byName.set(name, { ...image, offered });
   }
   return [...byName.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
