@@ -117,7 +117,7 @@ describe('the first boot of an instance', () => {
   it('is told while it goes on, and with what did not work', async () => {
     const { user } = open();
     await user.click(await screen.findByRole('button', { name: /^files, / }));
-    expect(await screen.findByText(/still installing and setting up/)).toBeVisible();
+    expect(await screen.findByText(/may still be installing and setting up/)).toBeVisible();
     await user.click(await screen.findByRole('button', { name: /^shop, / }));
     expect(await screen.findByText('Not all of its first boot worked.')).toBeVisible();
     expect(screen.getByText(/Runparts: 1 failures/)).toBeVisible();
