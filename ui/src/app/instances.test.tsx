@@ -47,3 +47,10 @@ it('has no doubt about the user of a system of the catalogue', async () => {
   const { panel } = await openPanel({ ...HOMEBOX, spec: { ...HOMEBOX.spec, image: 'ubuntu-24-04' } });
   await waitFor(() => expect(panel).not.toHaveTextContent('only if this system has cloud-init'));
 });
+
+it('calls it no fault that what is left of another instance rests', async () => {
+  const failure = { code: 'may_run_elsewhere', message: 'web-1 has started again', log: '', at: HOMEBOX.created_at } as const;
+  const { panel } = await openPanel({ ...HOMEBOX, spec: { ...HOMEBOX.spec, disks: [{ size_mib: 64 }] }, state: 'stopped', left_of: 'web-1', failure });
+  expect(panel).toHaveTextContent('This is what was on the disks of web-1 here');
+  expect(panel).not.toHaveTextContent('It does not run as it should');
+});

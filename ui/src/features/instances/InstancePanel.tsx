@@ -187,7 +187,8 @@ function Overview({ machine, machineName, instance, internet, backups }: Overvie
 function FailureNotice({ instance }: { instance: Instance }) {
   const words = useWords();
   const { failure } = instance;
-  if (!failure) return null;
+  // What is left of another instance rests on purpose, and its panel says so in people's own language.
+  if (!failure || (instance.left_of !== undefined && failure.code === 'may_run_elsewhere')) return null;
   // One that is held, or runs without its network, has not failed.
   const failed = instance.state === 'failed';
   return (
