@@ -51,7 +51,7 @@ export const backups: InWords<typeof english> = {
   'backups.never': '这台机器还没有为它做过备份',
   'backups.last': '最近一份成功的备份：{{age}}',
   'backups.late': '下一份已逾期',
-  'backups.away': '现在无法询问 {{machine}}。如果它做过备份，可以用恢复密钥在另一台机器上恢复这个实例。',
+  'backups.away': '现在联系不上 {{machine}}。如果它做过备份，可以用恢复密钥在另一台机器上恢复这个实例。',
   'backups.away.open': '在 {{machine}} 上恢复…',
   'backups.unset': '{{machine}} 没有设置备份。',
   'backups.added': '最近一次新增 {{size}}',

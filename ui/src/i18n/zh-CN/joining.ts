@@ -58,7 +58,7 @@ export const joining: InWords<typeof english> = {
   'install.start': '启动',
   'install.going': '正在为 {{login}} 安装 host-runner',
   'install.going.line': '即使连接中断，机器也会自行完成安装；那时再添加一次即可。',
-  'install.quiet': '已有 {{time}} 没有新进展：连接较慢，或者那台机器正忙。一有可能就会继续。',
+  'install.quiet': '已有 {{time}} 没有新进展：连接较慢，或者那台机器正忙。恢复后会自动继续。',
   'install.give_up': '放弃',
   'install.given_up': '已放弃。机器仍会完成已开始的步骤。',
   'install.step.sending': '正在发送 host-runner',
