@@ -48,6 +48,8 @@ function Line({ machine, instance }: { machine: PoolMachine; instance: string })
   const words = useWords();
   const now = useNow(10_000);
   const isCovered = session.view((state) => state.dialog !== undefined);
+  // The dialog of backups changes what this line says.
+  const isOvertaken = session.view((state) => state.dialog?.kind === 'backups');
   const { backups, refusal } = useBackups(machine.id, isCovered ? COVERED_MS : LOOK_MS);
   // An older agent makes none, and says so each time.
   if (!backups && refusal) return null;
@@ -55,7 +57,7 @@ function Line({ machine, instance }: { machine: PoolMachine; instance: string })
   return (
     <Section title={words.t('backups.title')}>
       <div className={styles.last}>
-        <p data-late={isLate}>{backups ? lastText(backups, instance, machineNamer(words).within(machine), now, words) : words.t('backups.reading')}</p>
+        <p data-late={isLate} style={{ visibility: isOvertaken ? 'hidden' : undefined }}>{backups ? lastText(backups, instance, machineNamer(words).within(machine), now, words) : words.t('backups.reading')}</p>
         <Button kind="quiet" onClick={() => session.view.getState().openDialog({ kind: 'backups', machine: machine.id })}>
           {words.t('backups.open')}
         </Button>
