@@ -321,6 +321,50 @@ mod long {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn a_machine_that_was_removed_while_it_was_off_leaves_the_pools_address_alone() {
+        let (mut atlas, borea) = (Scene::new(), Scene::new());
+        let office = Machine::new().expect("a switch");
+        office.switch([&atlas.machine, &borea.machine]).expect("cables");
+        link(&[&atlas, &borea]).await;
+        let gone = until_it_hears(&atlas, 1).await.id;
+        keep_address(&borea).await;
+        borea.create_for("web-1", None, true).await;
+        until_opened(&office, &[("web-1", 80)]).await;
+        atlas
+            .until_ready(atlas.create_for("wiki", None, true).await)
+            .await;
+
+        atlas.machine.lose_power().expect("it is off");
+        // Its card has forgotten that, too.
+        atlas.there("ip", &["address", "flush", "to", ADDRESS]);
+        let known = borea.client.pool(&borea.context).await.expect("a pool");
+        let mut leaves = known.member(gone).expect("a member").clone();
+        (leaves.left, leaves.generation) = (true, leaves.generation + 1);
+        let told = borea
+            .client
+            .join_pool(&borea.context, known.changed(leaves))
+            .await;
+        told.expect("it is removed");
+        let is_alone = async || {
+            let facts = borea.facts().await;
+            (facts.pool_address?.is_here && facts.links.is_none_or(|links| links.machines.is_empty()))
+                .then_some(())
+        };
+        let alone = wait_until_async("the other one has the address", FOUND, is_alone).await;
+        alone.expect("it has");
+
+        let again = atlas.agent.start_again(support::Place::Machine(&atlas.machine));
+        again.expect("it is on again");
+        let decided = wait_until_async("it takes the address or says why not", FOUND, async || {
+            let seen = atlas.facts().await.pool_address;
+            seen.filter(|seen| seen.is_here || seen.trouble.is_some())
+        });
+        let decided = decided.await.expect("it does");
+        assert!(!decided.is_here, "{decided:?}");
+        until_opened(&office, &[("web-1", 80)]).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn a_machine_that_leaves_is_replaced_among_those_that_decide() {
         let ([atlas, borea, cygnus, draco], _office) = pool().await;
         let [gone, next] = [cygnus.facts().await.id, draco.facts().await.id];

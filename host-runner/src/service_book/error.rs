@@ -120,6 +120,9 @@ pub enum ServiceError {
         /// Why.
         said: String,
     },
+    /// A machine that may be no member any more finds it taken.
+    #[error("another machine has the pool's address, and this one hears none of the pool's machines")]
+    AddressElsewhere,
     /// It does not start.
     #[error("haproxy does not start")]
     Start(#[source] io::Error),
@@ -206,7 +209,9 @@ impl ServiceError {
             Self::PortOfOther { port, .. } | Self::PortTaken { port } => {
                 error(ErrorCode::PortTaken).with("port", u32::from(*port))
             }
-            Self::NoBalancer { .. } | Self::NoAddress { .. } | Self::Start(_) => error(ErrorCode::Internal),
+            Self::NoBalancer { .. } | Self::NoAddress { .. } | Self::AddressElsewhere | Self::Start(_) => {
+                error(ErrorCode::Internal)
+            }
         }
     }
 }

@@ -22,6 +22,7 @@ use crate::engines::cap_log;
 use crate::files::{failed, private_dir};
 use crate::host::{MOVING_LABEL, OwnAddress};
 use crate::service_book::ServiceError;
+use crate::upkeep::address::is_answered_for;
 
 const KEEPALIVED: Program = Program {
     name: "keepalived",
@@ -163,9 +164,11 @@ impl PoolAddress {
 
     /// Sees to it that this machine has the address when its turn comes, or never where it has no seat.
     ///
+    /// One that `hears_nobody` may have been removed from the pool while it was off. Nobody would tell it who has the address, so it looks before it begins.
+    ///
     /// # Errors
-    /// keepalived cannot be had, or does not start.
-    pub async fn keep(&self, seat: Option<&Seat>) -> Result<(), ServiceError> {
+    /// keepalived cannot be had, or does not start; or the address is another's.
+    pub async fn keep(&self, seat: Option<&Seat>, hears_nobody: bool) -> Result<(), ServiceError> {
         let Some(seat) = seat else {
             self.daemon().end().await;
             return Ok(());
@@ -176,6 +179,9 @@ impl PoolAddress {
             return Ok(());
         }
         let unable = |said| ServiceError::NoAddress { said };
+        if process.is_none() && hears_nobody && !seat.is_held() && is_answered_for(seat.address).await {
+            return Err(ServiceError::AddressElsewhere);
+        }
         KEEPALIVED.ensure().await.map_err(unable)?;
         private_dir(&self.folder)?;
         fs::write(&path, text).map_err(failed("write", &path))?;

@@ -346,10 +346,10 @@ impl Services {
         let facts = self.facts.now();
         let address = facts.pool.as_ref().and_then(|pool| pool.upkeep?.address);
         let seat = address.and_then(|address| seat(address, &cards(), &self.facts.pool().ok()?, facts.id));
-        let kept = self
-            .address
-            .keep(seat.as_ref().filter(|_| unable.is_none()))
-            .await;
+        let mut others = facts.links.iter().flat_map(|links| &links.machines);
+        let hears_nobody = others.all(|other| other.state != PeerState::Up);
+        let taken = seat.as_ref().filter(|_| unable.is_none());
+        let kept = self.address.keep(taken, hears_nobody).await;
         self.facts.show_pool_address(seat.map(|seat| HostPoolAddress {
             is_here: seat.is_held(),
             trouble: unable.or(kept.as_ref().err()).map(ToString::to_string),

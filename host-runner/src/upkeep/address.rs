@@ -43,7 +43,7 @@ pub async fn free(text: &str, pool: &PoolIdentity) -> Result<Ipv4Addr, ApiError>
 }
 
 /// Whether a device in one of this machine's networks answers by ARP, which no firewall keeps it from. The kernel asks when it has something to send there.
-async fn is_answered_for(address: Ipv4Addr) -> bool {
+pub async fn is_answered_for(address: Ipv4Addr) -> bool {
     if !own_addresses().iter().any(|own| own.is_near(address.into())) {
         return false;
     }

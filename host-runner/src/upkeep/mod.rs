@@ -3,7 +3,7 @@
 //! One machine looks after it: the first whose agent answers. It remembers how busy all of them [were](loads), has the planner say what would be better, and the
 //! [controller](crate::controller) carry it out, where people see each move with its reason, and can take it back.
 
-mod address;
+pub mod address;
 mod loads;
 mod power;
 
