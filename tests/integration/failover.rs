@@ -372,7 +372,8 @@ mod long {
         let mut leaves = known.member(gone).expect("a member").clone();
         (leaves.left, leaves.generation) = (true, leaves.generation + 1);
         let told = known.changed(leaves);
-        for scene in [&atlas, &cygnus] {
+        // Itself first: once it has heard that from another one it is in a pool of its own, and refuses.
+        for scene in [&cygnus, &atlas] {
             scene
                 .client
                 .join_pool(&scene.context, told.clone())
