@@ -77,16 +77,17 @@ it('offers the way back in the panel of a server whose machine is lost, and does
   expect(await screen.findByRole('dialog', { name: 'Is atlas switched off?' })).toBeVisible();
 });
 
-it('opens a machine by its name, and has its buttons above what changes with every try to reach it', async () => {
+it('opens a machine by its name, and has the cause and the harmless remedy before the rescue, and removal last', async () => {
   const { user } = open('copied');
   await screen.findByRole('button', { name: /^atlas: / });
   const name = document.querySelector('[data-machine-name="atlas"] button[aria-hidden="true"] b');
   await user.click(name ?? document.body);
   const notice = await screen.findByText('Is it switched on, and is the address right?');
-  for (const button of ['Start again elsewhere…', 'Connect now']) {
-    const place = screen.getByText(button).compareDocumentPosition(notice);
-    expect(place & Node.DOCUMENT_POSITION_FOLLOWING).toBeTruthy();
-  }
+  const rescue = screen.getByText('Start again elsewhere…');
+  // The cause changes with every try to reach it, and would push a button that is right beneath it.
+  expect(screen.getByText('Connect now')).toAppearBefore(notice);
+  expect(notice).toAppearBefore(rescue);
+  expect(rescue).toAppearBefore(screen.getByText('Remove from this pool…'));
 });
 
 it('shows a machine that was told to restart as that, and offers no rescue', async () => {

@@ -92,11 +92,10 @@ function Overview({ machine, name, door }: { machine: PoolMachine; name: string;
   const isGone = machine.link.state === 'unreachable';
   return (
     <>
-      {/* What it runs into changes with every try to reach it: buttons that it would push come first. */}
-      <Lost machine={machine} />
-      {isGone && <Power machine={machine} name={name} />}
-      {isGone && !machine.restarts && <Remove machine={machine} />}
+      {/* The cause and what does no harm come first, then the way to its instances; removal is last. */}
       {!orderedAway(machine) && <Trouble machine={machine} />}
+      {isGone && <Power machine={machine} name={name} />}
+      <Lost machine={machine} />
       <Troubles machine={machine} />
       {isDoor && door}
       {machine.host && <Gauges machine={machine} />}
@@ -119,7 +118,7 @@ function Overview({ machine, name, door }: { machine: PoolMachine; name: string;
         </Button>
       )}
       {machine.host && <Capabilities capabilities={machine.host.capabilities} />}
-      {!isGone && <Remove machine={machine} />}
+      {!(isGone && machine.restarts) && <Remove machine={machine} />}
     </>
   );
 }
