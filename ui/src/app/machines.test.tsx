@@ -197,3 +197,12 @@ it.each([
   expect(await screen.findByRole('dialog', { name: question })).toBeVisible();
   expect(platform.asked.some(({ name }) => name === 'machine_switch')).toBe(false);
 });
+
+it('says in the top line that the pool has machines which are not added here, and leads to adding them', async () => {
+  const linkedWith = ['tower', 'mini'].map((name, index) => ({ machine: idOf(70 + index), name, state: 'up' as const }));
+  const { user } = open('one', { picture: pictureOf([{ number: 2, name: 'nuc', gib: 8, linkedWith }], []) });
+  const hint = await screen.findByRole('button', { name: '2 machines not shown: add them…' });
+  expect(hint.closest('header')).toHaveTextContent('Millpond');
+  await user.click(hint);
+  expect(await screen.findByRole('dialog', { name: 'Add a machine' })).toBeVisible();
+});

@@ -17,6 +17,7 @@ import { useNow } from '../../primitives/useNow';
 import { useNewer } from './newer';
 import { Safety } from './Safety';
 import { Tried } from './Tried';
+import { Unadded } from './Unadded';
 import { useSession, type Session } from '../../session';
 import type { Selection } from '../../session/view';
 import { tellRefusal } from '../../session/instances';
@@ -68,6 +69,7 @@ function Pool() {
     <>
       <Gauges />
       <Health />
+      <Unadded />
       <Safety />
     </>
   );

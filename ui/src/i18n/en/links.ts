@@ -7,6 +7,8 @@ export const links = {
   'links.broken': 'The links do not work on {{machines}}. The machine’s panel says why.',
   'links.outside': 'That leaves out {{machines}}, where instances have no addresses of their own.',
   'links.unadded': 'This pool also has {{machines}}. What runs there is not shown until it is added here, too.',
+  'links.unadded.short_one': '1 machine not shown: add it…',
+  'links.unadded.short_other': '{{count}} machines not shown: add them…',
   'links.unadded.open': 'Add the rest…',
   'links.open': 'Link machines…',
   'links.ask.title': 'Link these machines?',

@@ -10,6 +10,8 @@ export const links: InWords<typeof english> = {
   'links.broken': '{{machines}} 的互联没有正常工作，原因见机器面板。',
   'links.outside': '{{machines}} 不在其中：那里的实例没有独立地址。',
   'links.unadded': '资源池中还有 {{machines}}。在这里添加之后，才会显示上面运行的实例。',
+  'links.unadded.short_one': '还有 1 台机器未显示，去添加…',
+  'links.unadded.short_other': '还有 {{count}} 台机器未显示，去添加…',
   'links.unadded.open': '添加其余机器…',
   'links.open': '互联机器…',
   'links.ask.title': '要互联这些机器吗？',

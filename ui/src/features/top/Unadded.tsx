@@ -1,0 +1,26 @@
+import { formatList } from '../../domain/format';
+import { unaddedNames } from '../../domain/links';
+import { useWords } from '../../i18n/useWords';
+import { tip } from '../../primitives/Tips';
+import { useSession } from '../../session';
+import styles from './TopLine.module.css';
+
+/** That the window shows only a part of the pool. Pressed, it leads to adding the rest. */
+export function Unadded() {
+  const session = useSession();
+  const words = useWords();
+  const names = unaddedNames([...session.pool((state) => state.pool.machines).values()]);
+  if (names.length === 0) return null;
+  return (
+    <button
+      type="button"
+      className={styles.safety}
+      data-tone="warn"
+      {...tip(words.t('links.unadded', { machines: formatList(names, words.locale) }))}
+      onClick={() => session.view.getState().openDialog({ kind: 'add_machine' })}
+    >
+      <i aria-hidden="true" />
+      <span>{words.t('links.unadded.short', { count: names.length })}</span>
+    </button>
+  );
+}
