@@ -206,3 +206,16 @@ it('says in the top line that the pool has machines which are not added here, an
   await user.click(hint);
   expect(await screen.findByRole('dialog', { name: 'Add a machine' })).toBeVisible();
 });
+
+it('says that machines are linked until somebody has seen it', async () => {
+  const scene = pictureOf([{ number: 2, name: 'nuc', gib: 8 }, { number: 3, name: 'mini', gib: 8 }], []);
+  const machines = scene.machines.map((one) => ({ ...one, host: one.host && { ...one.host, network: 'pool' as const } }));
+  const { user } = open('one', { picture: { ...scene, machines } });
+  await screen.findByRole('button', { name: /^nuc: / });
+  act(() => session.view.getState().openDialog({ kind: 'link_machines' }));
+  await user.click(await screen.findByRole('button', { name: 'Link machines' }));
+  const dialog = await screen.findByRole('dialog', { name: 'The machines are linked' });
+  expect(dialog).toHaveTextContent(/Instances on (nuc and mini|mini and nuc) find each other/);
+  await user.click(within(dialog).getByRole('button', { name: 'Done' }));
+  expect(screen.queryByRole('dialog')).toBeNull();
+});

@@ -2,25 +2,31 @@ import { useState } from 'react';
 
 import type { ApiError, PoolMachine } from '../../api/generated/contract';
 import { errorWords } from '../../domain/errors';
+import { formatList } from '../../domain/format';
 import { linkingOf, linkRemedy } from '../../domain/links';
 import { machineNamer, nameOfMachine } from '../../domain/naming';
 import { useWords } from '../../i18n/useWords';
+import { Button } from '../../primitives/Button';
 import { Commands } from '../../primitives/Commands';
+import { Dialog } from '../../primitives/Dialog';
 import { FormDialog } from '../../primitives/FormDialog';
-import { Disclosure, Notice } from '../../primitives/Panel';
+import { Actions, Disclosure, Notice, Stack } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import styles from './Links.module.css';
 
-/** The question before machines are linked: which, what that opens, and whom it trusts. */
+/** The question before machines are linked: which, what that opens, and whom it trusts. Its outcome stays until somebody has seen it. */
 export function LinkMachines() {
   const session = useSession();
   const words = useWords();
   const machines = session.pool((state) => state.pool.machines);
   const [isBusy, setBusy] = useState(false);
   const [problems, setProblems] = useState<ReadonlyMap<string, ApiError>>(new Map());
+  const [linked, setLinked] = useState<readonly PoolMachine[] | undefined>(undefined);
   const close = () => session.view.getState().openDialog(undefined);
   const ready = [...machines.values()].filter((machine) => linkingOf(machine) === 'ready');
   const submit = async () => {
+    const asking = session.view.getState().dialog;
+    const all = [...machines.values()].filter((machine) => ['ready', 'linked'].includes(linkingOf(machine)));
     setBusy(true);
     setProblems(new Map());
     const outcomes = await session.platform.call('machines_link', { machines: ready.map(({ id }) => id) });
@@ -28,9 +34,24 @@ export function LinkMachines() {
     setBusy(false);
     setProblems(failed);
     if (failed.size > 0) return;
-    session.toasts.getState().show({ kind: 'said', message: { key: 'links.done' } });
-    close();
+    setLinked(all);
+    // Somebody has closed the dialog meanwhile.
+    if (session.view.getState().dialog !== asking) session.toasts.getState().show({ kind: 'said', message: { key: 'links.done' } });
   };
+  if (linked) {
+    return (
+      <Dialog title={words.t('links.done.title')} closeLabel={words.t('dialog.close')} onClose={close}>
+        <Stack>
+          <p>{words.t('links.done.line', { machines: formatList(linked.map(machineNamer(words).within), words.locale) })}</p>
+          <Actions>
+            <Button kind="primary" icon="check" onClick={close}>
+              {words.t('links.done.close')}
+            </Button>
+          </Actions>
+        </Stack>
+      </Dialog>
+    );
+  }
   const why = isBusy ? words.t('links.busy') : ready.length === 0 ? words.t('links.none') : undefined;
   return (
     <FormDialog
