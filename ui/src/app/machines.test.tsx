@@ -4,13 +4,15 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 // Read with this file: what waits for it would wait for a busy computer.
 import '../features/instances/InstancePanel';
 import '../features/links/LinkMachines';
+import '../features/machines/AddMachine';
 import '../features/machines/MachinePanel';
 import '../features/machines/RemoveMachine';
-import type { MachineOutcome, PoolMachine } from '../api/generated/contract';
+import type { AddMachineOutcome, MachineOutcome, PoolMachine } from '../api/generated/contract';
 import { startWords } from '../i18n';
 import { idOf, pictureOf, SCENES } from '../platform/testing/scenes';
 import type { Session } from '../session';
 import { openScene } from '../testing/openScene';
+import { INSTALL } from '../testing/views';
 
 let session: Session;
 
@@ -218,4 +220,31 @@ it('says that machines are linked until somebody has seen it', async () => {
   expect(dialog).toHaveTextContent(/Instances on (nuc and mini|mini and nuc) find each other/);
   await user.click(within(dialog).getByRole('button', { name: 'Done' }));
   expect(screen.queryByRole('dialog')).toBeNull();
+});
+
+const { question: INSTALLING } = INSTALL as Extract<AddMachineOutcome, { outcome: 'install_needed' }>;
+
+/** Adds a machine, with a password for `login`, up to the question whether to install. */
+async function logIn(login: string, ...later: AddMachineOutcome[]) {
+  const opened = open('one', { adding: [{ outcome: 'password_needed', login, refused: false, left: [] }, INSTALL, ...later] });
+  await opened.user.click(await screen.findByRole('button', { name: /^Add a machine/ }));
+  await opened.user.type(await screen.findByLabelText('Host'), 'atlas{Enter}');
+  await opened.user.type(await screen.findByLabelText('Password'), 'secret{Enter}');
+  return { ...opened, sudo: await screen.findByLabelText(/^The password that sudo asks/) };
+}
+
+it('offers sudo the password of the login after a yes, and asks anew where it is refused', async () => {
+  const question = { ...INSTALLING, id: idOf(77), refused: 'Sorry, try again.' };
+  const { platform, user, sudo } = await logIn(INSTALLING.login, { outcome: 'install_needed', question });
+  const installs = () => platform.asked.filter(({ name }) => name === 'machine_install');
+  expect(installs()).toEqual([]);
+  await user.type(sudo, '{Enter}');
+  expect(installs()).toMatchObject([{ args: { answer: { password: 'secret' } } }]);
+  expect(await screen.findByText('sudo refused: Sorry, try again.')).toBeVisible();
+  expect(screen.getByLabelText(/^The password that sudo asks/)).toHaveValue('');
+});
+
+it('does not offer sudo the password of a machine on the way there', async () => {
+  const { sudo } = await logIn('admin@gate:22');
+  expect(sudo).toHaveValue('');
 });

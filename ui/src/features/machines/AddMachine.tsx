@@ -68,7 +68,7 @@ export function AddMachine({ again, upgrade }: { again: MachineAddress | undefin
   const listen = async (outcome: Promise<AddMachineOutcome | null>) => {
     try {
       const heard = await outcome;
-      if (heard) setStage(stageAfter(heard));
+      if (heard) setStage(stageAfter(heard, request.current?.answers));
     } catch (thrown) {
       if (!(thrown instanceof CommandRefused)) throw thrown;
       const after = stageAfterError(thrown.error);
@@ -195,6 +195,7 @@ export function AddMachine({ again, upgrade }: { again: MachineAddress | undefin
           <InstallForm
             key={stage.question.id}
             question={stage.question}
+            loginPassword={stage.loginPassword}
             isUpgrade={upgrade !== undefined}
             onCancel={close}
             onInstall={(plan, password) => void install(stage.question, plan, password)}

@@ -17,6 +17,8 @@ const CLOCK_S = 60;
 
 interface InstallFormProps {
   question: InstallQuestion;
+  /** What has just been typed to log in there; `sudo` mostly wants the same. */
+  loginPassword: string | undefined;
   /** Whether its host-runner answers, and only gets a newer one. */
   isUpgrade: boolean;
   onCancel: () => void;
@@ -25,11 +27,11 @@ interface InstallFormProps {
 }
 
 /** What a machine without an agent is, and what will be put where. Nothing is changed before the yes. */
-export function InstallForm({ question, isUpgrade, onCancel, onInstall }: InstallFormProps) {
+export function InstallForm({ question, loginPassword, isUpgrade, onCancel, onInstall }: InstallFormProps) {
   const words = useWords();
   const { look, plans, refused } = question;
   const [chosen, setChosen] = useState(0);
-  const [password, setPassword] = useState('');
+  const [password, setPassword] = useState(loginPassword ?? '');
   const plan = plans[chosen];
   if (!plan) return null;
   const asks = plan.rights === 'sudo_password';
@@ -64,7 +66,7 @@ export function InstallForm({ question, isUpgrade, onCancel, onInstall }: Instal
         <Field
           type="password"
           label={words.t('install.sudo', { login: shortLogin(question.login) })}
-          hint={words.t('install.sudo.line')}
+          hint={words.t(password === loginPassword ? 'install.sudo.filled' : 'install.sudo.line')}
           value={password}
           onValue={setPassword}
           // With its hint, and clear of the buttons: by itself nothing scrolls for a field that is half in sight.

@@ -28,7 +28,7 @@ export type AddStage =
   | { readonly at: 'password'; readonly login: string; readonly refused: boolean; readonly left: readonly string[] }
   | { readonly at: 'questions'; readonly questions: LoginQuestions }
   | { readonly at: 'passphrase'; readonly path: string; readonly refused: boolean }
-  | { readonly at: 'install'; readonly question: InstallQuestion }
+  | { readonly at: 'install'; readonly question: InstallQuestion; readonly loginPassword: string | undefined }
   | { readonly at: 'installing'; readonly question: InstallQuestion }
   | { readonly at: 'changed'; readonly error: ApiError }
   | { readonly at: 'failed'; readonly error: ApiError; readonly during: AddStep }
@@ -63,8 +63,8 @@ export function stepOf(stage: AddStage): AddStep {
   }
 }
 
-/** The stage that an answer leads to. */
-export function stageAfter(outcome: AddMachineOutcome): AddStage {
+/** The stage that an answer leads to. `sudo` is offered the password that was `given` for that very login, until it refuses one. */
+export function stageAfter(outcome: AddMachineOutcome, given: LoginAnswers | undefined): AddStage {
   switch (outcome.outcome) {
     case 'added':
       return { at: 'added', machine: outcome.machine };
@@ -74,8 +74,10 @@ export function stageAfter(outcome: AddMachineOutcome): AddStage {
       return { at: 'password', login: outcome.login, refused: outcome.refused, left: outcome.left };
     case 'questions_asked':
       return { at: 'questions', questions: outcome.questions };
-    case 'install_needed':
-      return { at: 'install', question: outcome.question };
+    case 'install_needed': {
+      const { question } = outcome;
+      return { at: 'install', question, loginPassword: question.refused === null ? given?.secrets[question.login] : undefined };
+    }
     case 'passphrase_needed':
       return { at: 'passphrase', path: outcome.path, refused: outcome.refused };
   }

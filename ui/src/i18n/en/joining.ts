@@ -34,6 +34,7 @@ export const joining = {
   'install.by_hand': 'after a reboot somebody has to start it: there is no systemd',
   'install.sudo': 'The password that sudo asks {{login}} for',
   'install.sudo.line': 'Usually the one to log in with. It goes through the SSH connection, and is not kept.',
+  'install.sudo.filled': 'Filled in with the one you have just logged in with. It goes through the SSH connection, to this machine only.',
   'install.sudo.refused': 'sudo refused: {{said}}',
   'install.again': 'Look what is missing…',
   'install.upgrade': 'Upgrade to {{version}}…',

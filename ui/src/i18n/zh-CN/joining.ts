@@ -36,6 +36,7 @@ export const joining: InWords<typeof english> = {
   'install.by_hand': '没有 systemd，重启后需要手动启动',
   'install.sudo': '{{login}} 的 sudo 密码',
   'install.sudo.line': '通常就是登录密码。通过 SSH 连接传送，不会保存。',
+  'install.sudo.filled': '已填入刚才的登录密码。它只通过 SSH 连接发给这台机器。',
   'install.sudo.refused': 'sudo 拒绝了：{{said}}',
   'install.again': '查看缺少什么…',
   'install.upgrade': '升级到 {{version}}…',
