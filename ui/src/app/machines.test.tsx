@@ -248,3 +248,15 @@ it('does not offer sudo the password of a machine on the way there', async () =>
   const { sudo } = await logIn('admin@gate:22');
   expect(sudo).toHaveValue('');
 });
+
+it('has one bar for a whole installation, which never goes back', async () => {
+  const { platform, user, sudo } = await logIn(INSTALLING.login);
+  await user.type(sudo, '{Enter}');
+  const bar = await within(screen.getByRole('dialog')).findByRole<HTMLProgressElement>('progressbar');
+  const told = [['sending', 100], ['packages', null], ['packages', 50], ['packages', 10], ['agent', null], ['check', null]] as const;
+  const shown = told.map(([step, percent]) => {
+    act(() => platform.push({ kind: 'installing', installing: { id: INSTALLING.id, step, percent } }));
+    return bar.value;
+  });
+  expect(shown).toEqual([20, 20, 50, 50, 80, 95]);
+});

@@ -10,6 +10,7 @@ import { Progress } from '../../primitives/Progress';
 import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
 import styles from './AddMachine.module.css';
+import { installedPercent } from './adding';
 import { shortLogin } from './LoginQuestionsForm';
 
 /** A clock that is further off than this is worth a word, in seconds: certificates and logs are wrong by then. */
@@ -155,11 +156,14 @@ export function InstallProgress({ question, onCancel }: { question: InstallQuest
   const time = useNow(1000);
   const [last, setLast] = useState({ at, time });
   if (last.at !== at) setLast({ at, time });
+  // A step may count from nothing again; the bar never goes back.
+  const [most, setMost] = useState(0);
+  if (now && installedPercent(now) > most) setMost(installedPercent(now));
   const quietMs = time - last.time;
   return (
     <div className={styles.form}>
       <h3>{words.t('install.going', { login: shortLogin(question.login) })}</h3>
-      <Progress text={words.t(`install.step.${now?.step ?? 'sending'}`)} percent={now?.percent ?? null} />
+      <Progress text={words.t(`install.step.${now?.step ?? 'sending'}`)} percent={most} />
       {quietMs >= QUIET_MS && <p>{words.t('install.quiet', { time: formatDuration(quietMs, words.locale) })}</p>}
       <p className={styles.quiet}>{words.t('install.going.line')}</p>
       <div className={styles.end}>

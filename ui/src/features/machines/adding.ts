@@ -3,7 +3,9 @@ import type {
   AddMachineOutcome,
   ApiError,
   HostKeyQuestion,
+  Installing,
   InstallQuestion,
+  InstallStep,
   LoginAnswers,
   LoginQuestions,
   MachineAddress,
@@ -90,6 +92,21 @@ export function stageAfter(outcome: AddMachineOutcome, given: LoginAnswers | und
 export function stageAfterError(error: ApiError): AddStage {
   if (error.code === 'cancelled') return { at: 'address', isGivenUp: true };
   return error.code === 'host_key_changed' ? { at: 'changed', error } : { at: 'failed', error, during: stepOfError(error) };
+}
+
+/** From where to where each step of an installation fills its bar, in hundredths: the packages take longest. */
+const INSTALL_SPANS: Record<InstallStep, readonly [number, number]> = {
+  sending: [0, 20],
+  packages: [20, 80],
+  agent: [80, 90],
+  start: [90, 95],
+  check: [95, 100],
+};
+
+/** How much of a whole installation is done, in hundredths. */
+export function installedPercent({ step, percent }: Installing): number {
+  const [from, to] = INSTALL_SPANS[step];
+  return from + ((to - from) * (percent ?? 0)) / 100;
 }
 
 /** What a look at a machine finds to be in the way of an agent. */
