@@ -260,3 +260,19 @@ it('has one bar for a whole installation, which never goes back', async () => {
   });
   expect(shown).toEqual([20, 20, 50, 50, 80, 95]);
 });
+
+it.each([
+  [0, '3 instances booting'],
+  [1, '1 instance running, 2 booting'],
+  [3, '3 instances running'],
+])('calls instances running above the map only once they have booted: %i of 3', async (ready, said) => {
+  const instances = [0, 1, 2].map((index) => ({
+    number: 101 + index,
+    machine: 2,
+    name: `tiny-${String(index)}`,
+    mib: 128,
+    progress: index < ready ? ('ready' as const) : ('booting' as const),
+  }));
+  open('one', { picture: pictureOf([{ number: 2, name: 'nuc', gib: 8 }], instances) });
+  expect(await screen.findByText(said)).toBeVisible();
+});

@@ -1,4 +1,5 @@
 import type { Instance, PoolChange, PoolMachine, PoolPicture } from '../api/generated/contract';
+import { phaseOf } from './lifecycle';
 import { knownAs } from './naming';
 
 /** The pool as the window holds it: indexed, and shared in structure so that what did not change stays identical. */
@@ -149,6 +150,7 @@ function once<Value>(compute: (list: readonly Instance[]) => Value): (list: read
 
 const countsOf = once((list) => ({
   running: list.filter(({ state }) => state === 'running').length,
+  booting: list.filter((instance) => phaseOf(instance) === 'booting').length,
   failed: list.filter(({ state }) => state === 'failed').length,
 }));
 
@@ -162,6 +164,8 @@ export interface Totals {
   readonly diskOffered: number;
   readonly instances: number;
   readonly running: number;
+  /** Those of the running ones that are not ready yet. */
+  readonly booting: number;
 }
 
 /** Adds the pool up. */
@@ -175,6 +179,7 @@ export function totalsOf(pool: Pool): Totals {
     diskOffered: 0,
     instances: 0,
     running: 0,
+    booting: 0,
   };
   for (const { host, usage, link } of pool.machines.values()) {
     // What a machine had is of no use while it is away, and its servers may run elsewhere by now.
@@ -193,7 +198,9 @@ export function totalsOf(pool: Pool): Totals {
   for (const [machine, list] of pool.instances) {
     sums.instances += list.length;
     // Nobody knows what is on a machine that does not answer.
-    if (pool.machines.get(machine)?.link.state === 'connected') sums.running += countsOf(list).running;
+    if (pool.machines.get(machine)?.link.state !== 'connected') continue;
+    sums.running += countsOf(list).running;
+    sums.booting += countsOf(list).booting;
   }
   return { ...sums, cpuShare: sums.threads > 0 ? busyThreads / sums.threads : 0 };
 }

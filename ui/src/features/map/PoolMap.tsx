@@ -102,10 +102,20 @@ function MapTitle() {
   const words = useWords();
   const machines = session.pool((state) => state.pool.order.length);
   const running = session.pool((state) => totalsOf(state.pool).running);
+  const booting = session.pool((state) => totalsOf(state.pool).booting);
   // What they run is not known, so it is not said that nothing runs.
   const isAnyAway = session.pool((state) => [...state.pool.machines.values()].some(({ link }) => link.state !== 'connected'));
   const isPlanned = useIsPlanned();
   if (machines === 0) return null;
+  // As in the list, an instance is called running once it has booted.
+  const what =
+    running === 0
+      ? words.t(isAnyAway ? 'map.running.unknown' : 'map.running.none')
+      : booting === 0
+        ? words.t('map.running', { count: running })
+        : booting === running
+          ? words.t('map.booting', { count: booting })
+          : words.t('map.running.booting', { count: running - booting, booting });
   return (
     <section className={styles.title} aria-label={words.t('map.title')}>
       <h2>
@@ -123,7 +133,7 @@ function MapTitle() {
       ) : (
         <>
           <span>{words.t('map.summary', { count: machines })}</span>
-          <span>{running === 0 ? words.t(isAnyAway ? 'map.running.unknown' : 'map.running.none') : words.t('map.running', { count: running })}</span>
+          <span>{what}</span>
         </>
       )}
       {/* What changes the pool of now comes back with it. */}
