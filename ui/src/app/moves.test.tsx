@@ -102,7 +102,7 @@ it('leads from a server whose machine is lost to the backups of one that answers
   expect(await screen.findByLabelText('Recovery key')).toBeVisible();
 });
 
-it('shows a move, and where others find an instance, before all that can be done to it', async () => {
+it('shows a move, and where others find an instance, right below its buttons', async () => {
   const { platform, instance, machine } = await served('rack', 'shop');
   const to = [...session.pool.getState().pool.machines.values()].find(({ id, host }) => id !== machine && host)?.host?.id ?? '';
   const spec = { ...instance.spec, ports: [{ guest: 80, host: 80, open: true }] };
@@ -110,7 +110,7 @@ it('shows a move, and where others find an instance, before all that can be done
   act(() => session.view.getState().select({ kind: 'instance', id: instance.id, tab: 'overview' }));
   await screen.findByText(/^Moves to .*: its disk is copied\.$/);
   const headings = screen.getAllByRole('heading').map(({ textContent }) => textContent);
-  expect(headings.filter((text) => ['Move', 'Where others find it', 'Actions'].includes(text))).toEqual(['Move', 'Where others find it', 'Actions']);
+  expect(headings.slice(headings.indexOf('Actions')).slice(0, 3)).toEqual(['Actions', 'Move', 'Where others find it']);
   expect(document.querySelector(`[data-map-stop][data-instance-id="${instance.id}"]`)).toHaveAttribute('data-moving', 'true');
 });
 

@@ -148,6 +148,8 @@ function Overview({ machine, machineName, instance, internet, backups }: Overvie
           </Notice>
         </Section>
       )}
+      {/* What comes and goes with its state stands below the buttons, which would move under the pointer. */}
+      <ActionRow machine={machine} instance={instance} />
       {instance.power_cut_after_ms !== undefined && (
         <Section title={words.t('instance.state')}>
           <Notice tone="warn">
@@ -161,9 +163,6 @@ function Overview({ machine, machineName, instance, internet, backups }: Overvie
         </Section>
       )}
       <Move machine={machine} instance={instance} />
-      {isReached && <Journey instance={instance} />}
-      <Arrival machine={machine} instance={instance} />
-      <FirstBoot instance={instance} />
       {audienceOf(instance.spec) !== 'me' && (
         <Section title={words.t('instance.reach')}>
           <Facts>
@@ -171,8 +170,10 @@ function Overview({ machine, machineName, instance, internet, backups }: Overvie
           </Facts>
         </Section>
       )}
+      {isReached && <Journey instance={instance} />}
+      <Arrival machine={machine} instance={instance} />
+      <FirstBoot instance={instance} />
       {isReached && <Login machine={machine} instance={instance} />}
-      <ActionRow machine={machine} instance={instance} />
       {internet}
       <Snapshots machine={machine} instance={instance} />
       <Elsewhere machine={machine} instance={instance} />
@@ -234,17 +235,6 @@ function ActionRow({ machine, instance }: { machine: PoolMachine; instance: Inst
         >
           {words.t('instance.open_console')}
         </Button>
-        {instance.has_screen && (
-          <Button
-            icon="screen"
-            kind={instance.progress === 'powered_on' ? 'primary' : 'plain'}
-            wide
-            why={noConsole && words.say(noConsole)}
-            onClick={() => session.view.getState().select({ kind: 'instance', id: instance.id, tab: 'screen' })}
-          >
-            {words.t('instance.open_screen')}
-          </Button>
-        )}
         <Actions>
           {ACTIONS.map((action) => {
             const why = blocked(action, instance, machine.link);
@@ -297,6 +287,18 @@ function ActionRow({ machine, instance }: { machine: PoolMachine; instance: Inst
             </Button>
           )}
         </Actions>
+        {/* It is there only while the instance runs, and so comes last. */}
+        {instance.has_screen && (
+          <Button
+            icon="screen"
+            kind={instance.progress === 'powered_on' ? 'primary' : 'plain'}
+            wide
+            why={noConsole && words.say(noConsole)}
+            onClick={() => session.view.getState().select({ kind: 'instance', id: instance.id, tab: 'screen' })}
+          >
+            {words.t('instance.open_screen')}
+          </Button>
+        )}
         {instance.spec.placement?.service !== undefined && <p>{words.t(instance.spec.placement.keeps_data === true ? 'stacks.keeper' : 'services.member')}</p>}
       </Stack>
     </Section>

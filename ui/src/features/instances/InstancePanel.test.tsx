@@ -1,0 +1,43 @@
+import { act, screen, waitFor, within } from '@testing-library/react';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+
+import type { Instance } from '../../api/generated/contract';
+import { startWords } from '../../i18n';
+import type { Session } from '../../session';
+import { openScene } from '../../testing/openScene';
+
+let session: Session;
+
+beforeEach(() => startWords('en'));
+afterEach(() => session.end());
+
+/** The panel of an instance that runs, and a way to change that instance. */
+async function openPanel() {
+  const { platform, user, ...opened } = openScene('one_running');
+  session = opened.session;
+  await waitFor(() => expect(session.pool.getState().read).toBe(true));
+  const [machine, held = []] = [...session.pool.getState().pool.instances][0] ?? [];
+  const instance = held.find(({ state }) => state === 'running');
+  if (machine === undefined || !instance) throw new Error('the scene has an instance that runs');
+  act(() => session.view.getState().select({ kind: 'instance', id: instance.id, tab: 'overview' }));
+  const become = (now: Partial<Instance>) => act(() => platform.change({ instances: [{ machine, instance: { ...instance, ...now } }] }));
+  return { user, become, panel: await screen.findByRole('region', { name: 'Instance' }) };
+}
+
+it('has nothing above its buttons that comes and goes with its state', async () => {
+  const { panel, become } = await openPanel();
+  const above = () => {
+    const all = [...panel.querySelectorAll('section h3, section button:not([role=tab])')];
+    return all.indexOf(within(panel).getByRole('button', { name: 'Open a port…' }));
+  };
+  const before = above();
+  become({ progress: 'powered_on', has_screen: true });
+  await within(panel).findByRole('button', { name: 'Open screen' });
+  expect(above()).toBe(before);
+  become({ first_boot: { has_ended: false, errors: [] } });
+  await within(panel).findByRole('region', { name: 'First boot' });
+  expect(above()).toBe(before);
+  become({ state: 'stopping' });
+  await within(panel).findByText(/^Its system was asked to shut down/);
+  expect(above()).toBe(before);
+});
