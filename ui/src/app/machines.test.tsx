@@ -73,7 +73,7 @@ it('offers the way back in the panel of a server whose machine is lost, and does
   await user.click(await screen.findByRole('button', { name: /^web, / }));
   const panel = await screen.findByRole('region', { name: 'Instance' });
   expect(within(panel).getByText('not reached')).toBeVisible();
-  expect(within(panel).getByText(/^atlas has not been reached since .* This instance was running then/)).toBeVisible();
+  expect(within(panel).getByText(/^atlas does not answer, which was noticed at .* This instance was running when last seen/)).toBeVisible();
   expect(within(panel).queryByText('From start to ready')).not.toBeInTheDocument();
   await user.click(within(panel).getByRole('button', { name: 'Start again elsewhere…' }));
   expect(await screen.findByRole('dialog', { name: 'Is atlas switched off?' })).toBeVisible();

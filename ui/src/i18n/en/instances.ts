@@ -63,7 +63,7 @@ export const instances = {
   'instance.stale': '{{machine}} cannot be reached: this is how it was last seen. Whether it still runs is not known.',
   'instance.away.asleep': '{{machine}} is off or asleep, and this instance with it.',
   'instance.away.restarts': '{{machine}} restarts. What ran there starts again with it.',
-  'instance.stale.since': '{{machine}} has not been reached since {{time}}. This instance was {{state}} then; whether it still is, is not known.',
+  'instance.stale.since': '{{machine}} does not answer, which was noticed at {{time}}. This instance was {{state}} when last seen; whether it still is, is not known.',
   'instance.unreached': 'not reached',
   'instance.rescue': 'It can start again on {{machine}}, from its second copy: as it was {{age}}.',
   'instance.open_console': 'Open console',

@@ -66,7 +66,7 @@ export const instances: InWords<typeof english> = {
   'instance.stale': '无法连接 {{machine}}：显示的是最后一次看到的状态，实例是否仍在运行尚不清楚。',
   'instance.away.asleep': '{{machine}} 已关机或睡眠，这个实例也随之停下。',
   'instance.away.restarts': '{{machine}} 正在重启，原来运行的实例会随它重新启动。',
-  'instance.stale.since': '自 {{time}} 起无法连接 {{machine}}。当时这个实例的状态是“{{state}}”，现在如何尚不清楚。',
+  'instance.stale.since': '{{time}} 发现 {{machine}} 没有应答。这个实例最后已知的状态是“{{state}}”，现在如何尚不清楚。',
   'instance.unreached': '无法连接',
   'instance.rescue': '它可以用副本在 {{machine}} 上重新启动，内容为{{age}}的状态。',
   'instance.open_console': '打开控制台',
