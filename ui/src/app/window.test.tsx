@@ -264,7 +264,7 @@ describe('the window', () => {
     await user.click(await screen.findByRole('button', { name: /^files, / }));
     await user.click(await screen.findByRole('button', { name: 'Change…' }));
     const form = await screen.findByRole('dialog', { name: 'Change files' });
-    expect(within(form).getByText('It is shut down for a moment and started again.')).toBeVisible();
+    expect(within(form).getByText('It is shut down, gets the change, and boots again. That can take minutes.')).toBeVisible();
     const memory = within(form).getByLabelText('Memory, MiB');
     await user.clear(memory);
     await user.type(memory, '4 GB{Enter}');

@@ -36,9 +36,10 @@ function Form({ machine, instance, share }: { machine: PoolMachine; instance: In
   const submit = async () => {
     if (!change) return;
     close();
+    // The answer comes once it is off, and until then its panel shows it unchanged.
+    if (restarts) session.toasts.getState().show({ kind: 'said', message: { key: 'change.restarts', values: { name: change.name ?? before.spec.name } } });
     try {
       await session.platform.call('instance_change', { machine: machine.id, instance: before.id, change });
-      if (restarts) session.toasts.getState().show({ kind: 'said', message: { key: 'change.restarts', values: { name: change.name ?? before.spec.name } } });
     } catch (thrown) {
       tellRefusal(session.toasts, thrown);
     }

@@ -1,5 +1,5 @@
 import { act, screen, waitFor, within } from '@testing-library/react';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 
 import type { Instance } from '../../api/generated/contract';
 import { startWords } from '../../i18n';
@@ -40,4 +40,15 @@ it('has nothing above its buttons that comes and goes with its state', async () 
   become({ state: 'stopping' });
   await within(panel).findByText(/^Its system was asked to shut down/);
   expect(above()).toBe(before);
+});
+
+it('says that a new port is still to come while it shuts down for it, and does not call it off', async () => {
+  const { panel, become, user } = await openPanel();
+  await user.click(within(panel).getByRole('button', { name: 'Open a port…' }));
+  const ports = within(await screen.findByRole('dialog')).getByLabelText('Open ports');
+  vi.spyOn(session.platform, 'call').mockReturnValue(new Promise<never>(() => undefined));
+  await user.type(ports, ', 443{Enter}');
+  become({ state: 'stopping', wanted_running: false });
+  expect(await screen.findByText(/restarts, and has the change once it is back/)).toBeInTheDocument();
+  expect(await within(panel).findByText('Stays off, unless it has been started again by then')).toBeVisible();
 });
