@@ -20,6 +20,7 @@ it('opens one more port from among the actions, and leaves the others as open as
   act(() => platform.change({ instances: [{ machine, instance: { ...instance, ports, spec: { ...instance.spec, ports } } }] }));
   act(() => session.view.getState().select({ kind: 'instance', id: instance.id, tab: 'overview' }));
   await user.click(within(await screen.findByRole('region', { name: 'Actions' })).getByRole('button', { name: 'Open a port…' }));
+  expect(await screen.findByText(/^Put commas between them/)).toBeVisible();
   const call = vi.spyOn(session.platform, 'call');
   await user.type(within(await screen.findByRole('dialog')).getByLabelText('Open ports'), ', 443{Enter}');
   const change = { ports: [...ports, { guest: 443, host: null, open: true }] };
