@@ -75,7 +75,7 @@ it('offers the way back in the panel of a server whose machine is lost, and does
   expect(within(panel).getByText('not reached')).toBeVisible();
   expect(within(panel).getByText(/^atlas does not answer, which was noticed at .* This instance was running when last seen/)).toBeVisible();
   expect(within(panel).queryByText('From start to ready')).not.toBeInTheDocument();
-  await user.click(within(panel).getByRole('button', { name: 'Start again elsewhere…' }));
+  await user.click(within(panel).getByRole('button', { name: 'Start from its second copy…' }));
   expect(await screen.findByRole('dialog', { name: 'Is atlas switched off?' })).toBeVisible();
 });
 

@@ -51,7 +51,7 @@ export function Unreached({ machine, instance }: { machine: PoolMachine; instanc
             </p>
             <Actions>
               <Button kind="primary" icon="play" onClick={() => session.view.getState().openDialog({ kind: 'start_again', machine: machine.id })}>
-                {words.t('lost.open')}
+                {words.t('instance.rescue.open')}
               </Button>
             </Actions>
           </>

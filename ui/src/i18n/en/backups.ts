@@ -49,7 +49,7 @@ export const backups = {
   'backups.last': 'Last good one: {{age}}',
   'backups.late': 'the next one is overdue',
   'backups.away': '{{machine}} cannot be asked. If it has made backups, another machine brings this instance back from them, with the recovery key.',
-  'backups.away.open': 'Bring it back on {{machine}}…',
+  'backups.away.open': 'Bring back on {{machine}} from a backup…',
   'backups.unset': 'None are made on {{machine}}.',
   'backups.added': '{{size}} new in the last one',
   'backups.failed': 'There will be another try in ten minutes.',

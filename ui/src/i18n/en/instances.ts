@@ -66,6 +66,7 @@ export const instances = {
   'instance.stale.since': '{{machine}} does not answer, which was noticed at {{time}}. This instance was {{state}} when last seen; whether it still is, is not known.',
   'instance.unreached': 'not reached',
   'instance.rescue': 'It can start again on {{machine}}, from its second copy: as it was {{age}}.',
+  'instance.rescue.open': 'Start from its second copy…',
   'instance.open_console': 'Open console',
   'instance.open_screen': 'Open screen',
 

@@ -69,6 +69,7 @@ export const instances: InWords<typeof english> = {
   'instance.stale.since': '{{time}} 发现 {{machine}} 没有应答。这个实例最后已知的状态是“{{state}}”，现在如何尚不清楚。',
   'instance.unreached': '无法连接',
   'instance.rescue': '它可以用副本在 {{machine}} 上重新启动，内容为{{age}}的状态。',
+  'instance.rescue.open': '用第二份副本启动…',
   'instance.open_console': '打开控制台',
   'instance.open_screen': '打开屏幕',
 
