@@ -38,7 +38,7 @@ describe('memory that is neither promised nor left', () => {
 
   it('is said to be the engines’ during a drag', async () => {
     const why = await lift(await openWithEngines());
-    expect(await why.findByRole('row', { name: /Memory left after/ })).toHaveTextContent('after 336 MiB for the engines');
+    expect(await why.findByRole('row', { name: /Memory left after/ })).toHaveTextContent(/after 336 MiB for the engines and [\d.]+ .iB for the instances/);
   });
 
   it('is said to be the engines’ in the machine’s panel', async () => {
@@ -46,6 +46,18 @@ describe('memory that is neither promised nor left', () => {
     await user.click(screen.getByRole('button', { name: /^This computer: / }));
     expect(await screen.findByText(/another 336 MiB is kept for the engines/)).toBeVisible();
   });
+});
+
+it('the engines’ memory is told for the machines that a card is not held over, too', async () => {
+  const { user, platform } = open('seven');
+  await screen.findByRole('button', { name: /^atlas: / });
+  const machines = [...session.pool.getState().pool.machines.values()].map(({ usage, ...machine }) => ({
+    ...machine,
+    usage: usage && { ...usage, memory_free_mib: Math.max(0, usage.memory_free_mib - 336) },
+  }));
+  act(() => platform.change({ machines }));
+  const why = await lift(user);
+  expect(await why.findAllByText(/^scores .* engines take 336 MiB$/)).not.toHaveLength(0);
 });
 
 it('a weight is shown in tenths of a per cent', async () => {

@@ -222,7 +222,8 @@ function TermDetail({ term, machine, needed }: { term: Term; machine: PoolMachin
     case 'memory_left': {
       const { part, whole } = formatPart(memoryAfter(machine, needed), machine.host?.memory_offered_mib ?? 0, words.locale);
       const engines = enginesMib(machine);
-      return words.t(engines > 0 ? 'why.term.memory_left.engines' : 'why.term.memory_left.detail', { left: part, whole, engines });
+      const instances = (machine.usage?.memory_promised_mib ?? 0) + needed;
+      return words.t(engines > 0 ? 'why.term.memory_left.engines' : 'why.term.memory_left.detail', { left: part, whole, engines, instances });
     }
     case 'evenness':
     case 'headroom':
@@ -252,13 +253,14 @@ function Others({ except, verdicts }: { except: string | undefined; verdicts: re
           const machine = machines.get(verdict.machine);
           if (!machine) return null;
           const namer = machineNamer(words);
+          const engines = enginesMib(machine);
           return (
             <li key={verdict.machine} data-refused={verdict.refusals.length > 0}>
               <b>{namer.title(machine)}</b>
               <span>
                 {verdict.refusals.length > 0
                   ? words.say(verdictText(verdict, null, namer.within(machine), 0))
-                  : words.t('why.other_score', { score: formatScore(shown(verdict.score), words.locale) })}
+                  : words.t(engines > 0 ? 'why.other_score.engines' : 'why.other_score', { score: formatScore(shown(verdict.score), words.locale), engines })}
               </span>
             </li>
           );

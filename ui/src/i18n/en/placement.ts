@@ -62,7 +62,7 @@ export const placement = {
   'why.term.cpu_left.detail': '{{share}} expected to be free',
   'why.term.memory_left': 'Memory left after',
   'why.term.memory_left.detail': '{{left}} of {{whole}}',
-  'why.term.memory_left.engines': '{{left}} of {{whole}}, after {{engines, mib}} for the engines that run the instances',
+  'why.term.memory_left.engines': '{{left}} of {{whole}}, after {{engines, mib}} for the engines and {{instances, mib}} for the instances that they run, with this one',
   'why.term.disk_left': 'Disk left after',
   'why.term.disk_left.detail': '{{share}} of its disk, with all that is on it',
   'why.term.evenness': 'Spreads the load evenly',
@@ -108,6 +108,7 @@ export const placement = {
   'why.reason.stationary': 'nobody carries it away',
   'why.others': 'The others',
   'why.other_score': 'scores {{score}}',
+  'why.other_score.engines': 'scores {{score}} · engines take {{engines, mib}}',
   'why.more_one': 'and 1 more',
   'why.more_other': 'and {{count}} more',
 } as const;

@@ -65,7 +65,7 @@ export const placement: InWords<typeof english> = {
   'why.term.cpu_left.detail': '预计空闲 {{share}}',
   'why.term.memory_left': '之后剩余的内存',
   'why.term.memory_left.detail': '{{left}} / {{whole}}',
-  'why.term.memory_left.engines': '{{left}} / {{whole}}，已扣除运行实例的引擎所需的 {{engines, mib}}',
+  'why.term.memory_left.engines': '{{left}} / {{whole}}，已扣除实例（含这一个）的 {{instances, mib}} 和运行它们的引擎所需的 {{engines, mib}}',
   'why.term.disk_left': '之后剩余的磁盘',
   'why.term.disk_left.detail': '剩余 {{share}}，已计入磁盘上的其他文件',
   'why.term.evenness': '让负载更均衡',
@@ -111,6 +111,7 @@ export const placement: InWords<typeof english> = {
   'why.reason.stationary': '它不会被带走',
   'why.others': '其他机器',
   'why.other_score': '得分 {{score}}',
+  'why.other_score.engines': '得分 {{score}} · 引擎另占 {{engines, mib}}',
   'why.more_one': '还有 1 台',
   'why.more_other': '还有 {{count}} 台',
 };
