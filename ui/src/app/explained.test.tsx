@@ -60,6 +60,14 @@ it('the engines’ memory is told for the machines that a card is not held over,
   expect(await why.findAllByText(/^scores .* engines take 336 MiB$/)).not.toHaveLength(0);
 });
 
+it('an even load rests on memory, too, which tells equally busy machines apart', async () => {
+  const why = await lift(open('one_running').user);
+  await why.findByRole('row', { name: /Memory left after/ });
+  const terms = [{ name: 'evenness' as const, value: 0.39, weight: 1 }];
+  act(() => session.drag.setState(({ verdicts }) => ({ verdicts: new Map([...verdicts].map(([id, verdict]) => [id, { ...verdict, terms }])) })));
+  expect(why.getByRole('row', { name: /Spreads the load evenly/ })).toHaveTextContent(/CPU, memory and disk.*iB of memory given to instances/);
+});
+
 it('a weight is shown in tenths of a per cent', async () => {
   const why = await lift(open('one_running').user);
   expect(await why.findByRole('row', { name: /Memory left after/ })).toHaveTextContent('weight 60.0%');

@@ -227,9 +227,10 @@ function TermDetail({ term, machine, needed }: { term: Term; machine: PoolMachin
     }
     case 'evenness':
     case 'headroom':
-      return words.t('why.term.busy', {
+      return words.t(term.name === 'evenness' ? 'why.term.loaded' : 'why.term.busy', {
         detail: words.t(`why.term.${term.name}.detail`),
         share: formatShare((machine.usage?.cpu_percent ?? 0) / 100, words.locale),
+        memory: machine.usage?.memory_promised_mib ?? 0,
       });
     default:
       return words.t(`why.term.${term.name}.detail`, { share: formatShare(term.value, words.locale) });
