@@ -37,7 +37,7 @@ describe('the list of instances', () => {
     const instance = held.find(({ state }) => state === 'running');
     if (machine === undefined || !instance) throw new Error('the scene has an instance that runs');
     act(() => platform.change({ instances: [{ machine, instance: { ...instance, ports: [{ guest: 80, host: 28_963, open: true }] } }] }));
-    await waitFor(() => expect(screen.getAllByRole('columnheader')[2]).toHaveTextContent('Ports'), { timeout: 3000 });
+    await waitFor(() => expect(screen.getAllByRole('columnheader')[2]).toHaveTextContent('Address or ports'), { timeout: 3000 });
     expect(within(await rowOf(instance.spec.name)).getByRole('rowheader').nextElementSibling).toHaveTextContent('28963');
   });
 

@@ -106,7 +106,7 @@ export function Table({ rows, sorting, onSort, picked, onPick, onDelete, onType,
                 aria-sort={sorting.by === column ? (sorting.down ? 'descending' : 'ascending') : 'none'}
               >
                 <button type="button" onClick={() => onSort(sortingAfter(sorting, column))}>
-                  {words.t(`list.column.${column}`)}
+                  {words.t(column === 'ports' && hasAddresses ? 'list.column.addresses' : `list.column.${column}`)}
                   {sorting.by === column && <Icon name={sorting.down ? 'down' : 'up'} size={12} />}
                 </button>
               </th>

@@ -16,6 +16,7 @@ export const list = {
   'list.column.cpu': 'CPU',
   'list.column.memory': 'Memory',
   'list.column.ports': 'Ports',
+  'list.column.addresses': 'Address or ports',
   'list.column.age': 'Age',
   'list.age.new': 'just now',
   'list.sheet.at': 'Where to find it',

@@ -19,6 +19,7 @@ export const list: InWords<typeof english> = {
   'list.column.cpu': 'CPU',
   'list.column.memory': '内存',
   'list.column.ports': '端口',
+  'list.column.addresses': '访问地址或端口',
   'list.column.age': '已创建',
   'list.age.new': '刚刚',
   'list.sheet.at': '访问地址',
