@@ -105,7 +105,7 @@ export const instances: InWords<typeof english> = {
   'instance.port.closed': '只有 {{machine}} 自己能访问',
   'instance.port.given_up': '{{machine}} 上的端口 {{taken}} 已被占用，所以它在那里改用 {{port}}。',
   'instance.port.others': '其他人通过 {{address}} 打开它。',
-  'instance.port.share': '让同事访问…',
+  'instance.port.share': '让其他人访问…',
   'instance.port.open': '打开',
   'instance.port.open.label': '打开端口 {{guest}} 的页面',
 
