@@ -1,17 +1,19 @@
 //! What there is to tell: derived from what was seen on the machines, whoever caused it.
 
-use api::{ApiError, Instance, MoveStep, Progress, RunState, ServiceChange, ServiceState, Timestamp};
+use api::{
+    ApiError, HostUsage, Instance, MoveStep, Progress, RunState, ServiceChange, ServiceState, Timestamp,
+};
 use uuid::Uuid;
 
 use crate::contract::ActivityKind;
 
-/// Something that happened to an instance or a service, before it has a time and a number.
+/// Something that happened to a machine, an instance or a service, before it has a time and a number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Observed {
     /// What.
     pub kind: ActivityKind,
     /// The instance's name, or the service's.
-    pub instance: String,
+    pub instance: Option<String>,
     /// The instance's id.
     pub instance_id: Option<Uuid>,
     /// How and why, for [`ActivityKind::ServiceScaled`].
@@ -116,7 +118,7 @@ pub fn observe_services(before: &[ServiceState], after: &[ServiceState]) -> Vec<
                 .filter(is_new)
                 .map(|change| Observed {
                     kind: ActivityKind::ServiceScaled,
-                    instance: service.name.clone(),
+                    instance: Some(service.name.clone()),
                     instance_id: None,
                     change: Some(change.clone()),
                     took_ms: None,
@@ -127,6 +129,24 @@ pub fn observe_services(before: &[ServiceState], after: &[ServiceState]) -> Vec<
         );
     }
     observed
+}
+
+/// Whether a machine has booted between two samples that lie `between_ms` apart.
+///
+/// The machine's own clock is no measure of that: one without a battery is set right only after its start.
+pub fn observe_boot(before: &HostUsage, after: &HostUsage, between_ms: i64) -> Option<Observed> {
+    let up_ms = i64::from(after.uptime_s) * 1000;
+    let has_booted = after.uptime_s < before.uptime_s || up_ms < between_ms;
+    has_booted.then(|| Observed {
+        kind: ActivityKind::MachineBooted,
+        instance: None,
+        instance_id: None,
+        change: None,
+        took_ms: None,
+        error: None,
+        happened_at: Timestamp::from_unix_ms(after.sampled_at.unix_ms() - up_ms),
+        ago_ms: 0,
+    })
 }
 
 impl Observed {
@@ -153,7 +173,7 @@ impl Observed {
             },
             ago_ms: 0,
             kind,
-            instance: instance.spec.name.clone(),
+            instance: Some(instance.spec.name.clone()),
             instance_id: Some(instance.id),
             change: None,
             took_ms: instance.boot_ms.filter(|_| kind == ActivityKind::InstanceReady),
@@ -214,7 +234,7 @@ mod tests {
             .iter()
             .filter_map(|one| Some(one.change.as_ref()?.to))
             .collect();
-        assert_eq!((told[0].instance.as_str(), counts), ("shop", vec![4, 5]));
+        assert_eq!((told[0].instance.as_deref(), counts), (Some("shop"), vec![4, 5]));
         assert_eq!(observe_services(&service(&[3, 2]), &service(&[])), []);
     }
 

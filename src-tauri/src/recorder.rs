@@ -96,14 +96,14 @@ impl Recorder {
         });
     }
 
-    /// Tells what was seen to happen to instances and services on `machine`.
+    /// Tells what was seen to happen to `machine`, and to its instances and services.
     pub async fn observed(&self, machine: &str, observed: Vec<Observed>) {
         for observed in observed {
             let now = clock::now();
             self.tell(NewEntry {
                 at: Timestamp::from_unix_ms(now.unix_ms() - observed.ago_ms).unwrap_or(now),
                 machine: Some(machine.to_owned()),
-                instance: Some(observed.instance),
+                instance: observed.instance,
                 instance_id: observed.instance_id,
                 change: observed.change,
                 took_ms: observed.took_ms,

@@ -174,6 +174,8 @@ pub enum ActivityKind {
     MachineRestarts,
     /// A machine's link went down, as it was switched off or sent to sleep.
     MachineAsleep,
+    /// A machine has booted since it was last heard, for whatever reason.
+    MachineBooted,
     /// An instance was created.
     InstanceCreated,
     /// An instance's guest was powered on.

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::names::NamesHad;
 use super::usage::Pasts;
 use super::whereabouts::{LastSeen, Whereabouts};
-use crate::activity::{Observed, observe, observe_deleted, observe_moved, observe_services};
+use crate::activity::{Observed, observe, observe_boot, observe_deleted, observe_moved, observe_services};
 use crate::contract::{Link, PlacedInstance, PoolChange, PoolMachine, PoolPicture};
 
 /// How many machines and instances that were only measured a change carries at most: about 400 KiB of JSON, which a window reads
@@ -518,6 +518,10 @@ impl LivePicture {
         let host = snapshot.host.id;
         (seen.machine.asleep, seen.machine.restarts) = (false, false);
         let sampled_at = snapshot.usage.sampled_at;
+        let booted = seen.machine.usage.as_ref().and_then(|before| {
+            let heard_ms = before.sampled_at.unix_ms() - i64::from(seen.machine.clock_ahead_s) * 1000;
+            observe_boot(before, &snapshot.usage, at.unix_ms() - heard_ms)
+        });
         seen.machine.clock_ahead_s = ahead_s(seen.machine.clock_ahead_s, sampled_at, at);
         seen.machine.usage = Some(snapshot.usage);
         seen.machine.images = snapshot.images;
@@ -539,7 +543,8 @@ impl LivePicture {
             let before = self.offered.insert(image.name.clone(), image.clone());
             self.offers_news |= before.is_none_or(|before| before != image);
         }
-        let mut observed = self.put_host(id, snapshot.host);
+        let mut observed = Vec::from_iter(booted);
+        observed.extend(self.put_host(id, snapshot.host));
 
         let kept: BTreeSet<Uuid> = snapshot.instances.iter().map(|instance| instance.id).collect();
         let reset: BTreeSet<Uuid> = snapshot

@@ -465,3 +465,38 @@ fn a_machine_that_restarts_for_longer_than_that_takes_is_missed() {
         assert_eq!((shown.restarts, shown.asleep), (restarts, false), "{tried_at}");
     }
 }
+
+#[test]
+fn a_machine_that_returns_tells_whether_it_has_booted_meanwhile_and_when() {
+    const DAY_S: i64 = 86_400;
+    let id = Uuid::from_u128(1);
+    let second = |seconds: i64| Timestamp::from_unix_ms((9 * DAY_S + seconds) * 1000).expect("a time");
+    // Each sight: this computer's clock, the machine's, and its uptime.
+    let cases = [
+        ("a cut link", [(0, 0, 500), (60, 60, 560)], None),
+        ("a short power cut", [(0, 0, 500), (60, 60, 20)], Some(20_000)),
+        (
+            "up for longer than before",
+            [(0, 0, 30), (600, 600, 90)],
+            Some(90_000),
+        ),
+        (
+            "a clock that was set right",
+            [(0, -DAY_S, 30), (60, 60, 90)],
+            None,
+        ),
+    ];
+    for (case, sights, booted_ago_ms) in cases {
+        let mut picture = LivePicture::default();
+        picture.add_machine(machine(1));
+        let [_, observed] = sights.map(|(here, there, uptime_s)| {
+            let mut told = snapshot(1, Vec::new());
+            (told.usage.sampled_at, told.usage.uptime_s) = (second(there), uptime_s);
+            let seen = picture.apply_snapshot(id, told, connected(), second(here));
+            seen.expect("shown")
+        });
+        let told: Vec<_> = observed.iter().map(|one| (one.kind, one.ago_ms)).collect();
+        let expected = booted_ago_ms.map(|ago_ms| (ActivityKind::MachineBooted, ago_ms));
+        assert_eq!(told, Vec::from_iter(expected), "{case}");
+    }
+}

@@ -49,7 +49,7 @@ request_id: string | null, };
 /**
  * What an entry of the activity list is about.
  */
-export type ActivityKind = "machine_added" | "machine_removed" | "machine_connected" | "machine_unreachable" | "machine_restarts" | "machine_asleep" | "instance_created" | "instance_started" | "instance_ready" | "instance_stopped" | "instance_failed" | "instance_reset" | "instance_deleted" | "instance_left" | "member_left" | "service_scaled" | "instance_moved" | "instance_recovered" | "snapshot_taken" | "command_refused";
+export type ActivityKind = "machine_added" | "machine_removed" | "machine_connected" | "machine_unreachable" | "machine_restarts" | "machine_asleep" | "machine_booted" | "instance_created" | "instance_started" | "instance_ready" | "instance_stopped" | "instance_failed" | "instance_reset" | "instance_deleted" | "instance_left" | "member_left" | "service_scaled" | "instance_moved" | "instance_recovered" | "snapshot_taken" | "command_refused";
 
 /**
  * A page of the activity list.
@@ -3472,7 +3472,11 @@ export type PlanAsk = { "ask": "drain",
 /**
  * The machine.
  */
-machine: string, } | { "ask": "failure", 
+machine: string, 
+/**
+ * Whether the others may be asked for more CPU than they have.
+ */
+overcommit_cpu?: boolean, } | { "ask": "failure", 
 /**
  * The machine.
  */

@@ -15,6 +15,7 @@ export const activity = {
   'activity.machine_unreachable': '{{machine}} cannot be reached',
   'activity.machine_restarts': '{{machine}} restarts, as it was told to',
   'activity.machine_asleep': '{{machine}} was switched off, or sent to sleep',
+  'activity.machine_booted': '{{machine}} booted: it had been off, or was restarted',
   'activity.instance_created': '{{instance}} was created on {{machine}}',
   'activity.instance_started': '{{instance}} was switched on',
   'activity.instance_ready': '{{instance}} is ready',
