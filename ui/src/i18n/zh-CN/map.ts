@@ -73,7 +73,7 @@ export const map: InWords<typeof english> = {
   'map.here.more': '可用 {{free, mib}}',
   'map.add': '添加机器',
   'map.add.line': '任何可以通过 SSH 连接的计算机',
-  'map.water': '放在任意位置：由 Millpond 选择机器',
+  'map.water': '放在这里：由 Millpond 选择机器',
   'map.water.none': '没有机器能容纳它',
   'map.vessel': '{{name}}：已分配内存 {{part}}，共 {{whole}}，{{instances}}，{{link}}',
   'map.instances.none': '没有实例',

@@ -12,7 +12,7 @@ export const stacks: InWords<typeof english> = {
   'stacks.palette': '启动 {{template}}…',
   'stacks.palette.kind': '应用栈',
 
-  'stacks.water': '放在任意位置：由 Millpond 选择机器',
+  'stacks.water': '放在这里：由 Millpond 选择机器',
   'stacks.gets': '将运行 {{names}}',
   'stacks.several': '{{count}} 个 {{role}}',
   'stacks.would_do': '也可以',
