@@ -74,7 +74,7 @@ pub(crate) async fn make(app: &App, ask: PlanAsk) -> Result<MadePlan, AppError> 
     check(&ask)?;
     let mut inventory = inventory_now(app, PastCarried::Whole);
     let kind = match ask {
-        PlanAsk::Drain { machine } => PlanKind::Drain { machine },
+        PlanAsk::Drain { machine, .. } => PlanKind::Drain { machine },
         PlanAsk::Balance {} => PlanKind::Balance,
         PlanAsk::Consolidate {} => PlanKind::Consolidate,
         PlanAsk::Failure { .. } | PlanAsk::WhatIf { .. } => PlanKind::WhatIf,
@@ -369,7 +369,16 @@ fn check(ask: &PlanAsk) -> Result<(), AppError> {
 /// Pure: the same pool and question, the same plan.
 fn plan(pool: &planner::Pool, ask: &PlanAsk, edits: &[Edit]) -> Result<Plan, AppError> {
     Ok(match ask {
-        PlanAsk::Drain { machine } => planner::plans::drain(pool, *machine, &DrainOptions::default())?,
+        PlanAsk::Drain {
+            machine,
+            overcommit_cpu,
+        } => {
+            let mut options = DrainOptions::default();
+            if *overcommit_cpu {
+                options.cpu.load_max = None;
+            }
+            planner::plans::drain(pool, *machine, &options)?
+        }
         PlanAsk::Failure { machine } if edits.is_empty() => {
             planner::plans::recover(pool, *machine, &RecoverOptions::default())?
         }

@@ -11,6 +11,10 @@ pub enum PlanAsk {
     Drain {
         /// The machine.
         machine: Uuid,
+        /// Whether the others may be asked for more CPU than they have.
+        #[serde(default)]
+        #[ts(as = "Option<bool>", optional)]
+        overcommit_cpu: bool,
     },
     /// What would become of the instances of a machine that fails; of one that cannot be reached: how they could be started elsewhere.
     Failure {

@@ -16,7 +16,7 @@ struct Two {
     here: Uuid,
     boreas: Uuid,
     /// Answers for boreas as long as it lives.
-    _agent: ScriptedAgent,
+    agent: ScriptedAgent,
 }
 
 async fn two() -> Two {
@@ -26,7 +26,14 @@ async fn two() -> Two {
         here: bench.desk.this_computer().await.id,
         boreas: bench.desk.connected("boreas").await.id,
         bench,
-        _agent: agent,
+        agent,
+    }
+}
+
+fn drain(machine: Uuid) -> PlanAsk {
+    PlanAsk::Drain {
+        machine,
+        overcommit_cpu: false,
     }
 }
 
@@ -48,7 +55,7 @@ async fn a_drain_names_every_move_and_holds_until_what_it_moves_has_changed() {
         placed(&picture.instances, "tiny-1").is_some_and(|placed| placed.instance.boot_ms.is_some())
     })
     .await;
-    let MadePlan { id, report, added } = plan(desk, PlanAsk::Drain { machine: two.here }).await;
+    let MadePlan { id, report, added } = plan(desk, drain(two.here)).await;
     assert_eq!(report.plan.kind, PlanKind::Drain { machine: two.here });
     let moves: Vec<_> = report.plan.steps.iter().flat_map(|step| &step.moves).collect();
     let [only] = &*moves else {
@@ -87,6 +94,34 @@ async fn a_drain_names_every_move_and_holds_until_what_it_moves_has_changed() {
             name: "tiny-1".into(),
         }
     );
+}
+
+#[tokio::test]
+async fn a_machine_is_emptied_onto_a_busy_one_only_where_that_is_asked_for() {
+    let two = two().await;
+    let desk = &two.bench.desk;
+    let created: Instance = desk.ask(create(Some(two.here))).await.expect("created");
+    two.bench.agent.boot(created.id);
+    two.bench.agent.sample(100.0);
+    two.agent.sample(100.0);
+    desk.until("both are busy", |picture| {
+        let mut usages = picture.machines.iter().map(|machine| machine.usage.as_ref());
+        usages.all(|usage| usage.is_some_and(|usage| usage.cpu_percent > 99.0))
+    })
+    .await;
+    for (overcommit_cpu, stranded) in [(false, 1), (true, 0)] {
+        let machine = two.here;
+        let made = plan(
+            desk,
+            PlanAsk::Drain {
+                machine,
+                overcommit_cpu,
+            },
+        )
+        .await;
+        assert_eq!(made.report.plan.stranded.len(), stranded, "{overcommit_cpu}");
+        assert_eq!(standing(desk, made.id).await, PlanStanding::Holds);
+    }
 }
 
 #[tokio::test]
@@ -226,7 +261,7 @@ async fn questions_that_make_no_sense_are_refused_by_name() {
             edit(PoolEdit::RemoveMachine { machine: unknown }),
             ErrorCode::MachineNotFound,
         ),
-        (PlanAsk::Drain { machine: unknown }, ErrorCode::MachineNotFound),
+        (drain(unknown), ErrorCode::MachineNotFound),
         (PlanAsk::Failure { machine: unknown }, ErrorCode::MachineNotFound),
     ];
     for (ask, code) in asks {

@@ -45,7 +45,7 @@ describe('a plan', () => {
   it.each([
     [{ reason: 'too_busy', expected_percent: 101, limit_percent: 100 }, true],
     [{ reason: 'insufficient_memory', needed_mib: 128, free_mib: 0 }, false],
-  ] as const)('that cannot empty a machine advises to drag single instances where that would work: %o', async (refusal, isAdvised) => {
+  ] as const)('that cannot empty a machine offers to do it anyway where load alone is in the way: %o', async (refusal, isOffered) => {
     const { user, platform } = open('rack');
     const call = platform.call.bind(platform);
     const stranded = [{ instance: idOf(100_001), name: 'shop', nearest: idOf(3), refusals: [refusal] }];
@@ -57,7 +57,10 @@ describe('a plan', () => {
     await user.click(await screen.findByRole('button', { name: /^atlas: / }));
     await user.click(await screen.findByRole('button', { name: 'Plan to empty it…' }));
     await screen.findByText(/^atlas cannot be emptied/);
-    expect(screen.queryByText(/you can still drag single instances/) !== null).toBe(isAdvised);
+    const anyway = screen.queryByRole('button', { name: 'Plan it anyway' });
+    if (anyway) await user.click(anyway);
+    const asked = platform.asked.findLast(({ name }) => name === 'plan_make');
+    expect(asked?.args).toEqual({ ask: { ask: 'drain', machine: idOf(2), ...(isOffered && { overcommit_cpu: true }) } });
   });
 
   it('shows how far it is while it is carried out, and can be paused', async () => {

@@ -93,7 +93,7 @@ export function headline(ask: PlanAsk, plan: PlanReport, nameOf: NameOf): Messag
   }
 }
 
-/** Whether load alone keeps something from a place: a move by hand is not refused for that. */
+/** Whether load alone keeps something from a place: a person may put up with that. */
 export function isHeldByLoad({ stranded }: Pick<PlanReport, 'stranded'>): boolean {
   return stranded.some(({ refusals }) => refusals.length > 0 && refusals.every(({ reason }) => reason === 'too_busy'));
 }

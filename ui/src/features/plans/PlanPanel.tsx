@@ -111,7 +111,12 @@ function Made({ ask, made: { id, report, added } }: { ask: PlanAsk; made: MadePl
           {words.say(headline(ask, report, nameOf))}
         </p>
       )}
-      {ask.ask === 'drain' && isHeldByLoad(report) && <p>{words.t('plan.drain.by_hand')}</p>}
+      {ask.ask === 'drain' && (isHeldByLoad(report) || ask.overcommit_cpu === true) && <p>{words.t('plan.drain.overcommit.line')}</p>}
+      {ask.ask === 'drain' && isHeldByLoad(report) && (
+        <Actions>
+          <Button onClick={() => void session.plans.make({ ...ask, overcommit_cpu: true })}>{words.t('plan.drain.overcommit')}</Button>
+        </Actions>
+      )}
       {!isAllLost && <StrandedList plan={report} nameOf={nameOf} />}
       {ask.ask === 'failure' ? <Fates machine={ask.machine} nameOf={nameOf} /> : <LostDisks machines={report.disks_lost} nameOf={nameOf} />}
       {!isAllLost && <Figures plan={report} nameOf={nameOf} />}
