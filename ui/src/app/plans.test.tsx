@@ -56,7 +56,7 @@ describe('a plan', () => {
     });
     await user.click(await screen.findByRole('button', { name: /^atlas: / }));
     await user.click(await screen.findByRole('button', { name: 'Plan to empty it…' }));
-    await screen.findByText(/^atlas cannot be emptied/);
+    await screen.findByText(isOffered ? /but too little idle CPU/ : /^atlas cannot be emptied/);
     const anyway = screen.queryByRole('button', { name: 'Plan it anyway' });
     if (anyway) await user.click(anyway);
     const asked = platform.asked.findLast(({ name }) => name === 'plan_make');

@@ -39,6 +39,15 @@ describe('a plan comes down to one sentence', () => {
     expect(headline({ ask: 'what_if', edits: [] }, stranded, nameOf).key).toBe('plan.what_if.stranded');
   });
 
+  it('which is not called a want of room where CPU alone is short', () => {
+    const refusals = [{ reason: 'too_busy', expected_percent: 124, limit_percent: 100 } as const];
+    const busy = { ...nothing, stranded: [{ instance: idOf(1), name: 'db-1', nearest: idOf(2), refusals }] };
+    expect(headline(DRAIN, busy, nameOf).key).toBe('plan.drain.too_busy');
+    expect(headline({ ask: 'failure', machine: idOf(3) }, busy, nameOf).key).toBe('plan.recovery.too_busy');
+    const recovery = { verdict: 'stranding' as const, failure: idOf(3), name: 'boreas', stranded: busy.stranded, failures: 1, also: [] };
+    expect(recoveryText(recovery, nameOf).key).toBe('plan.recovery.too_busy');
+  });
+
   it('or with why nothing has to move', () => {
     const asks: PlanAsk[] = [DRAIN, { ask: 'failure', machine: idOf(3) }, { ask: 'balance' }, { ask: 'consolidate' }, { ask: 'what_if', edits: [] }];
     expect(asks.map((ask) => headline(ask, nothing, nameOf).key)).toEqual([

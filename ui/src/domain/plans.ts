@@ -67,12 +67,12 @@ export function headline(ask: PlanAsk, plan: PlanReport, nameOf: NameOf): Messag
   switch (ask.ask) {
     case 'drain': {
       const values = { machine: nameOf(ask.machine), count };
-      if (plan.stranded.length > 0) return { key: 'plan.drain.stranded', values };
+      if (plan.stranded.length > 0) return { key: lacksOnlyCpu(plan) ? 'plan.drain.too_busy' : 'plan.drain.stranded', values };
       return moves === 0 ? { key: 'plan.drain.empty', values } : { key: 'plan.drain.moves', values };
     }
     case 'failure': {
       const values = { machine: nameOf(ask.machine), count };
-      if (plan.stranded.length > 0) return { key: 'plan.failure.stranded', values };
+      if (plan.stranded.length > 0) return { key: lacksOnlyCpu(plan) ? 'plan.recovery.too_busy' : 'plan.failure.stranded', values };
       return moves === 0 ? { key: 'plan.failure.nothing', values } : { key: 'plan.failure.starts', values };
     }
     case 'balance':
@@ -96,6 +96,12 @@ export function headline(ask: PlanAsk, plan: PlanReport, nameOf: NameOf): Messag
 /** Whether load alone keeps something from a place: a person may put up with that. */
 export function isHeldByLoad({ stranded }: Pick<PlanReport, 'stranded'>): boolean {
   return stranded.some(({ refusals }) => refusals.length > 0 && refusals.every(({ reason }) => reason === 'too_busy'));
+}
+
+/** Whether there is room for all that is stranded, on machines that are too busy. The top line tells of room alone. */
+function lacksOnlyCpu({ stranded }: Pick<PlanReport, 'stranded'>): boolean {
+  const refusals = stranded.flatMap((one) => one.refusals);
+  return refusals.length > 0 && refusals.every(({ reason }) => reason === 'too_busy');
 }
 
 function savedWatts(plan: Pick<PlanReport, 'before' | 'after'>): number {
@@ -242,7 +248,7 @@ export function recoveryText(recovery: Recovery, nameOf: NameOf): Message {
       return { key: 'recovery.not_judged' };
     case 'stranding':
       return {
-        key: 'recovery.stranding',
+        key: lacksOnlyCpu(recovery) ? 'plan.recovery.too_busy' : 'recovery.stranding',
         values: { machine: nameOf(recovery.failure), count: recovery.stranded.length },
       };
   }
