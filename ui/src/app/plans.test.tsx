@@ -34,7 +34,7 @@ describe('a plan', () => {
     await user.click(await screen.findByRole('button', { name: 'Plan to empty it…' }));
     const panel = await screen.findByRole('region', { name: 'Plan' });
     expect(await within(panel).findByText('boreas can be emptied with 2 moves.')).toBeVisible();
-    expect(within(panel).getByText('db-1').closest('li')).toHaveTextContent('db-1boreasatlaskeeps running, 55 s');
+    expect(within(panel).getByText('db-1').closest('li')).toHaveTextContent('db-1boreasatlaskeeps running, 55 s or more');
     expect(within(panel).getByRole('row', { name: /Machines on/ })).toHaveTextContent('76');
     const apply = within(panel).getByRole('button', { name: 'Carry it out' });
     expect(apply).toHaveAttribute('aria-disabled', 'true');
