@@ -71,6 +71,17 @@ describe('a plan', () => {
     expect(asked?.args).toMatchObject({ action: 'pause' });
   });
 
+  it('counts what has been sent of the moves that are under way', async () => {
+    const { platform, session } = open('emptied');
+    await screen.findByText('1 of 3 moves made');
+    const [web] = session.pool.getState().pool.instances.get(idOf(2)) ?? [];
+    if (!web) throw new Error('the scene has changed');
+    const moving = { machine: idOf(900_003), step: 'copying', percent: 50 } as const;
+    // The scene's plan knows an instance by the length of its name.
+    act(() => platform.change({ instances: [{ machine: idOf(2), instance: { ...web, id: idOf('web'.length), moving } }] }));
+    await waitFor(() => expect(screen.getByRole('progressbar')).toHaveAttribute('value', '50'));
+  });
+
   it('has the servers of an emptied machine back as long as that takes no new ones', async () => {
     const picture = SCENES['emptied']?.();
     if (!picture) throw new Error('there is no such scene');
@@ -80,7 +91,7 @@ describe('a plan', () => {
     if (!atlas || !borea || !web || !plan) throw new Error('the scene has changed');
     const steps = [{ moves: [{ instance: web.instance.id, name: 'web', from: atlas.host?.id ?? '', to: borea.host?.id ?? '', state: 'done' as const }] }];
     const machines = picture.machines.map((machine) => {
-      if (machine.name === 'atlas') return { ...machine, draining: true };
+      if (machine.name === 'atlas') return { ...machine, draining: true, host: machine.host && { ...machine.host, privileged: true } };
       return machine.name === 'borea' ? { ...machine, plans: [{ ...plan, steps, progress: 'done' as const }] } : machine;
     });
     const { user, platform } = open('emptied', { picture: { ...picture, machines, instances: [{ ...web, machine: borea.id }] } });
@@ -88,6 +99,9 @@ describe('a plan', () => {
     // A click that closes the list must not lose the way back.
     expect(screen.queryByRole('button', { name: 'Close' })).toBeNull();
     expect(back).toBeVisible();
+    // That is what a machine is mostly emptied for.
+    await user.click(screen.getByRole('button', { name: 'Restart atlas…' }));
+    await user.click(within(await screen.findByRole('dialog', { name: 'Restart atlas?' })).getByRole('button', { name: 'Cancel' }));
     await user.click(await screen.findByRole('button', { name: /^atlas: / }));
     expect(await screen.findByText('web was moved away to empty this machine.')).toBeVisible();
     await user.click(screen.getByRole('button', { name: 'Bring its instances back' }));
@@ -98,6 +112,19 @@ describe('a plan', () => {
         { machine: borea.id, plan: plan.id, action: 'undo' },
       ]);
     });
+  });
+
+  it('is no forecast on the map any more once it has begun', async () => {
+    const { user, platform, session } = open('seven');
+    await user.click(await screen.findByRole('button', { name: /^boreas: / }));
+    await user.click(await screen.findByRole('button', { name: 'Plan to empty it…' }));
+    await screen.findAllByText(/\d → \d/);
+    const carrier = session.pool.getState().pool.machines.get(idOf(2));
+    const id = session.plans.store.getState().made?.id;
+    if (!carrier || id === undefined) throw new Error('the scene has changed');
+    const plans = [{ id, purpose: 'drain', begun_at: '2026-01-31T14:00:00Z', progress: 'running' as const, steps: [], sleep: [] }];
+    act(() => platform.change({ machines: [{ ...carrier, plans }] }));
+    await waitFor(() => expect(screen.queryAllByText(/\d → \d/)).toEqual([]));
   });
 
   it('is not offered to be taken back a second time', async () => {
@@ -116,6 +143,7 @@ describe('a plan', () => {
     const undo = { ...done, id: idOf(5001), purpose: 'undo', begun_at: '2026-01-31T15:00:00Z', steps: [{ moves: [{ ...move, from: move.to, to: move.from }] }] };
     act(() => platform.change({ machines: [{ ...borea, plans: [undo, done] }] }));
     expect(await within(panel).findByText('That was taken back since.')).toBeVisible();
+    expect(within(panel).getByText('Taking a plan back')).toBeVisible();
     expect(within(panel).queryByRole('button', { name: 'Take it back' })).toBeNull();
   });
 

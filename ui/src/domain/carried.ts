@@ -15,17 +15,24 @@ export function carriedIn(pool: Pick<Pool, 'machines'>): readonly CarriedBy[] {
   return all.sort((one, other) => Date.parse(other.plan.begun_at) - Date.parse(one.plan.begun_at));
 }
 
-/** Whether a plan's moves were made backwards since, or are now. */
-export function isTakenBack(pool: Pick<Pool, 'machines'>, plan: CarriedPlan): boolean {
+/** The plan that has made a plan's moves backwards since, or does now. */
+export function wayBack(pool: Pick<Pool, 'machines'>, plan: CarriedPlan): CarriedBy | undefined {
   const back = new Set(movesIn(plan).moves.map(({ instance, from }) => `${instance} ${from}`));
   const laterOnes = carriedIn(pool).filter(({ plan: one }) => one.purpose === 'undo' && Date.parse(one.begun_at) > Date.parse(plan.begun_at));
-  return laterOnes.some(({ plan: one }) => movesIn(one).moves.some(({ instance, to }) => back.has(`${instance} ${to}`)));
+  return laterOnes.find(({ plan: one }) => movesIn(one).moves.some(({ instance, to }) => back.has(`${instance} ${to}`)));
 }
 
 /** All moves of a plan in their order, and how many have been made. */
 export function movesIn(plan: CarriedPlan): { readonly moves: readonly CarriedMove[]; readonly done: number } {
   const moves = plan.steps.flatMap((step) => step.moves);
   return { moves, done: moves.filter(({ state }) => state === 'done').length };
+}
+
+/** How far a plan is, 0..=100, with what has been sent of the moves under way. */
+export function percentCarried(pool: Pool, plan: CarriedPlan): number {
+  const { moves, done } = movesIn(plan);
+  const sent = moves.filter(({ state }) => state === 'moving').map(({ instance }) => findInstance(pool, instance)?.instance.moving?.percent ?? 0);
+  return sent.reduce((sum, percent) => sum + percent, done * 100) / Math.max(1, moves.length);
 }
 
 /**

@@ -1,6 +1,7 @@
 import type { CarriedMove, PlanSteering } from '../../api/generated/contract';
 import { errorWords } from '../../domain/errors';
-import { awayFrom, isTakenBack, movesIn, type CarriedBy } from '../../domain/carried';
+import { awayFrom, movesIn, percentCarried, wayBack, type CarriedBy } from '../../domain/carried';
+import { canSwitch } from '../../domain/health';
 import { machineOfHost } from '../../domain/moves';
 import { machineNamer } from '../../domain/naming';
 import { calledNow } from '../../domain/pool';
@@ -20,7 +21,8 @@ export function Carried({ carried }: { carried: CarriedBy }) {
   const session = useSession();
   const words = useWords();
   const away = session.pool((state) => awayFrom(state.pool, plan)?.machine);
-  const isBack = session.pool((state) => isTakenBack(state.pool, plan));
+  const isBack = session.pool((state) => wayBack(state.pool, plan) !== undefined);
+  const percent = session.pool((state) => percentCarried(state.pool, plan));
   const { moves, done } = movesIn(plan);
   const steer = (action: PlanSteering) =>
     void session.platform
@@ -32,7 +34,7 @@ export function Carried({ carried }: { carried: CarriedBy }) {
       <Stack>
         <Progress
           text={words.t(`carried.${plan.progress}`, { done, count: moves.length })}
-          percent={isOpen ? (done / Math.max(1, moves.length)) * 100 : undefined}
+          percent={isOpen ? percent : undefined}
         />
         {plan.by_itself === true && <p>{words.t('carried.by_itself')}</p>}
         <ul className={styles.plain}>
@@ -46,6 +48,11 @@ export function Carried({ carried }: { carried: CarriedBy }) {
           {plan.progress === 'paused' && (
             <Button icon="play" onClick={() => steer('resume')}>
               {words.t('carried.resume')}
+            </Button>
+          )}
+          {plan.progress === 'done' && !isBack && away && canSwitch(away) && (
+            <Button icon="again" onClick={() => session.view.getState().openDialog({ kind: 'power', machine: away.id, action: 'restart' })}>
+              {words.t('carried.restart', { machine: machineNamer(words).within(away) })}
             </Button>
           )}
           {!isOpen && done > 0 && plan.purpose !== 'undo' && !isBack && (

@@ -1,5 +1,5 @@
 import type { MachineDisks, MadePlan, Move, PlanAsk, PlanReport, PoolState, PowerChange } from '../../api/generated/contract';
-import { applyBlocked, carriedIn } from '../../domain/carried';
+import { applyBlocked, carriedIn, wayBack } from '../../domain/carried';
 import { errorWords } from '../../domain/errors';
 import { formatAge, formatDuration, formatList, formatShare } from '../../domain/format';
 import { namedWithNote, namesText } from '../../domain/naming';
@@ -48,7 +48,7 @@ export function PlanPanel() {
   return (
     <Panel
       region={words.t('plan.region')}
-      title={ask.ask === 'failure' ? words.t(isLost ? 'plan.title.lost.of' : 'plan.title.failure.of', { machine: nameOf(ask.machine) }) : words.t(`plan.title.${ask.ask}`)}
+      title={'machine' in ask ? words.t(isLost ? 'plan.title.lost.of' : `plan.title.${ask.ask}.of`, { machine: nameOf(ask.machine) }) : words.t(`plan.title.${ask.ask}`)}
       line={words.t(asking ? 'plan.asking' : isBegun ? 'plan.line.begun' : isLost ? 'plan.line.lost' : ask.ask === 'failure' ? 'plan.line.failure' : 'plan.line')}
       closeLabel={words.t('instance.close')}
       onClose={close}
@@ -97,7 +97,15 @@ function Made({ ask, made: { id, report, added } }: { ask: PlanAsk; made: MadePl
   const moves = movesOf(report).length;
   const pool = session.pool((state) => state.pool);
   const carried = carriedIn(pool).find(({ plan }) => plan.id === id);
-  if (carried) return <Carried carried={carried} />;
+  if (carried) {
+    const back = wayBack(pool, carried.plan);
+    return (
+      <>
+        {back && <Carried carried={back} />}
+        <Carried carried={carried} />
+      </>
+    );
+  }
   const fates = ask.ask === 'failure' ? fatesOf(pool, ask.machine) : [];
   // Room elsewhere is of no use to what is lost with its disk.
   const isAllLost = fates.length > 0 && fates.every(({ comes }) => comes === 'not');
