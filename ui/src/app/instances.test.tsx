@@ -54,3 +54,23 @@ it('calls it no fault that what is left of another instance rests', async () => 
   expect(panel).toHaveTextContent('This is what was on the disks of web-1 here');
   expect(panel).not.toHaveTextContent('It does not run as it should');
 });
+
+const noted = (number: number, name: string, note: string): Instance => {
+  const instance = instanceOf({ number, machine: 2, name, mib: 1024 });
+  return { ...instance, spec: { ...instance.spec, note, disks: [{ size_mib: 64 }] } };
+};
+const LEFTOVER: Instance = { ...noted(3, 'tiny-29-before', '王伟'), state: 'stopped', left_of: 'tiny-29' };
+
+it.each([
+  ['instance_created', LEFTOVER, 'tiny-29-before was created on atlas'],
+  ['instance_deleted', LEFTOVER, 'tiny-29-before deleted'],
+  ['instance_created', noted(3, 'tiny-01', '王伟'), 'Instance “tiny-01（王伟）” was created on atlas'],
+  ['instance_created', noted(3, 'tiny-20', '马超'), 'Instance “马超” was created on atlas'],
+] as const)('calls by its note alone only the one instance that is meant by it: %s %#', async (kind, instance, said) => {
+  const { platform } = await openPanel(noted(1, 'tiny-29', '王伟'));
+  act(() => platform.change({ instances: [{ machine: idOf(2), instance }] }));
+  await waitFor(() => expect(session.pool.getState().pool.places.size).toBe(2));
+  const about = { machine: 'atlas', instance: instance.spec.name, instance_id: instance.id };
+  act(() => session.activity.getState().add({ id: 5000, at: instance.created_at, kind, ...about, took_ms: null, error: null, request_id: idOf(9) }));
+  expect(await screen.findByText(said)).toBeVisible();
+});

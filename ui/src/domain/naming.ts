@@ -1,4 +1,4 @@
-import type { MachineAddress, PoolMachine, Template } from '../api/generated/contract';
+import type { Instance, MachineAddress, PoolMachine, Template } from '../api/generated/contract';
 import type { Words } from '../i18n/useWords';
 import { formatList } from './format';
 
@@ -77,9 +77,13 @@ export function nameParts(name: string): readonly [string, string] {
   return [name.slice(0, at), name.slice(at)];
 }
 
-/** What people know an instance by: its note, such as a pupil's name, else its name. */
-export function knownAs({ name, note }: { readonly name: string; readonly note?: string }): string {
-  return note ?? name;
+/**
+ * What people know an instance by: its note, such as a pupil's name, else its name. A note that is `shared` does not tell which one is meant,
+ * and that of a leftover means the instance that it was left of.
+ */
+export function knownAs({ spec, left_of: leftOf }: Pick<Instance, 'spec' | 'left_of'>, shared: readonly string[]): string {
+  if (spec.note === undefined || leftOf !== undefined) return spec.name;
+  return shared.includes(spec.note) ? namedWithNote(spec) : spec.note;
 }
 
 /** An instance's name, and what it is known by besides. */

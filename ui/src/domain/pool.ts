@@ -127,7 +127,7 @@ export function groupsOf(pool: Pick<Pool, 'instances'>): readonly string[] {
 /** What people know an instance by now, where others tell of it by the `name` that it had. */
 export function calledNow(pool: Pool, id: string, name: string): string {
   const found = findInstance(pool, id);
-  return found ? knownAs(found.instance.spec) : name;
+  return found ? knownAs(found.instance, sharedNotes(pool)) : name;
 }
 
 /** What every instance of the pool is called. */
@@ -139,13 +139,27 @@ export function namesTaken(pool: Pool): ReadonlySet<string> {
  * Computes something of a list once for as long as there is that list. A busy pool changes with every frame, but few of its machines' lists
  * do: to go through thousands of instances each time would cost a drag its frames.
  */
-function once<Value>(compute: (list: readonly Instance[]) => Value): (list: readonly Instance[]) => Value {
-  const known = new WeakMap<readonly Instance[], { readonly value: Value }>();
+function once<Value, List extends object = readonly Instance[]>(compute: (list: List) => Value): (list: List) => Value {
+  const known = new WeakMap<List, { readonly value: Value }>();
   return (list) => {
     const held = known.get(list) ?? { value: compute(list) };
     known.set(list, held);
     return held.value;
   };
+}
+
+const notesOf = once((list) => list.flatMap(({ spec, left_of: leftOf }) => (leftOf === undefined ? (spec.note ?? []) : [])));
+
+const repeatedIn = once((instances: Pool['instances']) => {
+  const seen = new Set<string>();
+  const repeated = new Set<string>();
+  for (const note of [...instances.values()].flatMap(notesOf)) (seen.has(note) ? repeated : seen).add(note);
+  return [...repeated];
+});
+
+/** The notes that several instances have. Leftovers do not count: they go by their names. */
+export function sharedNotes({ instances }: Pick<Pool, 'instances'>): readonly string[] {
+  return repeatedIn(instances);
 }
 
 const countsOf = once((list) => ({

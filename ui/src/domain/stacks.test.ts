@@ -50,7 +50,7 @@ it('a port is named in the command where it is not the usual one', () =>
   expect(loginOf({ stack: 'postgresql2', name: 'db' })?.command('atlas', 5433)).toBe('psql -U postgres -h atlas -p 5433'));
 
 it('a member’s block keeps its role where its name is cut', () => {
-  const names = picture.instances.map(({ instance }) => blockName(instance.spec));
+  const names = picture.instances.map(({ instance }) => blockName(instance.spec, instance.spec.name));
   expect(names).toContainEqual(['postgresql', '-etcd-1']);
   expect(names).toContainEqual(['files', '']);
 });

@@ -5,7 +5,7 @@ import { formatList } from './format';
 import { linkingOf } from './links';
 import type { Message } from './message';
 import { machineOfHost } from './moves';
-import { knownAs, machineNamer, nameParts } from './naming';
+import { machineNamer, nameParts } from './naming';
 import type { Pool } from './pool';
 import { type Served, servicesOf } from './services';
 import type { DropTarget } from './verdict';
@@ -85,8 +85,7 @@ export function shortName(stack: string, member: string): string {
 }
 
 /** What an instance is known by, in two parts of which the second is never cut: of a stack's member, whose group is its stack, that is role and number. */
-export function blockName(spec: InstanceSpec): readonly [string, string] {
-  const known = knownAs(spec);
+export function blockName(spec: InstanceSpec, known: string): readonly [string, string] {
   const stack = spec.placement?.service === undefined ? null : spec.placement.group;
   const isInRole = stack !== null && known.startsWith(`${stack}-`) && shortName(stack, known).includes('-');
   return isInRole ? [stack, known.slice(stack.length)] : nameParts(known);

@@ -60,7 +60,8 @@ export function rowsOf(pool: Pool, words: RowWords): readonly Row[] {
         instance,
         machine,
         name: instance.spec.name,
-        note: instance.spec.note ?? '',
+        // A leftover's note means the instance that it was left of.
+        note: instance.left_of === undefined ? (instance.spec.note ?? '') : '',
         group: instance.spec.placement?.group ?? '',
         place,
         phase,

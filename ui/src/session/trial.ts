@@ -1,8 +1,7 @@
 import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
 import type { Preview } from '../api/generated/contract';
-import { knownAs } from '../domain/naming';
-import { findInstance } from '../domain/pool';
+import { calledNow, findInstance } from '../domain/pool';
 import { answersAfter } from '../domain/roomAhead';
 import { movesAhead, NO_OUTLOOK, outlookOf, type Outlook, type TriedMove } from '../domain/trial';
 import type { Platform } from '../platform';
@@ -116,7 +115,7 @@ export function trialKeeper({ platform, pool, view, toasts }: Needs): Trial {
       const before = moves.find((move) => move.instance === instance);
       if (machine === (before?.to ?? placed.machine.id)) return;
       if (placed.machine.id === machine) leave(instance);
-      else change([...moves.filter((move) => move !== before), { instance, name: knownAs(placed.instance.spec), to: machine }]);
+      else change([...moves.filter((move) => move !== before), { instance, name: calledNow(pool.getState().pool, instance, placed.instance.spec.name), to: machine }]);
       show();
     },
     leave,

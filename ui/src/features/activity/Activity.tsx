@@ -3,8 +3,8 @@ import { useMemo } from 'react';
 import type { ActivityEntry } from '../../api/generated/contract';
 import { errorWords } from '../../domain/errors';
 import { formatClock, formatTook, formatMoment } from '../../domain/format';
-import { calledNamer, ownNameIn } from '../../domain/naming';
-import { findInstance } from '../../domain/pool';
+import { calledNamer, knownAs, ownNameIn } from '../../domain/naming';
+import { findInstance, sharedNotes } from '../../domain/pool';
 import { changeText } from '../../domain/services';
 import { entryText, latestFirst, placeOnLine, toMark, weightOf } from '../../domain/timeline';
 import { useWords } from '../../i18n/useWords';
@@ -82,8 +82,11 @@ function useWhat(): (entry: ActivityEntry) => string {
     return (entry) => {
       const { instance, instance_id: id } = entry;
       if (entry.change && instance !== null) return changeText(instance, entry.change, words);
-      const spec = id === null ? undefined : findInstance(session.pool.getState().pool, id)?.instance.spec;
-      return words.say(entryText({ ...entry, instance: spec?.name ?? instance }, names, spec?.note));
+      const { pool } = session.pool.getState();
+      // What was deleted keeps the name that it had then, whatever the pool still has under its id.
+      const now = id === null || entry.kind === 'instance_deleted' ? undefined : findInstance(pool, id)?.instance;
+      const known = now && knownAs(now, sharedNotes(pool));
+      return words.say(entryText({ ...entry, instance: now?.spec.name ?? instance }, names, known === now?.spec.name ? undefined : known));
     };
   }, [own, words, session]);
 }

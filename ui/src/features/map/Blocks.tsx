@@ -1,12 +1,13 @@
 import { memo, useMemo, useState, type KeyboardEvent, type MouseEvent } from 'react';
+import { useShallow } from 'zustand/react/shallow';
 
 import type { Instance } from '../../api/generated/contract';
 import { ACTIONS, blocked } from '../../domain/actions';
 import { holdsMemory, isMoving, loadOf, phaseOf } from '../../domain/lifecycle';
 import { diskOf } from '../../domain/limits';
 import { isUnderWay } from '../../domain/moves';
-import { namedWithNote } from '../../domain/naming';
-import { findInstance } from '../../domain/pool';
+import { knownAs, namedWithNote } from '../../domain/naming';
+import { findInstance, sharedNotes } from '../../domain/pool';
 import { blockName } from '../../domain/stacks';
 import { layBlocks, layGhosts, type Floating, type PlacedBlock, type Scale } from '../../domain/vessel';
 import { useWords, type Words } from '../../i18n/useWords';
@@ -67,6 +68,7 @@ export const Blocks = memo(function Blocks(props: BlocksProps) {
 
   const session = useSession();
   const words = useWords();
+  const shared = session.pool(useShallow((state) => sharedNotes(state.pool)));
   const selected = session.view(({ selection }) => (selection.kind === 'instance' ? selection.id : undefined));
   const [menu, setMenu] = useState<OpenMenu | undefined>(undefined);
 
@@ -78,6 +80,7 @@ export const Blocks = memo(function Blocks(props: BlocksProps) {
           place && (
             <Block
               key={instance.id}
+              known={knownAs(instance, shared)}
               instance={instance}
               machine={machine}
               machineName={machineName}
@@ -157,6 +160,8 @@ interface BlockProps extends Omit<PlacedBlock, 'id'> {
   machine: string;
   machineName: string;
   selected: boolean;
+  /** What people know it by. */
+  known: string;
   /** The plan that is looked at moves it away. */
   departing: boolean;
   /** It finds no place in the plan that is looked at. */
@@ -175,7 +180,7 @@ const SECOND_LINE_PX_MIN = { width: 84, height: 44 } as const;
 
 const Block = memo(function Block(props: BlockProps) {
   const session = useSession();
-  const { instance, machine, machineName, left, bottom, width, height, selected, departing, stranded, words, onMenu } = props;
+  const { instance, known, machine, machineName, left, bottom, width, height, selected, departing, stranded, words, onMenu } = props;
   const phase = phaseOf(instance);
   const load =
     phase === 'ready' && instance.usage ? loadOf(instance.usage.cpu_percent, instance.spec.vcpus) : undefined;
@@ -224,7 +229,7 @@ const Block = memo(function Block(props: BlockProps) {
       {roomForWords && (
         <span className={styles.words}>
           <b>
-            <Name parts={blockName(instance.spec)} />
+            <Name parts={blockName(instance.spec, known)} />
           </b>
           {roomForTwo && <small>{words.t(`phase.${phase}`)}</small>}
         </span>
