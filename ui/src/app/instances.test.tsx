@@ -4,6 +4,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 // Read with this file: what waits for it would wait for a busy computer.
 import '../features/instances/InstancePanel';
 import type { Instance } from '../api/generated/contract';
+import { uncopiedIn } from '../domain/pool';
 import { startWords } from '../i18n';
 import { idOf, instanceOf, pictureOf } from '../platform/testing/scenes';
 import type { Session } from '../session';
@@ -73,4 +74,9 @@ it.each([
   const about = { machine: 'atlas', instance: instance.spec.name, instance_id: instance.id };
   act(() => session.activity.getState().add({ id: 5000, at: instance.created_at, kind, ...about, took_ms: null, error: null, request_id: idOf(9) }));
   expect(await screen.findByText(said)).toBeVisible();
+});
+
+it('misses no second copy of a leftover', async () => {
+  await openPanel(LEFTOVER);
+  expect(uncopiedIn(session.pool.getState().pool)).toEqual([]);
 });

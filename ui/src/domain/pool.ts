@@ -238,9 +238,12 @@ export function heldOf(pool: Pool, machine: string): string {
 
 const namesAndStates = once((list) => list.map((one) => `${one.id}${one.state}${String(one.generation)}`).join(' '));
 
-const withDisks = once((list) => list.filter(({ spec }) => spec.disks.length > 0 && spec.placement?.service === undefined));
+const withDisks = once((list) => list.filter(({ spec, left_of: leftOf }) => spec.disks.length > 0 && spec.placement?.service === undefined && leftOf === undefined));
 
-/** The instances whose disks are on one machine alone: what is on them is lost with it. Members of a service keep nothing there, or have each other for that. */
+/**
+ * The instances whose disks are on one machine alone: what is on them is lost with it. Members of a service keep nothing there, or have each
+ * other for that, and a leftover's instance lives on elsewhere.
+ */
 export function uncopiedIn(pool: Pick<Pool, 'instances' | 'machines'>): readonly Instance[] {
   const holders = new Set([...pool.machines.values()].map(({ host }) => host?.id));
   const isCopied = ({ copy }: Instance) => copy?.taken_at !== undefined && holders.has(copy.machine);
