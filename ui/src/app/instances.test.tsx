@@ -80,3 +80,13 @@ it('misses no second copy of a leftover', async () => {
   await openPanel(LEFTOVER);
   expect(uncopiedIn(session.pool.getState().pool)).toEqual([]);
 });
+
+it('says that at least so many run while a machine with instances does not answer', async () => {
+  const link = { state: 'refused', error: { code: 'authentication_failed', message: '', details: {} } } as const;
+  const picture = pictureOf(
+    [{ number: 2, name: 'atlas', gib: 8 }, { number: 3, name: 'nuc', gib: 8, link }],
+    [{ number: 1, machine: 2, name: 'web', mib: 1024 }, { number: 2, machine: 3, name: 'mail', mib: 1024 }],
+  );
+  session = openScene('one', { picture }).session;
+  expect(await screen.findByText('at least 1 running')).toBeVisible();
+});

@@ -170,8 +170,8 @@ function lockedOut(tried: string) {
 
 it('does not say that nothing runs while a machine has not let it in', async () => {
   lockedOut('');
-  expect(await screen.findByText('not known what is running')).toBeVisible();
-  expect(screen.queryByText('nothing running yet')).toBeNull();
+  expect(await screen.findByText('instances unknown')).toBeVisible();
+  expect(screen.queryByText('nothing running')).toBeNull();
 });
 
 it.each([

@@ -250,6 +250,12 @@ export function uncopiedIn(pool: Pick<Pool, 'instances' | 'machines'>): readonly
   return [...pool.instances.values()].flatMap(withDisks).filter((instance) => !isCopied(instance));
 }
 
+/** Whether instances may run that are not counted: on a machine that does not answer, and was not last seen empty. */
+export function mayRunMore({ machines, instances }: Pool): boolean {
+  const wasEmpty = ({ id, usage }: PoolMachine) => usage?.memory_promised_mib === 0 && (instances.get(id) ?? NO_INSTANCES).length === 0;
+  return [...machines.values()].some((machine) => machine.link.state !== 'connected' && !machine.asleep && !wasEmpty(machine));
+}
+
 /** How many instances have failed. */
 export function failedOf(pool: Pool): number {
   let failed = 0;

@@ -2,7 +2,7 @@ import { useEffect, useMemo, useRef, type CSSProperties } from 'react';
 
 import { carriedIn } from '../../domain/carried';
 import { FEW, scaleFor, type Scale } from '../../domain/vessel';
-import { totalsOf } from '../../domain/pool';
+import { mayRunMore, totalsOf } from '../../domain/pool';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
 import { Icon } from '../../primitives/Icon';
@@ -105,6 +105,7 @@ function MapTitle() {
   const booting = session.pool((state) => totalsOf(state.pool).booting);
   // What they run is not known, so it is not said that nothing runs.
   const isAnyAway = session.pool((state) => [...state.pool.machines.values()].some(({ link }) => link.state !== 'connected'));
+  const isLeast = session.pool((state) => mayRunMore(state.pool));
   const isPlanned = useIsPlanned();
   if (machines === 0) return null;
   // As in the list, an instance is called running once it has booted.
@@ -112,10 +113,10 @@ function MapTitle() {
     running === 0
       ? words.t(isAnyAway ? 'map.running.unknown' : 'map.running.none')
       : booting === 0
-        ? words.t('map.running', { count: running })
+        ? words.t(isLeast ? 'map.least.running' : 'map.running', { count: running })
         : booting === running
-          ? words.t('map.booting', { count: booting })
-          : words.t('map.running.booting', { count: running - booting, booting });
+          ? words.t(isLeast ? 'map.least.booting' : 'map.booting', { count: booting })
+          : words.t(isLeast ? 'map.least.both' : 'map.running.booting', { count: running - booting, booting });
   return (
     <section className={styles.title} aria-label={words.t('map.title')}>
       <h2>
@@ -133,7 +134,7 @@ function MapTitle() {
       ) : (
         <>
           <span>{words.t('map.summary', { count: machines })}</span>
-          <span>{what}</span>
+          <span data-tip={what}>{what}</span>
         </>
       )}
       {/* What changes the pool of now comes back with it. */}
