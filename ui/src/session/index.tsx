@@ -97,7 +97,7 @@ export function startSession(platform: Platform, settings: Settings, first?: Ope
   const plans = planKeeper({ platform, pool: feed.store, view });
   const recovery = recoveryWatch(platform, feed.store);
   const alerts = alertWatch({ platform, pool: feed.store, nameOf });
-  const restarts = restartWatch({ pool: feed.store, toasts, nameOf, locale: () => i18next.language });
+  const restarts = restartWatch({ pool: feed.store, toasts, nameOf, words: () => ({ t: (key, values) => i18next.t(key, { ...values }), locale: i18next.language }) });
   const sendings = sendingKeeper({ platform, pool: feed.store, toasts });
   const installing = create<{ readonly now: Installing | undefined }>(() => ({ now: undefined }));
   const takeFile = (path: string, onto: string | undefined) => {

@@ -1,11 +1,13 @@
-import { afterEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import type { Instance } from '../api/generated/contract';
+import { startWords } from '../i18n';
 import { SCENES } from '../platform/testing/scenes';
 import { IN_ENGLISH, ScriptedPlatform } from '../platform/testing/scripted';
 import { startSession, type Session } from '.';
 
 let session: Session | undefined;
+beforeEach(() => startWords('en'));
 afterEach(() => session?.end());
 
 /** What the window says once servers have become others. */
@@ -60,4 +62,10 @@ it('says what has become of a port whose number was taken there', () => {
   });
   session?.end();
   expect(said(renumbered, renumbered)).toEqual([]);
+});
+
+it('tells many restarts in one notice, and calls instances as the map does', () => {
+  const all = said(atRest, (instance) => restarted({ ...instance, spec: { ...instance.spec, note: `pupil of ${instance.spec.name}` } }));
+  expect(all).toMatchObject([{ message: { key: 'failover.recovered.several' } }]);
+  expect(JSON.stringify(all)).toContain('pupil of ');
 });

@@ -1,8 +1,12 @@
+import type { Instance } from '../api/generated/contract';
 import { failoverOf } from '../domain/failover';
 import { formatList } from '../domain/format';
 import { isMissed } from '../domain/health';
-import { NO_INSTANCES, type Pool } from '../domain/pool';
+import type { Message } from '../domain/message';
+import { knownAs, namesText } from '../domain/naming';
+import { NO_INSTANCES, type Pool, sharedNotes } from '../domain/pool';
 import { reachedAt } from '../domain/reached';
+import type { Words } from '../i18n/useWords';
 import type { PoolStore } from './pool';
 import type { ToastStore } from './toasts';
 
@@ -16,21 +20,38 @@ interface Watched {
   readonly pool: PoolStore;
   readonly toasts: ToastStore;
   readonly nameOf: (machine: string) => string;
-  readonly locale: () => string;
+  readonly words: () => Pick<Words, 't' | 'locale'>;
+}
+
+/** Tells news of one kind in one notice: what comes while that is still shown joins it. */
+function teller({ toasts, words }: Pick<Watched, 'toasts' | 'words'>, several: Message['key']): (id: string, name: string, alone: Message) => void {
+  const told = new Map<string, string>();
+  let shown: number | undefined;
+  return (id, name, alone) => {
+    const { toasts: all, show, dismiss } = toasts.getState();
+    if (shown !== undefined && all.some((toast) => toast.id === shown)) dismiss(shown);
+    else told.clear();
+    told.set(id, name);
+    const message = told.size === 1 ? alone : { key: several, values: { count: told.size, names: namesText([...new Set(told.values())], words()) } };
+    shown = show({ kind: 'said', message }, { ms: TOLD_MS });
+  };
 }
 
 /** Says which servers are about to start elsewhere by themselves and which have, and where people find them since. What was so at the start is no news. */
-export function restartWatch({ pool, toasts, nameOf, locale }: Watched): { readonly end: () => void } {
+export function restartWatch({ pool, toasts, nameOf, words }: Watched): { readonly end: () => void } {
   /** The restarts that each machine was seen with. */
   const seen = new Map<string, Set<string>>();
   /** The machines that do not answer, of which that was said. */
   const away = new Set<string>();
+  const tellRestart = teller({ toasts, words }, 'failover.recovered.several');
+  const tellPort = teller({ toasts, words }, 'failover.ports_given_up');
   const look = (now: Pool) => {
+    const called = (instance: Instance) => knownAs(instance, sharedNotes(now));
     for (const machine of now.machines.values()) {
       if (isMissed(machine) && !away.has(machine.id)) {
         const guarded = (now.instances.get(machine.id) ?? NO_INSTANCES).filter(({ copy }) => copy?.is_guarded === true);
         if (seen.has(machine.id) && guarded.length > 0 && failoverOf(now)?.state === 'ready') {
-          const names = formatList(guarded.map(({ spec }) => spec.name), locale());
+          const names = namesText(guarded.map(called), words());
           toasts.getState().show({ kind: 'said', message: { key: 'failover.coming', values: { machine: nameOf(machine.id), names } } }, { ms: COMING_MS });
         }
         away.add(machine.id);
@@ -47,14 +68,14 @@ export function restartWatch({ pool, toasts, nameOf, locale }: Watched): { reado
         for (const { guest, host: taken } of instance.ports_given_up ?? []) {
           const port = instance.ports.find((published) => published.guest === guest)?.host;
           if (taken === null || port === undefined || !isNews(`${instance.id} port ${String(taken)}`)) continue;
-          const values = { name: instance.spec.name, machine: nameOf(machine.id), taken, port };
-          toasts.getState().show({ kind: 'said', message: { key: 'failover.port_given_up', values } }, { ms: TOLD_MS });
+          const values = { name: called(instance), machine: nameOf(machine.id), taken, port };
+          tellPort(`${instance.id} ${String(taken)}`, values.name, { key: 'failover.port_given_up', values });
         }
         if (!instance.recovered || !isNews(`${instance.id} ${instance.recovered.at}`)) continue;
-        const addresses = formatList(reachedAt(now, instance, machine), locale());
-        const values = { name: instance.spec.name, machine: nameOf(machine.id), addresses };
+        const addresses = formatList(reachedAt(now, instance, machine), words().locale);
+        const values = { name: called(instance), machine: nameOf(machine.id), addresses };
         const key = addresses === '' ? 'failover.recovered.said' : 'failover.recovered.said.reached';
-        toasts.getState().show({ kind: 'said', message: { key, values } }, { ms: TOLD_MS });
+        tellRestart(instance.id, values.name, { key, values });
       }
       seen.set(machine.id, moments);
     }

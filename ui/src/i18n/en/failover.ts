@@ -47,5 +47,7 @@ export const failover = {
   'failover.recovered.said': '{{name}} started again on {{machine}}, as its own machine did not answer.',
   'failover.recovered.said.reached': '{{name}} started again on {{machine}}, as its own machine did not answer. Others in its network reach it at {{addresses}} now.',
   'failover.port_given_up': 'Port {{taken}} was taken on {{machine}}: {{name}} has port {{port}} in its place.',
+  'failover.recovered.several': '{{count}} instances started again elsewhere, as their own machine did not answer: {{names}}. Their panels say where they are reached now.',
+  'failover.ports_given_up': '{{count}} ports were taken on the new machine, and others stand in for them. See the panel of {{names}}.',
   'failover.left': 'This is what was on the disks of {{name}} here when it started again elsewhere. Delete it once nobody needs it.',
 } as const;
