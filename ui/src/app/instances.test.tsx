@@ -90,3 +90,8 @@ it('says that at least so many run while a machine with instances does not answe
   session = openScene('one', { picture }).session;
   expect(await screen.findByText('at least 1 running')).toBeVisible();
 });
+
+it('says whose password SSH may ask for', async () => {
+  const { panel } = await openPanel({ ...HOMEBOX, address: '10.77.0.2' });
+  expect(panel).toHaveTextContent('SSH goes through atlas, and may first ask for that machine’s password.');
+});

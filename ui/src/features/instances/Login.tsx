@@ -25,6 +25,7 @@ export function Login({ machine, instance }: { machine: PoolMachine; instance: I
           <>
             <Commands label={words.t('login.ssh')} text={command} copy={[words.t('login.copy'), words.t('login.copied')]} />
             <ByName instance={instance} />
+            {machine.address.kind === 'ssh' && <p>{words.t('login.through', { machine: machine.name })}</p>}
             {letsAppIn(instance) && (
               <Button kind="quiet" onClick={() => session.view.getState().openDialog({ kind: 'send_file', id: instance.id })}>
                 {words.t('file.open')}

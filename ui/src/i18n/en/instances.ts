@@ -200,6 +200,7 @@ export const instances = {
   'login.ssh': 'Command for a terminal',
   'login.copy': 'Copy',
   'login.copied': 'Copied',
+  'login.through': 'SSH goes through {{machine}}, and may first ask for that machine’s password.',
   'login.by_name': 'The same by its name, unless your own configuration has it',
   'login.by_name.on': 'Log in by name, from any terminal',
   'login.by_name.on.title': 'The app keeps the file ~/.ssh/millpond.conf, and adds one line to ~/.ssh/config that includes it. Names in your own configuration stay yours.',

@@ -203,6 +203,7 @@ export const instances: InWords<typeof english> = {
   'login.ssh': '终端命令',
   'login.copy': '复制',
   'login.copied': '已复制',
+  'login.through': 'SSH 经由 {{machine}} 连接，可能会先询问那台机器的密码。',
   'login.by_name': '用名称登录（除非你自己的配置里已有该名称）',
   'login.by_name.on': '在任意终端用名称登录',
   'login.by_name.on.title': '应用会维护文件 ~/.ssh/millpond.conf，并在 ~/.ssh/config 中加一行引用它。你自己配置里的名称不受影响。',
