@@ -9,11 +9,12 @@ import { Port } from './Port';
 /** The facts by which an instance is reached: its address in the local network, and its ports. */
 export function Reach({ machine, instance }: { machine: PoolMachine; instance: Instance }) {
   const words = useWords();
-  const { spec, ports } = instance;
+  const { spec, ports, address } = instance;
+  const who = address === undefined ? words.t('instance.lan.others') : words.t('instance.lan.who', { machine: machineNamer(words).within(machine), address });
   return (
     <>
       {audienceOf(spec) === 'lan' && (
-        <Fact name={words.t('instance.lan')} note={words.t('instance.lan.who', { machine: machineNamer(words).within(machine) })}>
+        <Fact name={words.t('instance.lan')} note={who}>
           {instance.lan_address === undefined ? (
             words.t(instance.state === 'running' ? 'instance.lan.none' : 'instance.ports.off')
           ) : (
