@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 
 // Read with this file: what waits for it would wait for a busy computer.
 import '../features/instances/InstancePanel';
+import '../features/machines/MachinePanel';
 import type { Instance } from '../api/generated/contract';
 import { uncopiedIn } from '../domain/pool';
 import { startWords } from '../i18n';
@@ -94,4 +95,12 @@ it('says that at least so many run while a machine with instances does not answe
 it('says whose password SSH may ask for', async () => {
   const { panel } = await openPanel({ ...HOMEBOX, address: '10.77.0.2' });
   expect(panel).toHaveTextContent('SSH goes through atlas, and may first ask for that machine’s password.');
+});
+
+it('invites no card onto a machine that takes no new instances', async () => {
+  const picture = pictureOf([{ number: 2, name: 'atlas', gib: 8 }], []);
+  session = openScene('one', { picture: { ...picture, machines: picture.machines.map((machine) => ({ ...machine, draining: true })) } }).session;
+  await waitFor(() => expect(session.pool.getState().read).toBe(true));
+  act(() => session.view.getState().select({ kind: 'machine', id: idOf(2) }));
+  expect(await screen.findByText('None.')).toBeVisible();
 });

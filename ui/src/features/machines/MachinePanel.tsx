@@ -331,9 +331,11 @@ function InstanceList({ machine }: { machine: string }) {
   const words = useWords();
   const instances = session.pool((state) => state.pool.instances.get(machine) ?? NO_INSTANCES);
   const isReached = session.pool((state) => state.pool.machines.get(machine)?.link.state === 'connected');
+  const isDraining = session.pool((state) => state.pool.machines.get(machine)?.draining === true);
+  const none = !isReached ? 'machine.instances.unknown' : isDraining ? 'machine.instances.emptied' : 'machine.instances.none';
   return (
     <Section title={words.t('machine.instances')}>
-      {instances.length === 0 && <p className={styles.quiet}>{words.t('machine.instances.none')}</p>}
+      {instances.length === 0 && <p className={styles.quiet}>{words.t(none)}</p>}
       <ul className={styles.list}>
         {instances.map((instance) => (
           <li key={instance.id}>

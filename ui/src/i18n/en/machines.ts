@@ -56,6 +56,8 @@ export const machines = {
   'machine.image.corrupt': 'damaged',
   'machine.instances': 'Instances',
   'machine.instances.none': 'None yet. Drag a card onto it.',
+  'machine.instances.emptied': 'None.',
+  'machine.instances.unknown': 'None known.',
   'machine.gone': 'This machine is no longer in the pool.',
 
   'storages.title': 'More places for disks',

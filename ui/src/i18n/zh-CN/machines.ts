@@ -58,6 +58,8 @@ export const machines: InWords<typeof english> = {
   'machine.image.corrupt': '已损坏',
   'machine.instances': '实例',
   'machine.instances.none': '还没有。把卡片拖到它上面即可启动。',
+  'machine.instances.emptied': '没有实例。',
+  'machine.instances.unknown': '没有已知的实例。',
   'machine.gone': '该机器已不在资源池中。',
 
   'storages.title': '更多存放磁盘的位置',
