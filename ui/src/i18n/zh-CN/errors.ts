@@ -62,7 +62,7 @@ export const errors: InWords<typeof english> = {
   'error.unreachable.no_route': '没有通往 {{address}} 的网络路径。',
   'error.unreachable.unknown_name': '找不到 {{address}} 中的主机名。',
   'error.unreachable.unknown_name.remedy': '请检查拼写，或改用机器的 IP 地址。',
-  'error.unreachable.wake.remedy': '这台电脑是否连接到那台机器所在的网络？',
+  'error.unreachable.wake.remedy': '本机是否连接到那台机器所在的网络？',
   'error.unreachable.file.remedy': '实例面板中有一条 ssh 命令：用它和你的密钥能登录吗？',
   'error.unreachable.identity.remedy': '实例面板中有一条 ssh 命令：用它和你的密钥能登录吗？如果不能，请取消勾选“不包含这个实例独有的内容”。',
   'error.unreachable.remedy': '请确认机器已开机，且地址正确。',

@@ -21,7 +21,7 @@ export const health: InWords<typeof english> = {
   'problem.clock_unset.line': '证书和日志需要正确的时间。请在该机器上运行：sudo timedatectl set-ntp true',
   'problem.clock_ahead': '时钟快 {{time}}',
   'problem.clock_behind': '时钟慢 {{time}}',
-  'problem.clock.line': '与这台电脑相比。证书和日志需要正确的时间。请在时间有误的机器上运行：sudo timedatectl set-ntp true',
+  'problem.clock.line': '与本机相比。证书和日志需要正确的时间。请在时间有误的机器上运行：sudo timedatectl set-ntp true',
   'problem.restart_pending': '需要重启',
   'problem.restart_pending.line': '重启后更新才会生效。实例会先关机，然后自动重新启动。',
   'problem.instance_failed': '{{name}} 已失败',

@@ -30,7 +30,7 @@ export const moves: InWords<typeof english> = {
   'moves.copies.ask_other': '要保存 {{count}} 个实例的第二份副本吗？',
   'moves.copies.line': '如果一台机器损坏，其实例可以在另一台机器上重新启动。最后一次复制之后写入的内容会缺失。',
   'moves.copies.to': '存放位置',
-  'moves.copies.best': '空间最多的机器，最后才选这台电脑',
+  'moves.copies.best': '空间最多的机器，最后才选本机',
   'moves.copies.there': '它就在那台机器上。',
   'moves.copies.diskless': '没有可以复制的磁盘。',
   'moves.copies.member': '服务会替换自己的成员，它们不保存自己的内容。',

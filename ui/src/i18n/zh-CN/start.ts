@@ -14,7 +14,7 @@ export const start: InWords<typeof english> = {
   'start.name.will_be': '将命名为 {{name}}。',
   'start.name.numbered': '名称只能包含 a–z、0–9 和 -。将命名为 {{prefix}}- 加下一个可用编号。',
   'start.names': '名称列表',
-  'start.names.hint': '用换行、逗号、顿号或分号分隔，可以混用。如果每行都形如“Lovelace, Ada”，则一行算一个名称。',
+  'start.names.hint': '用换行、逗号、顿号或分号分隔，可以混用，例如“王伟、李娜、张敏”。如果每行都是“姓, 名”形式的外文姓名，则一行算一个名称。',
   'start.names.kept': '实例名称只能使用 a–z、0–9 和 -。你输入的内容会作为备注保留，图中显示的就是备注。',
   'start.names.none': '请先输入名称。',
   'start.names.from_list': '按名单创建多个…',
