@@ -48,7 +48,7 @@ export const links = {
   'address.none': 'Colleagues find an instance at its machine’s address, which changes when it moves or starts elsewhere. With one address for the pool their bookmarks keep working.',
   'address.held': 'Services and the open ports of instances are at {{address}}, on whichever linked machine they run. {{machines}} has it now.',
   'address.unheld': 'No machine has {{address}} at the moment. Setting it up takes a minute; only linked machines in its network can have it.',
-  'address.twice': '{{machines}} have {{address}} at once: they do not hear each other. Let the protocol VRRP (number 112) pass their firewalls.',
+  'address.twice': '{{machines}} were each last heard to have {{address}}. That is so for some seconds after one of them is lost. If it lasts, they do not hear each other: let the protocol VRRP (number 112) pass their firewalls.',
   'address.trouble': '{{machine}} cannot have it: {{why}}',
   'address.open': 'One address…',
   'address.change': 'Another address…',

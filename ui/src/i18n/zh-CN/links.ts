@@ -49,7 +49,7 @@ export const links: InWords<typeof english> = {
   'address.none': '其他人通过实例所在机器的地址访问它；实例迁移或在别处启动后，地址就会改变。为资源池设置统一地址后，他们的书签始终有效。',
   'address.held': '无论在哪台已互联的机器上运行，服务和各实例的开放端口都在 {{address}}。目前由 {{machines}} 持有。',
   'address.unheld': '目前没有机器持有 {{address}}。设置需要一分钟左右；只有位于该网络中且已互联的机器才能持有它。',
-  'address.twice': '{{machines}} 同时持有 {{address}}：它们彼此无法通信。请在防火墙中放行 VRRP 协议（编号 112）。',
+  'address.twice': '{{machines}} 最近都报告自己持有 {{address}}。其中一台刚失联时，这种情况会持续几秒。如果一直如此，说明它们彼此无法通信：请在防火墙中放行 VRRP 协议（编号 112）。',
   'address.trouble': '{{machine}} 无法持有它：{{why}}',
   'address.open': '统一地址…',
   'address.change': '更改地址…',
