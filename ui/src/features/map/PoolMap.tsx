@@ -1,6 +1,5 @@
 import { useEffect, useMemo, useRef, type CSSProperties } from 'react';
 
-import { carriedIn } from '../../domain/carried';
 import { FEW, scaleFor, type Scale } from '../../domain/vessel';
 import { mayRunMore, totalsOf } from '../../domain/pool';
 import { useWords } from '../../i18n/useWords';
@@ -12,6 +11,7 @@ import { moveFocus, keepOneTabStop } from './focus';
 import styles from './PoolMap.module.css';
 import { Pond } from './Pond';
 import { useAim } from './useAim';
+import { useForecast } from './usePlanned';
 import { useRoom } from './useRoom';
 import { Vessel } from './Vessel';
 
@@ -23,7 +23,7 @@ export function PoolMap() {
   const order = session.pool((state) => state.pool.order);
   const read = session.pool((state) => state.read);
   const trying = session.trial.store((state) => state.on);
-  const isPlanned = useIsPlanned();
+  const isPlanned = useForecast() !== undefined;
   const largest = session.pool((state) => {
     let most = 0;
     for (const { host } of state.pool.machines.values()) most = Math.max(most, host?.memory_offered_mib ?? 0);
@@ -106,7 +106,7 @@ function MapTitle() {
   // What they run is not known, so it is not said that nothing runs.
   const isAnyAway = session.pool((state) => [...state.pool.machines.values()].some(({ link }) => link.state !== 'connected'));
   const isLeast = session.pool((state) => mayRunMore(state.pool));
-  const isPlanned = useIsPlanned();
+  const isPlanned = useForecast() !== undefined;
   if (machines === 0) return null;
   // As in the list, an instance is called running once it has booted.
   const what =
@@ -150,14 +150,6 @@ function MapTitle() {
       )}
     </section>
   );
-}
-
-/** Whether the map shows what a plan would do, and not what is. */
-function useIsPlanned(): boolean {
-  const session = useSession();
-  const pool = session.pool((state) => state.pool);
-  const made = session.plans.store((state) => (state.stale ? undefined : state.made));
-  return made !== undefined && !carriedIn(pool).some(({ plan }) => plan.id === made.id);
 }
 
 /** Whether drags move instances, or only try it. */

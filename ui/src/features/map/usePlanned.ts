@@ -1,6 +1,6 @@
 import { useMemo } from 'react';
 
-import type { Move } from '../../api/generated/contract';
+import type { Move, PlanReport } from '../../api/generated/contract';
 import { carriedIn } from '../../domain/carried';
 import { holdsMemory, phaseOf } from '../../domain/lifecycle';
 import { fatesOf, movesOf } from '../../domain/plans';
@@ -25,13 +25,18 @@ const NONE: ReadonlySet<string> = new Set();
 
 const NOTHING: Planned = { arriving: [], departing: NONE, stranded: NONE, tried: false, change: 0 };
 
-/** What concerns one machine: of the plan that is looked at while it holds and has not begun, else of the moves that are tried. */
-export function usePlanned(machine: string): Planned {
+/** The plan that is looked at, while it holds and has not begun: what is on its way counts on both machines already. */
+export function useForecast(): PlanReport | undefined {
   const session = useSession();
   const made = session.plans.store((state) => (state.stale ? undefined : state.made));
-  // What is on its way counts on both machines already.
   const isBegun = session.pool(({ pool }) => made !== undefined && carriedIn(pool).some(({ plan }) => plan.id === made.id));
-  const report = isBegun ? undefined : made?.report;
+  return isBegun ? undefined : made?.report;
+}
+
+/** What concerns one machine: of the forecast, else of the moves that are tried. */
+export function usePlanned(machine: string): Planned {
+  const session = useSession();
+  const report = useForecast();
   const failing = session.plans.store(({ ask }) => (ask?.ask === 'failure' ? ask.machine : undefined));
   const outlook = session.trial.store((state) => (state.on && !report ? state.outlook : undefined));
   // What is in the hand is on no machine.
