@@ -87,7 +87,7 @@ export const start = {
   'start.user.bad': 'Use a–z, 0–9, _ and -, and begin with a letter. Not root: this user may become root.',
   'start.user.needed': 'Enter a user: something is installed, and that needs one.',
   'start.keys': 'SSH keys',
-  'start.keys.hint': 'Who has one of them can log in. These are yours; one to a line.',
+  'start.keys.hint': 'Who has one of them can log in. These are yours, from ~/.ssh, where one is made if there is none. One to a line.',
   'start.keys.bad': 'Paste public keys, one to a line, such as ssh-ed25519 AAAA…',
   'start.install': 'Install at the first start',
   'start.install.nothing': 'Nothing more',

@@ -90,7 +90,7 @@ export const start: InWords<typeof english> = {
   'start.user.bad': '请用 a–z、0–9、_ 和 -，以字母开头。不能是 root：该用户可以切换为 root。',
   'start.user.needed': '请填写用户：要安装内容，必须有一个用户。',
   'start.keys': 'SSH 公钥',
-  'start.keys.hint': '持有其中任一密钥的人可以登录。这些是你的公钥，每行一个。',
+  'start.keys.hint': '持有其中任一密钥的人可以登录。这些是你在 ~/.ssh 中的公钥（没有时会自动生成一个），每行一个。',
   'start.keys.bad': '请粘贴公钥，每行一个，例如 ssh-ed25519 AAAA…',
   'start.install': '首次启动时安装',
   'start.install.nothing': '不安装其他内容',
