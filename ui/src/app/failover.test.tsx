@@ -1,4 +1,4 @@
-import { screen, waitFor } from '@testing-library/react';
+import { act, screen, waitFor } from '@testing-library/react';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import { startWords } from '../i18n';
@@ -23,7 +23,7 @@ it.each([
 ] as const)('says what follows from %s, and does it after a yes', async (kind, command, follows, yes) => {
   const { user, platform } = await guarded();
   const isAsked = () => platform.asked.some(({ name }) => name === command);
-  session.view.getState().openDialog({ kind });
+  act(() => session.view.getState().openDialog({ kind }));
   expect(await screen.findByText(follows)).toBeVisible();
   expect(isAsked()).toBe(false);
   await user.click(screen.getByRole('button', { name: yes }));

@@ -100,7 +100,7 @@ it('makes a service of a template, whose members are asked for a page that someb
   await waitFor(() => expect(session.templates.getState().templates).not.toEqual([]));
   const [template] = session.templates.getState().templates;
   if (!template) throw new Error('there is no template');
-  session.view.getState().openDialog({ kind: 'make_service_of', template, machine: session.pool.getState().pool.order[0] ?? '' });
+  act(() => session.view.getState().openDialog({ kind: 'make_service_of', template, machine: session.pool.getState().pool.order[0] ?? '' }));
   const page = await screen.findByLabelText('The page that each member is asked for');
   await user.type(page, 'are you well');
   expect(page).toBeInvalid();
@@ -114,7 +114,7 @@ it('says what a service has to do, and has one grow with its requests', async ()
   const { user, platform, shop } = await serving();
   // Both machines count what comes by way of them.
   expect(shop.getByText('12 requests a second, answered in 16 ms')).toBeVisible();
-  session.view.getState().openDialog({ kind: 'make_service', id: session.pool.getState().pool.instances.values().next().value?.[0]?.id ?? '' });
+  act(() => session.view.getState().openDialog({ kind: 'make_service', id: session.pool.getState().pool.instances.values().next().value?.[0]?.id ?? '' }));
   await user.click(await screen.findByLabelText(/^More members while they are busy/));
   const requests = screen.getByLabelText('Requests a second that each member is to answer');
   await user.type(requests, 'many');
@@ -130,7 +130,7 @@ it('says what a service has to do, and has one grow with its requests', async ()
 
 it('spreads a new service over the sites, where the machines stand at several', async () => {
   const { user, platform } = await serving();
-  session.view.getState().openDialog({ kind: 'make_service', id: session.pool.getState().pool.instances.values().next().value?.[0]?.id ?? '' });
+  act(() => session.view.getState().openDialog({ kind: 'make_service', id: session.pool.getState().pool.instances.values().next().value?.[0]?.id ?? '' }));
   await user.click(await screen.findByLabelText(/^Spread its members over the sites/));
   await user.type(screen.getByLabelText('Name'), '{Enter}');
   await waitFor(() =>
@@ -185,7 +185,7 @@ it('ends after a question alone, and is not emptied by deleting its members', as
   const [member] = [...session.pool.getState().pool.instances.values()].flat();
   if (!member) throw new Error('there is no instance');
   Object.assign(member.spec, { placement: { service: 'shop' } });
-  session.view.getState().openDialog({ kind: 'act_on', action: 'delete', ids: [member.id] });
+  act(() => session.view.getState().openDialog({ kind: 'act_on', action: 'delete', ids: [member.id] }));
   expect(await screen.findByText(/would start another one in its place/)).toBeVisible();
 });
 

@@ -1,4 +1,4 @@
-import { screen, waitFor, within } from '@testing-library/react';
+import { act, screen, waitFor, within } from '@testing-library/react';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import { startWords } from '../i18n';
@@ -13,7 +13,7 @@ afterEach(() => session.end());
 it('makes a token that is shown once, and takes it back', async () => {
   const { user, platform, session: opened } = openScene('guarded');
   session = opened;
-  session.view.getState().openDialog({ kind: 'tokens' });
+  act(() => session.view.getState().openDialog({ kind: 'tokens' }));
   const dialog = await screen.findByRole('dialog', { name: 'Access for programs' });
   await user.type(within(dialog).getByLabelText('What it is for'), 'nightly tests');
   await user.selectOptions(within(dialog).getByLabelText('What it allows'), 'Also start and stop instances');
