@@ -1,5 +1,6 @@
 import { failoverOf } from '../../domain/failover';
 import { pressingOf } from '../../domain/health';
+import { unaddedNames } from '../../domain/links';
 import { machineNamer, namesText } from '../../domain/naming';
 import { recoveryText } from '../../domain/plans';
 import { uncopiedIn } from '../../domain/pool';
@@ -24,6 +25,8 @@ export function Safety() {
     return failover?.state === 'ready' && !failover.bearsLoss;
   });
   if (!check || check.recovery.verdict === 'not_judged') return null;
+  // A verdict on a part of the pool is none.
+  if (unaddedNames([...machines.values()]).length > 0) return null;
   const { recovery } = check;
   // Room is not all: what is on a disk goes with its machine, but for what a second copy has.
   const disks = check.disks_at_stake.instances > 0;
