@@ -90,6 +90,8 @@ it('opens a machine by its name, and has the cause and the harmless remedy befor
   expect(screen.getByText('Connect now')).toAppearBefore(notice);
   expect(notice).toAppearBefore(rescue);
   expect(rescue).toAppearBefore(screen.getByText('Remove from this pool…'));
+  // Nothing is known to work there.
+  expect(screen.queryByText('What it can do')).toBeNull();
 });
 
 it('shows a machine that was told to restart as that, and offers no rescue', async () => {

@@ -117,7 +117,7 @@ function Overview({ machine, name, door }: { machine: PoolMachine; name: string;
           {words.t('audit.open')}
         </Button>
       )}
-      {machine.host && <Capabilities capabilities={machine.host.capabilities} />}
+      {machine.host && machine.link.state === 'connected' && <Capabilities capabilities={machine.host.capabilities} />}
       {!(isGone && machine.restarts) && <Remove machine={machine} />}
     </>
   );
