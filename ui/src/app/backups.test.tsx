@@ -161,6 +161,9 @@ it('says in a server’s own panel how old its last good backup is, and leads to
   await screen.findByText(/^There will be no more backups/);
   act(() => session.view.getState().openDialog(undefined));
   expect(await screen.findByText('None are made on this computer.')).toBeVisible();
+  // A key is shown when they have just been set.
+  act(() => session.view.getState().openDialog({ kind: 'recovery_key', machine: idOf(1), key: 'key', problem: undefined }));
+  expect(screen.getByText('None are made on this computer.')).not.toBeVisible();
 });
 
 it('prints the recovery key', async () => {

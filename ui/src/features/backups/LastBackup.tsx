@@ -48,8 +48,8 @@ function Line({ machine, instance }: { machine: PoolMachine; instance: string })
   const words = useWords();
   const now = useNow(10_000);
   const isCovered = session.view((state) => state.dialog !== undefined);
-  // The dialog of backups changes what this line says.
-  const isOvertaken = session.view((state) => state.dialog?.kind === 'backups');
+  // The dialogs of backups change what this line says.
+  const isOvertaken = session.view(({ dialog }) => dialog?.kind === 'backups' || dialog?.kind === 'recovery_key');
   const { backups, refusal } = useBackups(machine.id, isCovered ? COVERED_MS : LOOK_MS);
   // An older agent makes none, and says so each time.
   if (!backups && refusal) return null;
