@@ -41,7 +41,7 @@ export const machines = {
   'machine.remove': 'Remove from this pool…',
   'machine.remove.title': 'Remove {{machine}} from this pool?',
   'machine.remove.line': 'Its links to the other machines end. Nothing on it is stopped or deleted, and backups that it has made stay.',
-  'machine.remove.returns': 'If it comes back, what ran on it may run again, unseen here: an instance that was brought back elsewhere can then run twice, and the machine may take the pool’s address. Keep it off the network, or remove it after stopping those.',
+  'machine.remove.returns': 'If it comes back, what ran on it may run again, unseen here: an instance that was brought back elsewhere can then run twice, and the machine may take the pool’s address. Keep it off the network. If it is on again, add it here, and stop what runs twice.',
   'machine.remove.servers_one': '{{names}} stays on it as it is, and is not shown here any more. Add the machine again, and it is back.',
   'machine.remove.servers_other': '{{names}} stay on it as they are, and are not shown here any more. Add the machine again, and they are back.',
   'machine.remove.saved_one': 'One of them can start again on another machine, from its second copy. Do that first: afterwards it is not offered any more.',

@@ -44,7 +44,7 @@ export const machines: InWords<typeof english> = {
   'machine.remove': '从资源池移除…',
   'machine.remove.title': '将 {{machine}} 移出资源池？',
   'machine.remove.line': '它与其他机器的互联会断开。它上面的实例不会被停止或删除，已做的备份也会保留。',
-  'machine.remove.returns': '如果它恢复运行，原来的实例可能再次运行，而这里不会显示：已在别处恢复的实例就可能同时运行两份，这台机器也可能占用资源池的地址。请不要再让它接入网络，或者先停止这些实例再移除。',
+  'machine.remove.returns': '如果它恢复运行，原来的实例可能再次运行，而这里不会显示：已在别处恢复的实例就可能同时运行两份，这台机器也可能占用资源池的地址。请不要再让它接入网络。如果它已再次开机，请在这里重新添加它，并停止重复运行的实例。',
   'machine.remove.servers_one': '{{names}} 会原样留在这台机器上，只是不再显示在这里。重新添加这台机器后就会再次出现。',
   'machine.remove.servers_other': '{{names}} 会原样留在这台机器上，只是不再显示在这里。重新添加这台机器后就会再次出现。',
   'machine.remove.saved_one': '其中 1 个实例可以用副本在其他机器上重新启动。请先这样做：移除后就不再提供这个选项。',
