@@ -48,6 +48,7 @@ it('keeps what was typed where backups cannot be set up, and shows no key that o
   await user.selectOptions(screen.getByLabelText('How often'), 'Every hour');
   await user.click(screen.getByRole('button', { name: 'Make backups' }));
   await screen.findByText(/There is no folder \/nowhere/);
+  expect(screen.getByRole('button', { name: 'Make backups' })).toHaveAccessibleDescription(/There is no folder/);
   expect(screen.queryByText(/^AGE-SECRET-KEY-1/)).toBeNull();
   expect(screen.getByLabelText('Folder')).toHaveValue('/nowhere');
   expect(screen.getByLabelText('How often')).toHaveDisplayValue('Every hour');
@@ -142,6 +143,7 @@ it('brings all servers back with their pool', async () => {
   await user.type(screen.getByLabelText('Folder'), '/mnt/nas');
   await user.click(screen.getByRole('button', { name: 'Look there' }));
   await user.selectOptions(await screen.findByLabelText('Instance'), 'All, with their pool');
+  expect(screen.getByRole('button', { name: 'Bring it back' })).toHaveAccessibleDescription(/would be there twice/);
   await user.click(screen.getByRole('button', { name: 'Bring it back' }));
   expect(await screen.findByText('3 instances are being brought back.')).toBeInTheDocument();
   expect(platform.asked.map(({ args }) => args)).toContainEqual(
@@ -210,7 +212,7 @@ it('shows that it is at work from “Bring it back” until the machine has answ
   const call = platform.call.bind(platform);
   vi.spyOn(platform, 'call').mockImplementation((name, args) => (JSON.stringify(args).includes('"restore"') ? answer : call(name, args)));
   await user.click(screen.getByRole('button', { name: 'Bring it back' }));
-  expect(screen.getByRole('progressbar', { name: /^The backups are being opened/ })).toBeVisible();
+  expect(screen.getByRole('progressbar', { name: /^The backups are being opened/ }).closest('[data-form-note]')).toBeVisible();
   refuse();
   await screen.findByText(/The share is gone/);
   expect(screen.queryByRole('progressbar', { name: /^The backups are being opened/ })).toBeNull();
@@ -231,7 +233,7 @@ it.each([
   await user.type(await screen.findByLabelText('Folder'), '/mnt/nas{Enter}');
   const choice = await screen.findByLabelText('Comes back as');
   expect(choice).toHaveValue(as);
-  expect(choice).toHaveAccessibleDescription(said);
+  expect(as === 'same' ? screen.getByRole('button', { name: 'Bring it back' }) : choice).toHaveAccessibleDescription(said);
 });
 
 it.each(['Change…', 'Bring an instance back…'])('offers as the folder those storages that answer and are not on the machine’s own disk: %s', async (way) => {

@@ -12,6 +12,7 @@ import { CommandRefused } from '../../platform';
 import { Button } from '../../primitives/Button';
 import { Choice, Field } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
+import { Notice } from '../../primitives/Panel';
 import { Progress } from '../../primitives/Progress';
 import { useSession } from '../../session';
 import { FolderField } from './FolderField';
@@ -120,14 +121,13 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
     ? words.row(words.t('backups.restore.new.hint'), words.t('backups.restore.new.silent', { machine: machineNamer(words).within(other) }), onReturn)
     : words.t('backups.restore.new.hint');
   const asItself = other
-    ? words.row(
-        words.t('backups.restore.same.silent', { machine: machineNamer(words).within(other) }),
-        onReturn,
-        words.t('backups.restore.elsewhere', { machine: machineNamer(words).within(machine) }),
-      )
+    ? words.row(words.t('backups.restore.same.silent', { machine: machineNamer(words).within(other) }), onReturn)
     : there
       ? words.t('backups.restore.same.runs', { name: there.instance.spec.name })
       : words.t('backups.restore.same.lost');
+  const condition = isAll ? words.t('backups.restore.all.twice') : backup && comesAs === 'same' ? asItself : undefined;
+  const foundAt = other && words.t('backups.restore.elsewhere', { machine: machineNamer(words).within(machine) });
+  const hint = as === 'same' ? foundAt : asNew;
   const why =
     isLooking || standing.isBusy
       ? words.t('backups.busy')
@@ -159,6 +159,12 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
       closeLabel={words.t('dialog.close')}
       cancel={words.t('backups.back')}
       submit={{ label: words.t('backups.restore.yes'), icon: 'rewind', why }}
+      note={
+        <>
+          {isOrdered ? <Progress text={words.t('backups.restore.opening')} percent={null} /> : condition !== undefined && <Notice tone="warn">{condition}</Notice>}
+          {!isMistyped && <Refusal error={problem ?? standing.refusal} />}
+        </>
+      }
       onClose={onDone}
       onSubmit={() => {
         if (why !== undefined) return;
@@ -247,15 +253,13 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
                 { value: 'new', label: words.t('backups.restore.new') },
                 { value: 'same', label: words.t('backups.restore.same') },
               ]}
-              hint={as === 'same' ? asItself : asNew}
+              {...(hint !== undefined && { hint })}
               onValue={(value) => setAs(value === 'same' ? 'same' : 'new')}
             />
           )}
           {comesAs === 'new' && <Field label={words.t('backups.restore.name')} value={name} onValue={setTyped} />}
         </>
       )}
-      {isOrdered && <Progress text={words.t('backups.restore.opening')} percent={null} />}
-      {!isMistyped && <Refusal error={problem ?? standing.refusal} />}
     </FormDialog>
   );
 }

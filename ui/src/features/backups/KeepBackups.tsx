@@ -69,6 +69,7 @@ export function KeepBackups({ title, machine, standing, kept, asked, onAsk, onDo
       closeLabel={words.t('dialog.close')}
       cancel={words.t(kept ? 'backups.back' : 'dialog.cancel')}
       submit={{ label: words.t(kept ? 'backups.save' : 'backups.yes'), why }}
+      note={standing.isBusy ? <Progress text={words.t('backups.begin')} percent={null} /> : <Refusal error={standing.refusal} />}
       onClose={kept ? onDone : onClose}
       onSubmit={() => {
         if (why === undefined) void keep();
@@ -122,8 +123,6 @@ export function KeepBackups({ title, machine, standing, kept, asked, onAsk, onDo
           hint={words.t(holder === '' ? 'backups.everywhere.hint' : 'backups.everywhere.holder', { machine: nameOf(holder, '') })}
         />
       )}
-      {standing.isBusy && <Progress text={words.t('backups.begin')} percent={null} />}
-      <Refusal error={standing.refusal} />
       {!kept && (
         <Actions>
           <Button icon="rewind" onClick={onRestore}>

@@ -61,6 +61,7 @@ export function LinkMachines() {
       cancel={words.t('dialog.cancel')}
       submit={{ label: words.t('links.yes'), why }}
       working={isBusy ? words.t('dialog.working') : undefined}
+      note={problems.size === 0 && <Notice tone="warn">{words.t('links.root')}</Notice>}
       onClose={close}
       onSubmit={() => {
         if (why === undefined) void submit();
@@ -78,7 +79,6 @@ export function LinkMachines() {
         })}
       </ul>
       <p>{words.t('links.port')}</p>
-      <Notice tone="warn">{words.t('links.root')}</Notice>
       {[...machines.values()].map((machine) => {
         const error = problems.get(machine.id);
         return error && <Problem key={machine.id} machine={machine} error={error} />;

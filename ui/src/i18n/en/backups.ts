@@ -75,7 +75,8 @@ export const backups = {
   'backups.restore.machine': 'On {{machine}}, of any machine',
   'backups.restore.all': 'All, with their pool',
   'backups.restore.all.hint':
-    'For when their machines are lost. Each comes back as itself, as it was last, and so do the addresses of the pool and your templates. Instances that still run elsewhere would be there twice.',
+    'For when their machines are lost. Each comes back as itself, as it was last, and so do the addresses of the pool and your templates.',
+  'backups.restore.all.twice': 'Instances that still run elsewhere would be there twice.',
   'backups.restored_one': '1 instance is being brought back.',
   'backups.restored_other': '{{count}} instances are being brought back.',
   'backups.restore.find': 'Look there',
