@@ -254,3 +254,22 @@ it.each(['Change…', 'Bring an instance back…'])('offers as the folder those 
   expect(screen.getByLabelText('Folder')).toHaveValue('/mnt/share');
   expect(screen.getAllByRole('button', { name: /^Use the storage/ })).toHaveLength(1);
 });
+
+it('shows a restore that is under way in the place of the button that has begun it', async () => {
+  const { user, platform, session: opened } = openScene('copied');
+  session = opened;
+  const call = platform.call.bind(platform);
+  let isBegun = false;
+  vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
+    const answer = await call(name, args);
+    isBegun ||= JSON.stringify(args).includes('"restore"');
+    return isBegun && name === 'machine_backups' ? ({ backups: { instances: [], work: { name: '', is_restore: true } } } as typeof answer) : answer;
+  });
+  await user.click(await screen.findByRole('button', { name: /^files, / }));
+  await user.click(await screen.findByRole('button', { name: 'Bring back on borea from a backup…' }));
+  await user.type(await screen.findByLabelText('Folder'), '/mnt/nas{Enter}');
+  await screen.findByLabelText('As it was');
+  await user.click(screen.getByRole('button', { name: 'Bring it back' }));
+  expect(await screen.findByRole('progressbar', { name: 'An instance is being brought back on borea' })).toBeVisible();
+  expect(screen.queryByRole('button', { name: /from a backup…$/ })).toBeNull();
+});

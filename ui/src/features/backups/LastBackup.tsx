@@ -5,6 +5,7 @@ import { machineNamer } from '../../domain/naming';
 import { useWords, type Words } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
 import { Section, Stack } from '../../primitives/Panel';
+import { Progress } from '../../primitives/Progress';
 import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
 import styles from './Backups.module.css';
@@ -33,13 +34,24 @@ function Away({ machine, instance }: { machine: PoolMachine; instance: string })
     <Section title={words.t('backups.title')}>
       <Stack>
         <p>{words.t('backups.away', { machine: namer.title(machine) })}</p>
-        {other && (
-          <Button onClick={() => session.view.getState().openDialog({ kind: 'backups', machine: other.id, lost: instance })}>
-            {words.t('backups.away.open', { machine: namer.within(other) })}
-          </Button>
-        )}
+        {other && <WayBack key={other.id} on={other} instance={instance} />}
       </Stack>
     </Section>
+  );
+}
+
+/** A machine does not know the name of another one's instance before it is back: so any restore there may be this one. */
+function WayBack({ on, instance }: { on: PoolMachine; instance: string }) {
+  const session = useSession();
+  const words = useWords();
+  const isCovered = session.view((state) => state.dialog !== undefined);
+  const work = useBackups(on.id, isCovered ? COVERED_MS : undefined).backups?.work;
+  const machine = machineNamer(words).within(on);
+  if (work?.is_restore) return <Progress text={words.t('backups.away.work', { machine })} percent={work.percent ?? null} />;
+  return (
+    <Button onClick={() => session.view.getState().openDialog({ kind: 'backups', machine: on.id, lost: instance })}>
+      {words.t('backups.away.open', { machine })}
+    </Button>
   );
 }
 

@@ -50,6 +50,7 @@ export const backups = {
   'backups.late': 'the next one is overdue',
   'backups.away': '{{machine}} cannot be asked. If it has made backups, another machine brings this instance back from them, with the recovery key.',
   'backups.away.open': 'Bring back on {{machine}} from a backup…',
+  'backups.away.work': 'An instance is being brought back on {{machine}}',
   'backups.unset': 'None are made on {{machine}}.',
   'backups.added': '{{size}} new in the last one',
   'backups.failed': 'There will be another try in ten minutes.',

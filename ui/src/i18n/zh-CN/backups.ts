@@ -53,6 +53,7 @@ export const backups: InWords<typeof english> = {
   'backups.late': '下一份已逾期',
   'backups.away': '现在联系不上 {{machine}}。如果它做过备份，可以用恢复密钥在另一台机器上恢复这个实例。',
   'backups.away.open': '用备份在 {{machine}} 上恢复…',
+  'backups.away.work': '正在 {{machine}} 上恢复实例',
   'backups.unset': '{{machine}} 没有设置备份。',
   'backups.added': '最近一次新增 {{size}}',
   'backups.failed': '十分钟后会重试。',
