@@ -273,3 +273,10 @@ it('shows a restore that is under way in the place of the button that has begun 
   expect(await screen.findByRole('progressbar', { name: 'An instance is being brought back on borea' })).toBeVisible();
   expect(screen.queryByRole('button', { name: /from a backup…$/ })).toBeNull();
 });
+
+it('offers the folder in which another machine keeps its backups', async () => {
+  const { user } = await backupsOf(/^boreas: /);
+  const { backups } = await session.platform.call('machine_backups', { machine: idOf(1), action: { kind: 'look' } });
+  await user.click(await screen.findByRole('button', { name: /^\/.*, as on this computer$/ }));
+  expect(screen.getByLabelText('Folder')).toHaveValue(backups?.keep?.folder);
+});

@@ -1,28 +1,36 @@
 import type { ComponentProps } from 'react';
 
 import type { PoolMachine } from '../../api/generated/contract';
+import { machineNamer } from '../../domain/naming';
 import { storagesForBackups } from '../../domain/storages';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
 import { Field } from '../../primitives/Field';
 import { Actions } from '../../primitives/Panel';
+import { useOthersFolders } from './useOthersFolders';
 
 interface FolderFieldProps extends Pick<ComponentProps<typeof Field>, 'value' | 'onValue' | 'hint' | 'onKeyDown'> {
   machine: PoolMachine;
 }
 
-/** The folder that backups are in: typed, or one of the machine's storages with a click. */
+/** The folder that backups are in: typed, or with a click one of the machine's storages, or that of another machine's backups. */
 export function FolderField({ machine, ...field }: FolderFieldProps) {
   const words = useWords();
   const storages = storagesForBackups(machine);
+  const others = [...useOthersFolders(machine.id)].filter(([folder]) => !storages.some(({ path }) => path === folder));
   return (
     <>
       <Field {...field} label={words.t('backups.folder')} placeholder="/mnt/backups" />
-      {storages.length > 0 && (
+      {storages.length + others.length > 0 && (
         <Actions>
           {storages.map(({ name, path }) => (
             <Button key={name} title={path} onClick={() => field.onValue(path)}>
               {words.t('backups.folder.storage', { name })}
+            </Button>
+          ))}
+          {others.map(([folder, other]) => (
+            <Button key={folder} onClick={() => field.onValue(folder)}>
+              {words.t('backups.folder.other', { folder, machine: machineNamer(words).within(other) })}
             </Button>
           ))}
         </Actions>

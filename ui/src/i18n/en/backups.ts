@@ -12,6 +12,7 @@ export const backups = {
   'backups.place.machine.hint': 'It needs room on its disk. Keep backups where one fire does not take both.',
   'backups.folder': 'Folder',
   'backups.folder.storage': 'Use the storage {{name}}',
+  'backups.folder.other': '{{folder}}, as on {{machine}}',
   'backups.folder.hint': 'A folder of this machine on another disk or a network share. On the same disk, backups are lost when it breaks.',
   'backups.often': 'How often',
   'backups.often.is': 'How often: {{every}}',

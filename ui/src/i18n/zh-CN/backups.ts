@@ -15,6 +15,7 @@ export const backups: InWords<typeof english> = {
   'backups.place.machine.hint': '会占用它的磁盘空间。请选择不会与本机同时受损的地方。',
   'backups.folder': '文件夹',
   'backups.folder.storage': '使用存储 {{name}}',
+  'backups.folder.other': '{{folder}}（与 {{machine}} 相同）',
   'backups.folder.hint': '这台机器上的文件夹，应挂载另一块磁盘或网络共享。如果备份与原磁盘在同一块盘上，会一起丢失。',
   'backups.often': '频率',
   'backups.often.is': '频率：{{every}}',
