@@ -1,4 +1,5 @@
 import { SPEC_BOUNDS, type InstanceSpec, type NetworkSpec, type PortRequest } from '../api/generated/contract';
+import type { Message } from './message';
 
 /**
  * Who uses an instance: only whoever may log in to its machine, through this app; everybody who reaches the machine, at ports there, with SSH or without; or
@@ -15,6 +16,12 @@ export function audienceOf({ ports, networks }: Pick<InstanceSpec, 'ports' | 'ne
   const open = ports.filter((port) => port.open === true);
   if (open.some(({ guest }) => guest === SSH_PORT)) return 'network_ssh';
   return open.length > 0 ? 'network' : 'me';
+}
+
+/** What an audience means. The pool's address is spoken of only where the ports will be found there. */
+export function audienceHint(audience: (typeof AUDIENCES)[number], poolAddress: string | undefined): Message {
+  if (audience !== 'network') return { key: `start.audience.${audience}.hint` };
+  return poolAddress === undefined ? { key: 'instance.audience.machine' } : { key: 'instance.audience.pool', values: { address: poolAddress } };
 }
 
 /** Ports as their audience needs them; those that were there `before` for the same one stay as open as they were. */

@@ -1,6 +1,7 @@
 import { useCallback, useEffect, useState, type KeyboardEvent } from 'react';
 
 import type { ApiError, BackupPlace, FoundBackup, PoolMachine } from '../../api/generated/contract';
+import { poolAddressOf } from '../../domain/address';
 import { linkedMachines, serversIn } from '../../domain/backups';
 import { formatDate } from '../../domain/format';
 import { hostNamer } from '../../domain/hosts';
@@ -126,7 +127,7 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
       ? words.t('backups.restore.same.runs', { name: there.instance.spec.name })
       : words.t('backups.restore.same.lost');
   const condition = isAll ? words.t('backups.restore.all.twice') : backup && comesAs === 'same' ? asItself : undefined;
-  const foundAt = other && words.t('backups.restore.elsewhere', { machine: machineNamer(words).within(machine) });
+  const foundAt = other && words.t(poolAddressOf(pool) === undefined ? 'backups.restore.elsewhere' : 'backups.restore.elsewhere.pool', { machine: machineNamer(words).within(machine) });
   const hint = as === 'same' ? foundAt : asNew;
   const why =
     isLooking || standing.isBusy

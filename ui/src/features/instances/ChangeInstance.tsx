@@ -1,8 +1,10 @@
 import { useState } from 'react';
 
 import type { Instance, PoolMachine } from '../../api/generated/contract';
+import { canKeepAddress, poolAddressOf } from '../../domain/address';
 import { findInstance, groupsOf } from '../../domain/pool';
-import { audienceOf, AUDIENCES } from '../../domain/ports';
+import { audienceHint, audienceOf, AUDIENCES } from '../../domain/ports';
+import { upkeepOf } from '../../domain/services';
 import { storagesOf } from '../../domain/storages';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
@@ -10,6 +12,7 @@ import { Choice, Field, Lines } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
+import { useDetour } from '../../session/useDetour';
 import { changeFrom, changeProblem, diskProblem, enginesFor, formOf, needsStart, withMoreDisks, type ChangeForm } from './change';
 
 /** A form with what can still be changed of an instance; `share` asks only who reaches its ports. */
@@ -23,9 +26,10 @@ export function ChangeInstance({ id, share }: { id: string; share: boolean }) {
 function Form({ machine, instance, share }: { machine: PoolMachine; instance: Instance; share: boolean }) {
   const session = useSession();
   const words = useWords();
+  const { draft, leave } = useDetour<{ before: Instance; form: ChangeForm }>();
   // What somebody types stays, whatever becomes of the instance meanwhile.
-  const [before] = useState(instance);
-  const [form, setForm] = useState(() => ({ ...formOf(before.spec), ...(share && audienceOf(before.spec) === 'me' && { audience: 'network' }) }));
+  const [before] = useState(draft?.before ?? instance);
+  const [form, setForm] = useState(() => draft?.form ?? { ...formOf(before.spec), ...(share && audienceOf(before.spec) === 'me' && { audience: 'network' }) });
   const close = () => session.view.getState().openDialog(undefined);
   const change = changeFrom(form, before.spec);
   const set = (field: Exclude<keyof ChangeForm, 'disks'>) => (value: string) => setForm((now) => ({ ...now, [field]: value }));
@@ -50,6 +54,9 @@ function Form({ machine, instance, share }: { machine: PoolMachine; instance: In
   const more = withMoreDisks(form);
   const storages = storagesOf(machine);
   const audience = AUDIENCES.find((one) => one === form.audience) ?? 'me';
+  const isLinked = machine.host?.links !== undefined;
+  const poolAddress = session.pool(({ pool }) => (isLinked ? poolAddressOf(pool) : undefined));
+  const lacksAddress = session.pool(({ pool }) => isLinked && canKeepAddress(pool) && upkeepOf(pool)?.address === undefined);
   return (
     <FormDialog
       title={words.t(share ? 'change.share' : 'change.title', { name: before.spec.name })}
@@ -126,8 +133,11 @@ function Form({ machine, instance, share }: { machine: PoolMachine; instance: In
         value={form.audience}
         onValue={set('audience')}
         options={AUDIENCES.map((audience) => ({ value: audience, label: words.t(`start.audience.${audience}`) }))}
-        hint={words.t(`start.audience.${audience}.hint`)}
+        hint={words.say(audienceHint(audience, poolAddress))}
       />
+      {lacksAddress && (audience === 'network' || audience === 'network_ssh') && (
+        <Button onClick={() => leave({ kind: 'pool_address' }, { before, form })}>{words.t('address.port.keep')}</Button>
+      )}
     </FormDialog>
   );
 }

@@ -2,6 +2,7 @@ import { act, screen, waitFor, within } from '@testing-library/react';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 
 import { startWords } from '../../i18n';
+import { idOf } from '../../platform/testing/scenes';
 import type { Session } from '../../session';
 import { openScene } from '../../testing/openScene';
 
@@ -25,4 +26,28 @@ it('opens one more port from among the actions, and leaves the others as open as
   await user.type(within(await screen.findByRole('dialog')).getByLabelText('Open ports'), ', 443{Enter}');
   const change = { ports: [...ports, { guest: 443, host: null, open: true }] };
   expect(call).toHaveBeenCalledWith('instance_change', { machine, instance: instance.id, change });
+});
+
+it('leads to the pool’s address and back with what was typed, and speaks of it only once it is there', async () => {
+  const { platform, user, ...opened } = openScene('linked');
+  session = opened.session;
+  await waitFor(() => expect(session.pool.getState().read).toBe(true));
+  const { machines, instances } = session.pool.getState().pool;
+  const [atlas, web] = [machines.get(idOf(2)), instances.get(idOf(2))?.[0]];
+  if (!atlas?.host?.pool || !web) throw new Error('there is no instance');
+  act(() => session.view.getState().openDialog({ kind: 'change_instance', id: web.id, share: true }));
+  await user.clear(await screen.findByLabelText('Open ports'));
+  await user.type(screen.getByLabelText('Open ports'), '8443');
+  expect(screen.getByLabelText('Who uses them')).not.toHaveAccessibleDescription(/pool/);
+  await user.click(screen.getByRole('button', { name: 'Keep one address…' }));
+  await user.type(await screen.findByLabelText('Address'), '192.168.1.250{Enter}');
+  expect(await screen.findByLabelText('Open ports')).toHaveValue('8443');
+
+  const upkeep = { generation: 1, balance: false, save_power: false, address: '192.168.1.250' };
+  const host = { ...atlas.host, pool: { ...atlas.host.pool, upkeep }, pool_address: { is_here: true } };
+  act(() => platform.change({ machines: [{ ...atlas, host }] }));
+  await waitFor(() => expect(screen.getByLabelText('Who uses them')).toHaveAccessibleDescription(/the pool’s, 192\.168\.1\.250,/));
+  expect(screen.queryByRole('button', { name: 'Keep one address…' })).toBeNull();
+  await user.click(screen.getByRole('button', { name: 'Cancel' }));
+  expect(screen.queryByRole('dialog')).toBeNull();
 });

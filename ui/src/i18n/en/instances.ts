@@ -48,6 +48,8 @@ export const instances = {
   'instance.lan.none': 'waiting for an address…',
   'instance.lan.who': 'For everybody there; {{machine}} itself reaches it at {{address}}',
   'instance.lan.others': 'For everybody there but its own machine',
+  'instance.audience.machine': 'They open it at the machine’s address, which changes when it moves. Port 22 (SSH) stays yours alone. For the Internet, have the router lead the port to the machine.',
+  'instance.audience.pool': 'They open it at the machine’s address, or at the pool’s, {{address}}, which stays when it moves. Port 22 (SSH) stays yours alone. For the Internet, have the router lead the port to the machine.',
   'instance.ports.off': 'open while it runs',
   'instance.memory.process': 'Uses {{used, mib}} on the machine',
   'instance.cpu.of_one': '{{share}} of 1 vCPU',

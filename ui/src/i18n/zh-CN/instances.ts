@@ -51,6 +51,8 @@ export const instances: InWords<typeof english> = {
   'instance.lan.none': '正在等待地址…',
   'instance.lan.who': '对该网络中的所有人开放；{{machine}} 本身通过 {{address}} 访问它',
   'instance.lan.others': '对该网络中的所有人开放，它所在的机器除外',
+  'instance.audience.machine': '通过机器的地址访问，迁移后地址会改变。22 端口（SSH）仍只供你使用。如需从互联网访问，请在路由器上把该端口转发到这台机器。',
+  'instance.audience.pool': '通过机器的地址访问，或通过迁移后也不变的资源池地址 {{address}} 访问。22 端口（SSH）仍只供你使用。如需从互联网访问，请在路由器上把该端口转发到这台机器。',
   'instance.ports.off': '运行时开放',
   'instance.memory.process': '在机器上占用 {{used, mib}}',
   'instance.cpu.of_one': '1 个 vCPU 的 {{share}}',
