@@ -74,6 +74,7 @@ export function LinkMachines() {
             <li key={machine.id} data-linking={linking}>
               <b>{nameOfMachine(machine, words.t('machine.this_computer'))}</b>
               <span>{words.t(`links.state.${linking}`)}</span>
+              {linking === 'no_addresses' && <small>{words.t(`links.why.${withoutAddresses(machine)}`)}</small>}
             </li>
           );
         })}
@@ -85,6 +86,12 @@ export function LinkMachines() {
       })}
     </FormDialog>
   );
+}
+
+/** Why a machine gives instances no addresses: something is in its agent's way, or that is not the machine's own service. */
+function withoutAddresses({ host }: PoolMachine): 'hindered' | 'user' | 'chosen' {
+  if (host?.capabilities.some(({ name, state }) => name === 'network' && state === 'limited')) return 'hindered';
+  return host?.privileged ? 'chosen' : 'user';
 }
 
 /** What a machine lacks, and what brings it; its own words behind that. */

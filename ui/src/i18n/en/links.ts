@@ -16,8 +16,11 @@ export const links = {
   'links.state.linked': 'linked already',
   'links.state.ready': 'will be linked',
   'links.state.failed': 'not linked',
-  'links.state.no_addresses': 'no: instances have no addresses there',
+  'links.state.no_addresses': 'cannot be linked',
   'links.state.away': 'not connected now: link it later',
+  'links.why.user': 'host-runner runs as a user there, and cannot give instances the addresses that links need. Install the package millpond-agent there.',
+  'links.why.chosen': 'host-runner gives instances no addresses there, which links need. Start it with --network pool.',
+  'links.why.hindered': 'Instances get no addresses there, which links need. Its panel says what to do, under “Network of the instances”.',
   'links.port': 'Each opens one UDP port for WireGuard: 7766, or the next one that is free. Where the kernel has no WireGuard, wireguard-go is installed from the distribution. Routers need no settings, as long as one of two machines can reach the other.',
   'links.root':
     'Whoever is root on one of these machines can then reach the instances on all of them, and decide which machines are linked.',

@@ -1,0 +1,28 @@
+import { act, screen, waitFor, within } from '@testing-library/react';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+
+import type { HostFacts } from '../../api/generated/contract';
+import { startWords } from '../../i18n';
+import { SCENES } from '../../platform/testing/scenes';
+import type { Session } from '../../session';
+import { openScene } from '../../testing/openScene';
+
+let session: Session;
+
+beforeEach(() => startWords('en'));
+afterEach(() => session.end());
+
+it.each<[Partial<HostFacts>, string]>([
+  [{ privileged: false }, 'millpond-agent'],
+  [{ privileged: true }, '--network pool'],
+  [{ privileged: true, capabilities: [{ name: 'network', state: 'limited', finding: 'nft is missing', remedy: 'install it' }] }, 'Its panel says what to do'],
+])('says of a machine that cannot be linked what helps: %#', async (facts, remedy) => {
+  const scene = SCENES['linked']?.() ?? { version: 1, machines: [], instances: [] };
+  const machines = scene.machines.map((one) => (one.name === 'loft' && one.host ? { ...one, host: { ...one.host, ...facts } } : one));
+  session = openScene('linked', { picture: { ...scene, machines } }).session;
+  await waitFor(() => expect(session.pool.getState().read).toBe(true));
+  act(() => session.view.getState().openDialog({ kind: 'link_machines' }));
+  const dialog = within(await screen.findByRole('dialog'));
+  expect(dialog.getByText('loft').closest('li')).toHaveTextContent(remedy);
+  expect(dialog.getByRole('button', { name: 'Link machines' })).toHaveAccessibleDescription(/^Whoever is root/);
+});
