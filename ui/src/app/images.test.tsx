@@ -209,3 +209,37 @@ it('takes a file that is dropped onto the window, whatever was there before', as
     expect(within(dialog).getByLabelText('Name')).toHaveAttribute('placeholder', name);
   }
 });
+
+it('adds an image for all machines that answer, or for one', async () => {
+  const { user, platform, ...opened } = openScene('linked');
+  session = opened.session;
+  const sentTo = () => platform.asked.filter(({ name }) => name === 'image_send').length;
+  await user.click(await screen.findByRole('button', { name: 'Images…' }));
+  const source = await screen.findByLabelText('Address or file');
+  expect(screen.getByLabelText('For')).toHaveDisplayValue('All machines that answer');
+  await user.type(source, '/a.img{Enter}');
+  expect(sentTo()).toBe(4);
+  await user.selectOptions(screen.getByLabelText('For'), 'atlas');
+  await user.type(source, '/b.img{Enter}');
+  expect(sentTo()).toBe(5);
+});
+
+it('names the machines that lack an image, and how it gets there', async () => {
+  const scene = SCENES['linked']?.() ?? { version: 1, machines: [], instances: [] };
+  const origin = { address: 'https://images.example/shop.img', digest: 'a'.repeat(64) };
+  const machines = scene.machines.map((machine) => {
+    const own = machine.images.slice(0, 1).flatMap((image) => [
+      { ...image, name: 'shop', title: 'Shop', origin },
+      { ...image, name: 'old', title: 'Old' },
+    ]);
+    return machine.name === 'loft' ? machine : { ...machine, images: [...machine.images, ...own] };
+  });
+  const { user, platform, ...opened } = openScene('linked', { picture: { ...scene, machines } });
+  session = opened.session;
+  await user.click(await screen.findByRole('button', { name: 'Images…' }));
+  expect(await screen.findByText('Not on loft. To have it there, add its file below under the name old.')).toBeVisible();
+  await user.click(screen.getByRole('button', { name: 'Fetch it from images.example' }));
+  expect(platform.asked.filter(({ name }) => name === 'image_download').map(({ args }) => args)).toEqual([
+    { machine: machines.at(-1)?.id, image: 'shop', order: { ...origin, title: 'Shop' } },
+  ]);
+});

@@ -10,31 +10,36 @@ import { FileField } from '../../primitives/FileField';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
 import styles from './Images.module.css';
-import { fileNameOf, isDigest, kindOf } from './held';
+import { fileNameOf, isDigest, kindOf, takers } from './held';
+
+const ALL = 'all';
 
 /** An image from any address, or from a file of this computer. */
 export function AddImage({ source: dropped, machines }: { source: string; machines: readonly PoolMachine[] }) {
   const session = useSession();
   const words = useWords();
-  const reached = machines.filter(({ link }) => link.state === 'connected');
+  const reached = takers(machines);
   const [source, setSource] = useState(dropped);
   const [typed, setTyped] = useState('');
   const [digest, setDigest] = useState('');
   const [chosen, setChosen] = useState(() => {
     const { selection } = session.view.getState();
-    return selection.kind === 'machine' ? selection.id : '';
+    return selection.kind === 'machine' ? selection.id : ALL;
   });
   const kind = kindOf(source);
   const name = typed !== '' && isInstanceName(typed) ? typed : calledLike(typed || fileNameOf(source));
-  const machine = reached.find(({ id }) => id === chosen) ?? reached[0];
-  const ready = kind !== undefined && name !== '' && machine !== undefined && isDigest(digest);
+  const machine = reached.find(({ id }) => id === chosen);
+  const targets = machine ? [machine] : reached;
+  const ready = kind !== undefined && name !== '' && targets.length > 0 && isDigest(digest);
   const add = async () => {
     if (!ready) return;
-    const image = { machine: machine.id, image: name };
     const order = { address: source.trim(), ...(digest === '' ? {} : { digest: digest.trim() }) };
+    const addFor = async ({ id }: PoolMachine) => {
+      if (kind === 'file') await session.platform.call('image_send', { machine: id, image: name, path: source.trim() });
+      else await session.platform.call('image_download', { machine: id, image: name, order });
+    };
     try {
-      if (kind === 'file') await session.platform.call('image_send', { ...image, path: source.trim() });
-      else await session.platform.call('image_download', { ...image, order });
+      await Promise.all(targets.map(addFor));
       setSource('');
       setTyped('');
       setDigest('');
@@ -73,9 +78,9 @@ export function AddImage({ source: dropped, machines }: { source: string; machin
       {reached.length > 1 && (
         <Choice
           label={words.t('images.add.machine')}
-          value={machine?.id ?? ''}
+          value={machine?.id ?? ALL}
           onValue={setChosen}
-          options={reached.map((one) => ({ value: one.id, label: machineNamer(words).title(one) }))}
+          options={[{ value: ALL, label: words.t('images.add.all') }, ...reached.map((one) => ({ value: one.id, label: machineNamer(words).title(one) }))]}
         />
       )}
       <Button type="submit" icon="plus" why={ready ? undefined : words.t('images.add.not_yet')}>

@@ -1,8 +1,8 @@
 import { useState } from 'react';
 
-import type { ImageDownload, PoolMachine } from '../../api/generated/contract';
+import type { Image, ImageDownload, PoolMachine } from '../../api/generated/contract';
 import { downloadWords, downloadsOf } from '../../domain/download';
-import { formatMoment } from '../../domain/format';
+import { formatList, formatMoment } from '../../domain/format';
 import { machineNamer } from '../../domain/naming';
 import { useWords } from '../../i18n/useWords';
 import { Badge } from '../../primitives/Badge';
@@ -14,7 +14,7 @@ import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
 import { AddImage } from './AddImage';
 import styles from './Images.module.css';
-import { heldImages, type HeldImage } from './held';
+import { heldImages, lacking, type HeldImage } from './held';
 
 /** The pool's images: which machine has what, since when, for whom; and those on their way. */
 export function Images({ source }: { source: string }) {
@@ -43,6 +43,7 @@ export function Images({ source }: { source: string }) {
                 <Held key={one.machine.id + one.image.name} held={one} />
               ))}
             </ul>
+            {held[0] && <Lacking image={held[0].image} machines={machines} />}
           </section>
         ))}
         <AddImage key={source} source={source} machines={machines} />
@@ -70,6 +71,28 @@ function Coming({ machine, download }: { machine: PoolMachine; download: ImageDo
         </Button>
       </Progress>
     </section>
+  );
+}
+
+/** Where no instance of an image can start, and how it gets there. */
+function Lacking({ image: { name, title, origin }, machines }: { image: Image; machines: readonly PoolMachine[] }) {
+  const session = useSession();
+  const words = useWords();
+  const without = lacking(machines, name);
+  if (without.length === 0) return null;
+  const values = { name, machines: formatList(without.map(machineNamer(words).within), words.locale) };
+  if (!origin) return <p className={styles.quiet}>{words.t('images.lacking', values)}</p>;
+  const fetch = () =>
+    Promise.all(without.map(({ id }) => session.platform.call('image_download', { machine: id, image: name, order: { ...origin, title } }))).catch(
+      (thrown: unknown) => tellRefusal(session.toasts, thrown),
+    );
+  return (
+    <p className={styles.quiet}>
+      {words.t('images.lacking.fetched', values)}{' '}
+      <Button kind="quiet" icon="down" onClick={() => void fetch()}>
+        {words.t('start.image.fetch', { host: new URL(origin.address).host })}
+      </Button>
+    </p>
   );
 }
 

@@ -1,4 +1,5 @@
 import type { Image, PoolMachine } from '../../api/generated/contract';
+import { downloadOf } from '../../domain/download';
 import type { Pool } from '../../domain/pool';
 
 /** An image on a machine, and the instances there that start from it. */
@@ -19,6 +20,18 @@ export function heldImages(pool: Pool): readonly (readonly [string, readonly Hel
     }
   }
   return [...held].sort(([a], [b]) => a.localeCompare(b));
+}
+
+/** The machines that an image can be added for now: a door runs no instances. */
+export function takers(machines: readonly PoolMachine[]): readonly PoolMachine[] {
+  return machines.filter(({ link, host }) => link.state === 'connected' && host?.door === undefined);
+}
+
+/** Those of them that neither have an image, nor fetch it by themselves, nor are getting it. */
+export function lacking(machines: readonly PoolMachine[], name: string): readonly PoolMachine[] {
+  return takers(machines).filter(
+    (machine) => !machine.images.some((image) => image.name === name) && !machine.fetches.includes(name) && downloadOf(machine, name) === undefined,
+  );
 }
 
 /** Whether the source is an address, a file, or neither. */
