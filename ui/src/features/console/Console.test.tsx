@@ -12,10 +12,13 @@ const terminal = vi.hoisted(() => ({ text: '' }));
 
 // A terminal needs a real screen; the end-to-end tests have one.
 vi.mock('./terminal', () => ({
-  openTerminal: () => {
+  openTerminal: (_host: unknown, { onBlank }: { onBlank: (isBlank: boolean) => void }) => {
     const nothing = () => undefined;
     const clear = () => (terminal.text = '');
-    const write = (bytes: Uint8Array) => (terminal.text += new TextDecoder().decode(bytes));
+    const write = (bytes: Uint8Array) => {
+      terminal.text += new TextDecoder().decode(bytes);
+      onBlank(terminal.text.trim() === '');
+    };
     clear();
     return { write, clear, paint: nothing, setText: nothing, focus: nothing, dispose: nothing, paste: nothing };
   },
@@ -113,7 +116,10 @@ it('shows only once what the same machine replays', () => {
 it('says how to get a prompt as long as a machine has nothing to show', () => {
   const openings = openConsole();
   pass(1_500);
-  expect(screen.getByRole('status')).toHaveTextContent(/^No output here yet\. If the instance is up, Enter may bring a prompt\.$/);
+  expect(screen.getByRole('status')).toHaveTextContent(/may still be booting; if it is up, Enter may bring a prompt\.$/);
+  print(openings.at(-1), '\r\n');
+  pass(1_500);
+  expect(screen.getByRole('status')).toHaveTextContent('may still be booting');
   print(openings.at(-1), 'login:');
   expect(screen.getByRole('status')).toHaveTextContent('Connected');
 });

@@ -96,6 +96,8 @@ function LiveConsole({ machine, instance, label, runs, onOpened }: LiveConsolePr
   /** What somebody pastes, until they have said yes. */
   const [pasted, setPasted] = useState<string | undefined>(undefined);
   const [size, setSize] = useState<Size | undefined>(undefined);
+  /** A firmware clears the screen, and then may print nothing for minutes. */
+  const [isBlank, setBlank] = useState(false);
   /** The size that the guest was told last. */
   const [told, setTold] = useState<Size | undefined>(undefined);
 
@@ -108,6 +110,7 @@ function LiveConsole({ machine, instance, label, runs, onOpened }: LiveConsolePr
       speaks,
       onTyped: (text) => stream.current?.write(encoder.encode(text)),
       onPastedLines: setPasted,
+      onBlank: setBlank,
       onLeave: () => leave.current?.focus(),
       onText: (px) =>
         void session.settings.choose({ console_text_px: px }).catch((thrown: unknown) => tellRefusal(session.toasts, thrown)),
@@ -148,7 +151,7 @@ function LiveConsole({ machine, instance, label, runs, onOpened }: LiveConsolePr
     // eslint-disable-next-line react-hooks/exhaustive-deps
   }, [session, machine, instance, label, attempt, speaks, onShown, onClosed]);
 
-  const isSilent = useLasting(runs && state.is === 'connecting', SILENT_AFTER_MS);
+  const isSilent = useLasting(runs && (state.is === 'connecting' || (state.is === 'open' && isBlank)), SILENT_AFTER_MS);
 
   useEffect(() => screen.current?.paint(dark), [dark]);
   useEffect(() => screen.current?.setText(textPx), [textPx]);

@@ -36,6 +36,9 @@ const LIGHT: ITheme = {
   brightWhite: '#12262b',
 };
 
+/** Guests choose their colours for other terminals: a firmware's white on black is grey on near-black in the light theme. WCAG's level AAA. */
+const CONTRAST_MIN = 7;
+
 /** How much may wait to be drawn. */
 const WAITING_BYTES_MAX = 4 * 1024 * 1024;
 
@@ -77,6 +80,13 @@ interface TerminalOptions {
   readonly onText: (px: number | null) => void;
   /** It has another size now, which the guest does not learn by itself. */
   readonly onSize: (size: Size) => void;
+  /** After each output: whether there is nothing to read on it. */
+  readonly onBlank: (isBlank: boolean) => void;
+}
+
+function isBlank({ rows, buffer: { active } }: Terminal): boolean {
+  for (let row = 0; row < rows; row += 1) if (active.getLine(active.baseY + row)?.translateToString().trim()) return false;
+  return true;
 }
 
 /** Opens a terminal in `host` that keeps to its size. */
@@ -90,6 +100,7 @@ export function openTerminal(host: HTMLElement, options: TerminalOptions): Termi
     scrollback: 5000,
     screenReaderMode: speaks,
     theme: dark ? DARK : LIGHT,
+    minimumContrastRatio: CONTRAST_MIN,
     // What a guest prints is not to be trusted: its links lead nowhere.
     linkHandler: { activate: () => undefined },
   });
@@ -128,6 +139,7 @@ export function openTerminal(host: HTMLElement, options: TerminalOptions): Termi
     }
   });
   terminal.onData(onTyped);
+  terminal.onWriteParsed(() => options.onBlank(isBlank(terminal)));
   // A middle click pastes what was selected last, wherever that was, and a line's end runs it.
   const onPaste = (event: ClipboardEvent) => {
     const text = event.clipboardData?.getData('text/plain') ?? '';

@@ -141,7 +141,7 @@ export const instances = {
 
   'console.label': 'Console of {{name}}',
   'console.connecting': 'Opening the console…',
-  'console.silent': 'No output here yet. If the instance is up, Enter may bring a prompt.',
+  'console.silent': 'Nothing to show yet. The instance may still be booting; if it is up, Enter may bring a prompt.',
   'console.open': 'Connected',
   'console.closed': 'The console is closed.',
   'console.again': 'Open again',

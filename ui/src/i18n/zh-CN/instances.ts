@@ -144,7 +144,7 @@ export const instances: InWords<typeof english> = {
 
   'console.label': '{{name}} 的控制台',
   'console.connecting': '正在打开控制台…',
-  'console.silent': '这里还没有输出。如果实例已启动完毕，按 Enter 键可能会调出提示符。',
+  'console.silent': '还没有可显示的内容。实例可能仍在引导；如果已启动完毕，按 Enter 键可能会调出提示符。',
   'console.open': '已连接',
   'console.closed': '控制台已关闭。',
   'console.again': '重新打开',

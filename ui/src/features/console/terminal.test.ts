@@ -1,0 +1,33 @@
+import { Terminal } from '@xterm/xterm';
+import { afterEach, expect, it, vi } from 'vitest';
+
+import { openTerminal } from './terminal';
+
+// It asks for a canvas as it is loaded, and jsdom has none.
+vi.hoisted(() => {
+  HTMLCanvasElement.prototype.getContext = () => null;
+});
+
+afterEach(() => vi.restoreAllMocks());
+
+/** A terminal that reads what it is given, and draws nothing. */
+function opened() {
+  const open = vi.spyOn(Terminal.prototype, 'open').mockImplementation(() => undefined);
+  const nothing = () => undefined;
+  const onBlank = vi.fn();
+  const options = { onTyped: nothing, onPastedLines: nothing, onLeave: nothing, onText: nothing, onSize: nothing, onBlank };
+  const view = openTerminal(document.createElement('div'), { label: 'web', dark: false, textPx: null, speaks: false, ...options });
+  return { view, onBlank, terminal: open.mock.contexts[0] as Terminal };
+}
+
+it('keeps text readable, whichever colours a guest chooses', () => {
+  expect(opened().terminal.options.minimumContrastRatio).toBeGreaterThanOrEqual(7);
+});
+
+it('is blank again once a guest has cleared it', async () => {
+  const { view, onBlank } = opened();
+  view.write(new TextEncoder().encode('BdsDxe: starting'));
+  await vi.waitFor(() => expect(onBlank).toHaveBeenLastCalledWith(false));
+  view.write(new TextEncoder().encode('\u001b[40m\u001b[2J\u001b[H'));
+  await vi.waitFor(() => expect(onBlank).toHaveBeenLastCalledWith(true));
+});
