@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use api::client::ClientError;
-use api::client::ssh::OwnKeyError;
+use api::client::ssh::{OwnKeyError, SshError};
 use api::{ApiError, ErrorCode};
 use catalogue::FetchError;
 use planner::Refusal;
@@ -207,6 +207,15 @@ pub enum AppError {
     /// The person has no SSH key, and none can be made.
     #[error(transparent)]
     OwnKey(#[from] OwnKeyError),
+    /// A machine did not keep the person's key.
+    #[error("the key cannot be added to ~/.ssh/authorized_keys there: {said}")]
+    KeyNotKept {
+        /// What it said.
+        said: String,
+    },
+    /// A machine has the person's key, and lets nobody in with that alone.
+    #[error("the key is in ~/.ssh/authorized_keys there, and is not enough to log in")]
+    KeyNotEnough(#[source] SshError),
     /// Nobody says which versions of this app there are.
     #[error("{0}")]
     NoVersions(#[source] FetchError),
@@ -292,6 +301,12 @@ impl AppError {
             Self::Wake(_) => self.coded(ErrorCode::Unreachable).with("why", "wake"),
             Self::FileNotSent { .. } => self.coded(ErrorCode::Unreachable).with("why", "file"),
             Self::NotCleaned { .. } => self.coded(ErrorCode::Unreachable).with("why", "identity"),
+            Self::KeyNotKept { .. } => self
+                .coded(ErrorCode::AuthenticationFailed)
+                .with("why", "key_not_kept"),
+            Self::KeyNotEnough(_) => self
+                .coded(ErrorCode::AuthenticationFailed)
+                .with("why", "key_not_enough"),
             Self::AnsweredLate => self.coded(ErrorCode::TimedOut),
             Self::KnownMachine { address, name } => self
                 .coded(ErrorCode::MachineKnown)

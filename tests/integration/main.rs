@@ -8,6 +8,7 @@
 
 mod admission_race;
 mod agent_over_ssh;
+mod authorized_key;
 mod backups;
 mod backups_elsewhere;
 mod chaos;

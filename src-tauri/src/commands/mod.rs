@@ -209,6 +209,9 @@ async fn run(app: &Arc<App>, context: &RequestContext, command: Command) -> Resu
         Command::MachineInstallCancel { question } => json(machines::refuse(app, question)),
         Command::MachineUpgrade { machine } => json(machines::upgrade(app, machine).await?),
         Command::MachineSiteSet { machine, site } => json(membership::set_site(app, machine, &site).await?),
+        Command::MachineKeyAuthorize { machine } => {
+            json(machines::authorize_key(app.machines(), machine).await?)
+        }
         Command::MachineSwitch { machine, action } => {
             json(power::switch(app, context, machine, action).await?)
         }
@@ -474,6 +477,7 @@ fn name(command: &Command) -> &'static str {
         Command::MachineUpgrade { .. } => "machine_upgrade",
         Command::MachineLeave { .. } => "machine_leave",
         Command::MachineSiteSet { .. } => "machine_site_set",
+        Command::MachineKeyAuthorize { .. } => "machine_key_authorize",
         Command::MachineAudit { .. } => "machine_audit",
         Command::MachineSuggest {} => "machine_suggest",
         Command::MachineSwitch { .. } => "machine_switch",
@@ -622,6 +626,7 @@ impl Subject {
             | Command::TemplateExport { .. } => about(None, None, true),
             Command::MachineChart { machine, .. }
             | Command::MachineAudit { machine, .. }
+            | Command::MachineKeyAuthorize { machine }
             | Command::MachineBackups { machine, .. }
             | Command::BackupsFind { machine, .. }
             | Command::MachineLog { machine, .. } => about(Some(*machine), None, false),

@@ -679,6 +679,11 @@ pub enum Command {
         /// Such as `office` or `cellar`.
         site: String,
     },
+    /// Adds the person's key to those that a machine lets in, so that it asks for no password at the next start. One is made where there is none.
+    MachineKeyAuthorize {
+        /// The machine, which has let the person in.
+        machine: Uuid,
+    },
     /// Brings a published port of an instance to this computer.
     PortOpen {
         /// The instance.
@@ -847,6 +852,7 @@ pub struct CommandResults {
     machine_upgrade: Option<AddMachineOutcome>,
     machine_leave: LeaveOutcome,
     machine_site_set: (),
+    machine_key_authorize: (),
     machine_audit: AuditPage,
     machine_switch: (),
     machine_wake: (),

@@ -124,7 +124,9 @@ impl Candidate {
 
 /// Looks at a machine, and decides what is to be done there.
 pub(crate) async fn look(way: Way) -> Result<Candidate, JoinError> {
-    let Way { ssh: shell, programs } = way;
+    let Way {
+        ssh: shell, programs, ..
+    } = way;
     let programs = tokio::task::spawn_blocking(move || AgentPrograms::read(&programs));
     let missing = HELPERS.map(|helper| helper.file).join(" ");
     let command = format!("exec sh -c 'eval \"$(cat)\"' look {missing}");

@@ -58,13 +58,15 @@ pub struct Connection {
     pub way: Option<Way>,
 }
 
-/// What a machine without an agent gets one with.
+/// The way to a machine past its agent: what it gets one with, and the person's key.
 #[derive(Debug, Clone)]
 pub struct Way {
     /// The link.
     pub ssh: SshSession,
     /// The folder of the programs that go there.
     pub programs: PathBuf,
+    /// Where the person's keys are.
+    pub own: Arc<SshOptions>,
 }
 
 /// Why there is no link to a machine: it was not made, or it broke.
@@ -155,7 +157,7 @@ pub trait Dial: Send + Sync + 'static {
 #[derive(Debug)]
 pub struct RealDial {
     local: LocalAgent,
-    ssh: SshOptions,
+    ssh: Arc<SshOptions>,
     programs: PathBuf,
 }
 
@@ -164,7 +166,7 @@ impl RealDial {
     pub fn new(local: LocalAgent, ssh: SshOptions) -> Self {
         Self {
             local,
-            ssh,
+            ssh: Arc::new(ssh),
             programs: programs_folder(),
         }
     }
@@ -218,13 +220,14 @@ impl Dial for RealDial {
                     accepted_fingerprints: answers.accepted_fingerprints.clone(),
                     secrets: answers.secrets.clone(),
                     person: answers.person.clone(),
-                    ..self.ssh.clone()
+                    ..SshOptions::clone(&self.ssh)
                 };
                 let session = ssh::connect(&target, &options).await?;
                 let client = Client::new(Arc::new(session.clone()));
                 let way = Way {
                     ssh: session.clone(),
                     programs: self.programs.clone(),
+                    own: Arc::clone(&self.ssh),
                 };
                 let closed = async move {
                     let reason = session.closed().await;

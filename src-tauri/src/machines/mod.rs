@@ -2,6 +2,7 @@
 
 mod add;
 mod asking;
+mod authorize;
 mod dial;
 mod installing;
 mod local;
@@ -25,7 +26,7 @@ pub use local::{BINARY_VARIABLE, LocalAgent, LocalAgentError, SOCKET_VARIABLE};
 pub use session::{GOOD_LINK, Input, Next, Phase, Session};
 pub use task::Established;
 
-use crate::contract::{AddMachineOutcome, Link, LoginQuestions, PoolMachine};
+use crate::contract::{AddMachineOutcome, Link, LoginQuestions, MachineAddress, PoolMachine};
 use crate::error::AppError;
 use crate::history::SavedMachine;
 use crate::pool::Pool;
@@ -33,6 +34,7 @@ use crate::recorder::Recorder;
 use task::{Reached, SessionTask, Shared};
 
 pub(crate) use add::{add, answer, check_answers, consent, refuse, remove, told, upgrade};
+pub(crate) use authorize::authorize_key;
 
 /// How many connections are made at once.
 const DIALS_AT_ONCE: usize = 32;
@@ -158,13 +160,17 @@ impl Machines {
             Err(error @ AppError::NotConnected { .. }) => error,
             known => return known,
         };
+        let address = self.address(id)?;
+        let connection = self.shared.dial.dial(&address, &Answers::default()).await?;
+        connection.way.ok_or(no_link)
+    }
+
+    fn address(&self, id: Uuid) -> Result<MachineAddress, AppError> {
         let address = self
             .shared
             .pool
             .read(|picture| picture.machine(id).map(|machine| machine.address.clone()));
-        let address = address.ok_or(AppError::UnknownMachine { id })?;
-        let connection = self.shared.dial.dial(&address, &Answers::default()).await?;
-        connection.way.ok_or(no_link)
+        address.ok_or(AppError::UnknownMachine { id })
     }
 
     fn reached(&self, id: Uuid) -> Result<Reached, AppError> {

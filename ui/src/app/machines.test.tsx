@@ -278,3 +278,40 @@ it.each([
   open('one', { picture: pictureOf([{ number: 2, name: 'nuc', gib: 8 }], instances) });
   expect(await screen.findByText(said)).toBeVisible();
 });
+
+it.each([true, false])('puts the key on a machine that is added with a password only where somebody asks for that: %s', async (isAsked) => {
+  const { platform, user } = open('one', { adding: [{ outcome: 'password_needed', login: 'ada@atlas:22', refused: false, left: [] }] });
+  await user.click(await screen.findByRole('button', { name: /^Add a machine/ }));
+  await user.type(await screen.findByLabelText('Host'), 'atlas{Enter}');
+  const password = await screen.findByLabelText('Password');
+  if (isAsked) await user.click(screen.getByRole('checkbox', { name: /^Log in with my key/ }));
+  await user.type(password, 'secret{Enter}');
+  await screen.findByText('newcomer is in the pool');
+  expect(platform.asked.filter(({ name }) => name === 'machine_key_authorize')).toMatchObject(isAsked ? [{ args: { machine: idOf(77) } }] : []);
+});
+
+it('offers the key where a machine asks for its password again', async () => {
+  const { platform, user } = lockedOut('');
+  await user.click(await screen.findByRole('button', { name: /^nuc: / }));
+  await user.click(await screen.findByRole('checkbox', { name: /^Log in with my key/ }));
+  await user.type(screen.getByLabelText(/^Password for /), 'secret{Enter}');
+  await waitFor(() => expect(platform.asked).toContainEqual({ name: 'machine_key_authorize', args: { machine: idOf(2) } }));
+});
+
+it('adds all other machines of the pool in turn, under the names that they have there', async () => {
+  const { platform, user } = open('one');
+  const call = platform.call.bind(platform);
+  const others = ['tower', 'mini'].map((name, index) => ({ host: `ada@192.0.2.${String(index + 1)}`, name, source: 'pool' }));
+  vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
+    const answer = await call(name, args);
+    return name === 'machine_suggest' ? (others as typeof answer) : answer;
+  });
+  await user.click(await screen.findByRole('button', { name: /^Add a machine/ }));
+  await user.click(await screen.findByRole('button', { name: 'All of them' }));
+  await user.click(screen.getByRole('button', { name: 'Connect' }));
+  await user.click(await screen.findByRole('button', { name: /^Next: / }));
+  expect(platform.asked.filter(({ name }) => name === 'machine_add')).toMatchObject([
+    { args: { request: { name: 'tower', address: { host: '192.0.2.1', user: 'ada' } } } },
+    { args: { request: { name: 'mini', address: { host: '192.0.2.2', user: 'ada' } } } },
+  ]);
+});

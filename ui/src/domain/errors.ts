@@ -73,6 +73,9 @@ const FACTS: Readonly<Record<ErrorCode, readonly string[]>> = {
   unknown: [],
 };
 
+/** Reasons whose sentences need none of their code's facts: an address that is taken lies in no range, and a connection that breaks names none. */
+const WITHOUT_FACTS: readonly string[] = ['address_taken', 'broken', 'key_not_kept', 'key_not_enough'];
+
 /** Codes whose English message tells more than the code. */
 const TELLS_MORE: readonly ErrorCode[] = [
   'engine_failed',
@@ -108,8 +111,7 @@ const FOR_EXPERTS: readonly ErrorCode[] = ['unreachable', 'authentication_failed
 export function errorWords(error: ApiError, words: Catalogue): ErrorWords {
   const { code, details } = error;
   const readsEnglish = words.locale.startsWith('en');
-  // An address that is taken lies in no range, and a connection that breaks names none.
-  const complete = details['why'] === 'address_taken' || details['why'] === 'broken' || FACTS[code].every((fact) => details[fact] !== undefined);
+  const complete = WITHOUT_FACTS.includes(String(details['why'])) || FACTS[code].every((fact) => details[fact] !== undefined);
   // Some codes have several reasons, or are about a field that people fill in: each has a sentence and perhaps a remedy of its own.
   const why = `error.${code}.${String(details['why'] ?? details['field'])}`;
   if (!complete) {

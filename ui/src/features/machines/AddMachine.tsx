@@ -43,6 +43,7 @@ import {
 } from './adding';
 import { InstallForm, InstallProgress } from './Install';
 import { LoginQuestionsForm, shortLogin } from './LoginQuestionsForm';
+import { authorizeKey, UseKey } from './UseKey';
 import { WhatToType } from './WhatToType';
 
 const EMPTY: AddressForm = { host: '', name: undefined, user: '', port: '', key: '' };
@@ -56,6 +57,9 @@ export function AddMachine({ again, upgrade }: { again: MachineAddress | undefin
   const [stage, setStage] = useState<AddStage>({ at: 'address' });
   // Of a pasted list, the machines after the present one.
   const [later, setLater] = useState<readonly string[]>([]);
+  // The choice stays for the machines of a list.
+  const [usesKey, setUsesKey] = useState(false);
+  const suggestions = useSuggestions();
   const body = useRef<HTMLDivElement>(null);
   // The answers so far; secrets live here and nowhere else, and are gone with the dialog.
   const request = useRef<Request | undefined>(undefined);
@@ -68,7 +72,9 @@ export function AddMachine({ again, upgrade }: { again: MachineAddress | undefin
   const listen = async (outcome: Promise<AddMachineOutcome | null>) => {
     try {
       const heard = await outcome;
-      if (heard) setStage(stageAfter(heard, request.current?.answers));
+      const given = request.current?.answers;
+      if (heard) setStage(stageAfter(heard, given));
+      if (heard?.outcome === 'added' && usesKey && Object.keys(given?.secrets ?? {}).length > 0) void authorizeKey(session, heard.machine.id);
     } catch (thrown) {
       if (!(thrown instanceof CommandRefused)) throw thrown;
       const after = stageAfterError(thrown.error);
@@ -107,12 +113,15 @@ export function AddMachine({ again, upgrade }: { again: MachineAddress | undefin
   // Each question takes the place of the one before, and the focus with it.
   useEffect(() => body.current?.querySelector('input')?.focus(), [stage]);
   const back = () => setStage({ at: 'address' });
-  const next = () => {
-    const [host = '', ...others] = later;
-    const another = spread({ ...EMPTY, host });
-    setForm(another);
+  const takeFirst = ([host = '', ...others]: readonly string[]) => {
+    const name = suggestions.find((one) => one.source === 'pool' && one.host === host)?.name;
+    const first = spread({ ...EMPTY, host, name });
+    setForm(first);
     setLater(others);
-    const request = addressRequest(another);
+    return first;
+  };
+  const next = () => {
+    const request = addressRequest(takeFirst(later));
     if (request) void attempt(request, 'address');
     else back();
   };
@@ -133,13 +142,11 @@ export function AddMachine({ again, upgrade }: { again: MachineAddress | undefin
         {stage.at === 'address' && (
           <AddressStep
             form={form}
+            suggestions={suggestions}
             later={later}
             isGivenUp={stage.isGivenUp === true}
             onForm={setForm}
-            onList={([first = '', ...others]) => {
-              setForm(spread({ ...EMPTY, host: first }));
-              setLater(others);
-            }}
+            onList={takeFirst}
             onCancel={close}
             onSubmit={(first) => void attempt(first, 'address')}
           />
@@ -171,7 +178,9 @@ export function AddMachine({ again, upgrade }: { again: MachineAddress | undefin
             problem={stage.refused ? words.t('add.password.refused') : undefined}
             onBack={back}
             onSubmit={(password) => answer((answers) => withSecret(answers, stage.login, password), 'login')}
-          />
+          >
+            <UseKey checked={usesKey} onCheck={setUsesKey} />
+          </SecretStep>
         )}
         {stage.at === 'questions' && (
           <LoginQuestionsForm
@@ -250,6 +259,7 @@ function Steps({ now, done }: { now: AddStep; done: boolean }) {
 
 interface AddressStepProps {
   form: AddressForm;
+  suggestions: readonly MachineSuggestion[];
   /** Machines that come after this one. */
   later: readonly string[];
   /** Somebody has just given its installation up. */
@@ -261,9 +271,8 @@ interface AddressStepProps {
   onSubmit: (request: Request) => void;
 }
 
-function AddressStep({ form, later, isGivenUp, onForm, onList, onCancel, onSubmit }: AddressStepProps) {
+function AddressStep({ form, suggestions, later, isGivenUp, onForm, onList, onCancel, onSubmit }: AddressStepProps) {
   const words = useWords();
-  const suggestions = useSuggestions();
   const ofPool = suggestions.filter(({ source }) => source === 'pool');
   const list = useId();
   const [tried, setTried] = useState(false);
@@ -295,6 +304,7 @@ function AddressStep({ form, later, isGivenUp, onForm, onList, onCancel, onSubmi
               {name}
             </Button>
           ))}
+          {ofPool.length > 1 && <Button onClick={() => onList(ofPool.map(({ host }) => host))}>{words.t('add.members.all')}</Button>}
         </div>
       )}
       <datalist id={list}>
@@ -425,9 +435,11 @@ interface SecretStepProps {
   left?: readonly string[];
   onBack: () => void;
   onSubmit: (secret: string) => void;
+  /** What is asked beneath the secret. */
+  children?: ReactNode;
 }
 
-function SecretStep({ title, line, label, problem, left = [], onBack, onSubmit }: SecretStepProps) {
+function SecretStep({ title, line, label, problem, left = [], onBack, onSubmit, children }: SecretStepProps) {
   const words = useWords();
   const [secret, setSecret] = useState('');
   return (
@@ -450,6 +462,7 @@ function SecretStep({ title, line, label, problem, left = [], onBack, onSubmit }
         onValue={setSecret}
         problem={secret === '' ? problem : undefined}
       />
+      {children}
       {left.length > 0 && (
         <Disclosure title={words.t('add.password.left')}>
           {left.map((key) => (

@@ -32,6 +32,7 @@ import { MachineLog } from './MachineLog';
 import { Power } from './Power';
 import { Storages } from './Storages';
 import { Troubles } from './Troubles';
+import { authorizeKey, UseKey } from './UseKey';
 import { WhatToType } from './WhatToType';
 import styles from './MachinePanel.module.css';
 
@@ -161,6 +162,7 @@ function Trouble({ machine }: { machine: PoolMachine }) {
   const session = useSession();
   const words = useWords();
   const [secret, setSecret] = useState('');
+  const [usesKey, setUsesKey] = useState(false);
   const [questions, setQuestions] = useState<LoginQuestions | undefined>(undefined);
   const { link } = machine;
   const hear = async (asked: Promise<LoginQuestions | undefined>) => {
@@ -197,8 +199,8 @@ function Trouble({ machine }: { machine: PoolMachine }) {
   const asks = secretAsked(link.error);
   const fingerprint = link.error.code === 'host_key_unknown' ? link.error.details['fingerprint'] : undefined;
   const agent = link.error.code === 'another_agent' ? link.error.details['found'] : undefined;
-  const reconnect = async () =>
-    (await session.platform.call('machine_reconnect', {
+  const reconnect = async () => {
+    const asked = await session.platform.call('machine_reconnect', {
       machine: machine.id,
       answers: {
         ...(asks && secret !== '' ? withSecret(NO_ANSWERS, asks.for, secret) : NO_ANSWERS),
@@ -206,7 +208,10 @@ function Trouble({ machine }: { machine: PoolMachine }) {
         accepted_fingerprints: fingerprint === undefined ? [] : [String(fingerprint)],
       },
       ...(agent === undefined ? {} : { accepted_agent: String(agent) }),
-    })) ?? undefined;
+    });
+    if (usesKey && !asked && secret !== '') void authorizeKey(session, machine.id);
+    return asked ?? undefined;
+  };
   // One that is tried again and again says something else each time; where somebody has to answer, the question comes first.
   const isTried = link.state === 'unreachable' && !asks && fingerprint === undefined && agent === undefined;
   const go = (
@@ -262,6 +267,7 @@ function Trouble({ machine }: { machine: PoolMachine }) {
             onValue={setSecret}
           />
         )}
+        {asks?.secret === 'password' && <UseKey checked={usesKey} onCheck={setUsesKey} />}
         {!isTried && go}
       </Stack>
     </form>

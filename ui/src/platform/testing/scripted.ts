@@ -317,6 +317,7 @@ export class ScriptedPlatform implements Platform {
       case 'machine_upgrade':
         return this.add();
       case 'machine_site_set':
+      case 'machine_key_authorize':
         return null;
       case 'machine_suggest':
         return [
