@@ -352,6 +352,10 @@ mod long {
         };
         let alone = wait_until_async("the other one has the address", FOUND, is_alone).await;
         alone.expect("it has");
+        let loses_three_questions = format!(
+            "table arp lossy {{ chain input {{ type filter hook input priority 0; arp daddr ip {ADDRESS} numgen inc mod 1000000 < 3 drop; }}; }}"
+        );
+        borea.there("nft", &[&loses_three_questions]);
 
         let again = atlas.agent.start_again(support::Place::Machine(&atlas.machine));
         again.expect("it is on again");

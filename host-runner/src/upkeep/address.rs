@@ -8,8 +8,10 @@ use api::{ApiError, ErrorCode, PoolIdentity};
 use crate::host::own_addresses;
 use crate::network::command;
 
-/// How long a device in the same network may take to say that it has an address.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
+/// How often the network is asked who has an address. A question may be lost, and keepalived is without its own for 0.6 s when its last peer has left.
+const PROBES: usize = 6;
+/// The time between two of them.
+const PROBE_WAIT: Duration = Duration::from_millis(500);
 /// The port at which whatever arrives is thrown away. Source: RFC 863.
 const DISCARD: u16 = 9;
 
@@ -47,12 +49,21 @@ pub async fn is_answered_for(address: Ipv4Addr) -> bool {
     if !own_addresses().iter().any(|own| own.is_near(address.into())) {
         return false;
     }
+    for _ in 0..PROBES {
+        if probe(address).await {
+            return true;
+        }
+    }
+    false
+}
+
+async fn probe(address: Ipv4Addr) -> bool {
     let text = address.to_string();
     // Whoever had it an hour ago does not count. Who may not have that forgotten still hears of those that answer now.
     let _forgotten = command::run("ip", &["neigh", "flush", "to", &text], "").await;
     let _sent = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))
         .and_then(|socket| socket.send_to(&[], (address, DISCARD)));
-    tokio::time::sleep(ANSWERS_WITHIN).await;
+    tokio::time::sleep(PROBE_WAIT).await;
     let heard = command::run("ip", &["neigh", "show", "to", &text, "nud", "reachable"], "").await;
     heard.is_ok_and(|heard| !heard.trim().is_empty())
 }
