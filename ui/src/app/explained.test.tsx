@@ -1,7 +1,7 @@
 import { act, screen, within } from '@testing-library/react';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
-import type { ActivityEntry } from '../api/generated/contract';
+import type { ActivityEntry, Term } from '../api/generated/contract';
 import { speak, startWords } from '../i18n';
 import { en } from '../i18n/en';
 import type { Session } from '../session';
@@ -23,6 +23,15 @@ async function lift(user: ReturnType<typeof open>['user']) {
   (await screen.findByRole('button', { name: 'Tiny Linux' })).focus();
   await user.keyboard('{Enter}');
   return within(await screen.findByRole('region', { name: 'Why' }));
+}
+
+/** The panel that explains, where the only machine has these terms. */
+async function explained(terms: Term[]) {
+  const why = await lift(open('one_running').user);
+  await why.findByRole('row', { name: /Memory left after/ });
+  const score = terms.reduce((sum, { value, weight }) => sum + value * weight, 0);
+  act(() => session.drag.setState(({ verdicts }) => ({ verdicts: new Map([...verdicts].map(([id, verdict]) => [id, { ...verdict, score, terms }])) })));
+  return why;
 }
 
 describe('memory that is neither promised nor left', () => {
@@ -66,6 +75,14 @@ it('an even load rests on memory, too, which tells equally busy machines apart',
   const terms = [{ name: 'evenness' as const, value: 0.39, weight: 1 }];
   act(() => session.drag.setState(({ verdicts }) => ({ verdicts: new Map([...verdicts].map(([id, verdict]) => [id, { ...verdict, terms }])) })));
   expect(why.getByRole('row', { name: /Spreads the load evenly/ })).toHaveTextContent(/CPU, memory and disk.*iB of memory given to instances/);
+});
+
+it('what rounding takes from the points has a row of its own', async () => {
+  const why = await explained([
+    { name: 'cpu_left', value: 0.334, weight: 0.6 },
+    { name: 'disk_left', value: 0.251, weight: 0.4 },
+  ]);
+  expect(why.getByRole('table')).toHaveTextContent(/20\.0.*10\.0Rounding\+0\.1Score out of 10030\.1$/);
 });
 
 it('a weight is shown in tenths of a per cent', async () => {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import type { Preview, Term, Verdict } from '../api/generated/contract';
-import { compare, shownTerms } from './explain';
+import { compare, roundingOf, shownTerms } from './explain';
 
 function verdict(machine: string, terms: Term[], refused = false): Verdict {
   return {
@@ -84,9 +84,18 @@ describe('what is shown of a score', () => {
     for (const { value, weight, points } of shownTerms(verdict('atlas', uneven))) expect(Math.abs(value * weight - points)).toBeLessThan(0.001);
   });
 
-  it('has points that add up to the total, the largest remainder rounded up', () => {
-    // 10.03 + 20.04 + 30.02 = 60.09, which reads 60.1.
-    expect(shownTerms(verdict('atlas', thirds(0.3009, 0.6012, 0.9006))).map(({ points }) => points)).toEqual([0.1, 0.201, 0.3]);
+  it('has the same points for the same rating and weight, whatever the other terms are', () => {
+    for (const evenness of [0.383, 0.3831, 0.3833, 0.3835, 0.3837, 0.3839]) {
+      const disk: Term = { name: 'disk_left', value: 0.176, weight: 0.009 };
+      expect(shownTerms(verdict('atlas', [disk, { name: 'evenness', value: evenness, weight: 0.991 }]))[0]?.points).toBe(0.002);
+    }
+  });
+
+  it('has points that add up to the total with what rounding took', () => {
+    // 10 + 20.04 + 10.04 = 40.08, which reads 40.1.
+    const rounded = verdict('atlas', terms(0.2, 0.668, 0.502));
+    expect(shownTerms(rounded).map(({ points }) => points)).toEqual([0.1, 0.2, 0.1]);
+    expect(roundingOf(rounded)).toBe(0.001);
   });
 
   it('has differences that are those of the points shown, and add up to the lead', () => {

@@ -73,19 +73,27 @@ export interface ShownTerm extends Term {
   readonly points: number;
 }
 
-/** A verdict's terms, rounded so that their weights add up to the whole, and their points to the score as it is shown. */
-export function shownTerms({ terms, score }: Verdict): readonly ShownTerm[] {
-  const weights = apportioned(terms.map(({ weight }) => weight), 1, WEIGHT_STEPS);
-  const points = apportioned(terms.map(({ weight, value }) => weight * value), shown(score), SCORE_STEPS);
-  return terms.map((term, index) => ({ ...term, weight: weights[index] ?? 0, points: points[index] ?? 0 }));
+/** A verdict's terms, rounded: their weights add up to the whole, and their points are the rating times the weight as both are shown. */
+export function shownTerms({ terms }: Verdict): readonly ShownTerm[] {
+  const weights = apportioned(terms.map(({ weight }) => weight), WEIGHT_STEPS);
+  return terms.map(({ name, value }, index) => {
+    const [rating, weight] = [Math.round(value * SCORE_STEPS), weights[index] ?? 0];
+    const points = Math.round((rating * weight) / WEIGHT_STEPS);
+    return { name, value: rating / SCORE_STEPS, weight: weight / WEIGHT_STEPS, points: points / SCORE_STEPS };
+  });
 }
 
-/** Rounds parts down to steps, and gives the steps that `whole` then lacks to those with the largest remainders. */
-function apportioned(parts: readonly number[], whole: number, steps: number): readonly number[] {
+/** What the points that are shown lack to the score that is shown; negative where they come to more. */
+export function roundingOf(verdict: Verdict): number {
+  return shown(shownTerms(verdict).reduce((rest, { points }) => rest - points, shown(verdict.score)));
+}
+
+/** The parts of a whole in steps: rounded down, and the steps that it then lacks given to those with the largest remainders. */
+function apportioned(parts: readonly number[], steps: number): readonly number[] {
   const cut = parts.map((part) => ({ down: Math.floor(part * steps), rest: part * steps - Math.floor(part * steps) }));
-  const lacking = Math.round(whole * steps) - cut.reduce((sum, { down }) => sum + down, 0);
+  const lacking = steps - cut.reduce((sum, { down }) => sum + down, 0);
   const raised = new Set([...cut].sort((a, b) => b.rest - a.rest).slice(0, Math.max(0, lacking)));
-  return cut.map((part) => (part.down + (raised.has(part) ? 1 : 0)) / steps);
+  return cut.map((part) => part.down + (raised.has(part) ? 1 : 0));
 }
 
 /** Which terms count does not depend on the machine, but an answer that left one out would be compared by name all the same. */

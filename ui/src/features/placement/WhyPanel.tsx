@@ -1,5 +1,5 @@
 import type { PoolMachine, Preview, Term, TermName, Verdict } from '../../api/generated/contract';
-import { compare, shown, shownTerms } from '../../domain/explain';
+import { compare, roundingOf, shown, shownTerms } from '../../domain/explain';
 import { formatMib, formatPart, formatScore, formatShare, formatSigned, formatWeight } from '../../domain/format';
 import { machineNamer, titleOfTemplate } from '../../domain/naming';
 import { enginesMib } from '../../domain/room';
@@ -172,6 +172,9 @@ function Terms({ preview, machine, verdict, needed }: TermsProps) {
   const words = useWords();
   const compared = compare(preview, machine.id);
   const differences = compared && 'differences' in compared ? compared.differences : [];
+  const rounding = roundingOf(verdict);
+  const other = preview.verdicts.find((one) => compared && 'differences' in compared && one.machine === compared.other);
+  const roundingAgainst = other ? rounding - roundingOf(other) : 0;
   return (
     <table className={styles.terms}>
       <thead className="visually-hidden">
@@ -198,6 +201,15 @@ function Terms({ preview, machine, verdict, needed }: TermsProps) {
             </td>
           </tr>
         ))}
+        {(rounding !== 0 || roundingAgainst !== 0) && (
+          <tr className={styles.quiet}>
+            <th scope="row">{words.t('why.rounding')}</th>
+            <td>
+              {formatSigned(rounding, words.locale)}
+              <Against value={roundingAgainst} />
+            </td>
+          </tr>
+        )}
       </tbody>
       <tfoot>
         <tr>
