@@ -69,12 +69,38 @@ it('the engines’ memory is told for the machines that a card is not held over,
   expect(await why.findAllByText(/^scores .* engines take 336 MiB$/)).not.toHaveLength(0);
 });
 
-it('an even load rests on memory, too, which tells equally busy machines apart', async () => {
-  const why = await lift(open('one_running').user);
-  await why.findByRole('row', { name: /Memory left after/ });
-  const terms = [{ name: 'evenness' as const, value: 0.39, weight: 1 }];
-  act(() => session.drag.setState(({ verdicts }) => ({ verdicts: new Map([...verdicts].map(([id, verdict]) => [id, { ...verdict, terms }])) })));
-  expect(why.getByRole('row', { name: /Spreads the load evenly/ })).toHaveTextContent(/CPU, memory and disk.*iB of memory given to instances/);
+describe('an even load', () => {
+  const terms = (evenness: number, cpu: number, memory: number): Term[] => [
+    { name: 'cpu_left', value: cpu, weight: 0.05 },
+    { name: 'memory_left', value: memory, weight: 0.05 },
+    { name: 'evenness', value: evenness, weight: 0.7 },
+    { name: 'headroom', value: 0, weight: 0.2 },
+  ];
+
+  it('is told by its sum, and by the load that is expected, not that of the moment', async () => {
+    const why = await explained(terms(0.383, 0, 0.84));
+    expect(why.getByRole('row', { name: /Spreads the load evenly/ })).toHaveTextContent(
+      /50 − 23\.4 ÷ 2: .* above the pool’s mean.*expected CPU 100% or more and memory 16% · rated 38\.3/,
+    );
+    expect(why.getByRole('row', { name: /Room for busy hours/ })).toHaveTextContent(/80%.*expected CPU 100% or more ·/);
+  });
+
+  it('is rated above 50 below the mean, and names no load that is not known', async () => {
+    const why = await explained([{ name: 'evenness', value: 0.588, weight: 1 }]);
+    expect(why.getByRole('row', { name: /Spreads the load evenly/ })).toHaveTextContent(/50 \+ 17\.6 ÷ 2: .* below .* to each · rated 58\.8/);
+  });
+
+  it('speaks for a machine by the loads that are lower on it', async () => {
+    const why = await lift(open('two').user);
+    await why.findByText(/points ahead of/);
+    const { preview } = session.drag.getState();
+    if (!preview) throw new Error('the machines have answered');
+    const verdicts = preview.verdicts.map((verdict) =>
+      verdict.machine === preview.best ? { ...verdict, terms: terms(0.6, 0.5, 0.9) } : { ...verdict, terms: terms(0.4, 0.6, 0.3) },
+    );
+    act(() => session.drag.setState({ preview: { ...preview, verdicts } }));
+    expect(why.getByText(/points ahead of/)).toHaveTextContent(/more evenly \([^:]+: memory 10%; [^:]+: memory 70%\)/);
+  });
 });
 
 it('what rounding takes from the points has a row of its own', async () => {

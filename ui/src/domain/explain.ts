@@ -88,6 +88,28 @@ export function roundingOf(verdict: Verdict): number {
   return shown(shownTerms(verdict).reduce((rest, { points }) => rest - points, shown(verdict.score)));
 }
 
+/** What an even load is made of, and the term that tells what is left of each. */
+const LOADS = [['cpu', 'cpu_left'], ['memory', 'memory_left'], ['disk', 'disk_left']] as const;
+
+/** One of a machine's loads with the instance on it, as the choice saw it. */
+export interface Load {
+  readonly of: (typeof LOADS)[number][0];
+  /** In whole per cent, 0..=1. That of the CPU is what is expected in the next hour, and may be more than the 1 that stands here. */
+  readonly share: number;
+}
+
+/** The loads that a verdict tells of: a policy that does not count what is left of one says nothing of it. */
+export function loadsOf({ terms }: Verdict): readonly Load[] {
+  return LOADS.flatMap(([of, left]) =>
+    terms.filter(({ name }) => name === left).map(({ value }) => ({ of, share: (100 - Math.round(value * 100)) / 100 })),
+  );
+}
+
+/** How far a machine's load is above the pool's mean, by its rating for an even load: the planner takes half of that from one half. */
+export function aboveMean(evenness: number): number {
+  return shown(1 - 2 * evenness);
+}
+
 /** The parts of a whole in steps: rounded down, and the steps that it then lacks given to those with the largest remainders. */
 function apportioned(parts: readonly number[], steps: number): readonly number[] {
   const cut = parts.map((part) => ({ down: Math.floor(part * steps), rest: part * steps - Math.floor(part * steps) }));

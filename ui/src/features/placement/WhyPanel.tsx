@@ -1,6 +1,6 @@
 import type { PoolMachine, Preview, Term, TermName, Verdict } from '../../api/generated/contract';
-import { compare, roundingOf, shown, shownTerms } from '../../domain/explain';
-import { formatMib, formatPart, formatScore, formatShare, formatSigned, formatWeight } from '../../domain/format';
+import { aboveMean, compare, loadsOf, roundingOf, shown, shownTerms, type Load } from '../../domain/explain';
+import { formatList, formatMib, formatPart, formatScore, formatShare, formatSigned, formatWeight } from '../../domain/format';
 import { machineNamer, titleOfTemplate } from '../../domain/naming';
 import { enginesMib } from '../../domain/room';
 import { refusalText, verdictText } from '../../domain/verdict';
@@ -95,21 +95,24 @@ function Sentence({ preview, machine, needed }: { preview: Preview; machine: str
   // The scores read alike, and no reason would be found in the rows.
   if (compared.by < SHOWN) return <p className={styles.sentence}>{words.t('why.tie', { machine: name })}</p>;
   const [first, second] = compared.kind === 'ahead' ? [machine, compared.other] : [compared.other, machine];
+  const verdictOf = (of: string) => preview.verdicts.find((verdict) => verdict.machine === of);
   const measured = (of: string, reason: TermName) => {
-    const term = preview.verdicts.find((verdict) => verdict.machine === of)?.terms.find(({ name }) => name === reason);
+    const term = verdictOf(of)?.terms.find(({ name }) => name === reason);
     return term && measuredText(term, machines.get(of), needed, words);
+  };
+  const [lighter = [], heavier = []] = [verdictOf(first), verdictOf(second)].map((verdict) => verdict && loadsOf(verdict));
+  /** What speaks for the first: the loads that are lower on it. */
+  const loaded = (reason: TermName) => {
+    const lower = loadsIn(reason, lighter).filter((load) => heavier.some(({ of, share }) => of === load.of && share > load.share));
+    if (lower.length > 0) return [lower, heavier.filter(({ of }) => lower.some((load) => load.of === of))].map((loads) => loadsText(loads, words));
+    // Where no load reads lower, as on two that are full, more is to be expected on the one with more instances.
+    return running(first) < running(second) ? [first, second].map((of) => words.t('map.running', { count: running(of) })) : [];
   };
   const because = (reason: TermName) => {
     const text = words.t(`why.reason.${reason}`);
-    const [more, less] = [measured(first, reason), measured(second, reason)];
-    if (more === undefined || less === undefined) return text;
-    const about = { reason: text, first: nameOf(first), second: nameOf(second) };
-    if (more !== less) return words.t('why.measured', { ...about, more, less });
-    // Of two that are equally busy now, more is to be expected on the one with more instances.
-    const [fewer, others] = [running(first), running(second)];
-    return isAboutLoad(reason) && fewer < others
-      ? words.t('why.measured', { ...about, more: words.t('map.running', { count: fewer }), less: words.t('map.running', { count: others }) })
-      : text;
+    const [more, less] = isAboutLoad(reason) ? loaded(reason) : [measured(first, reason), measured(second, reason)];
+    if (more === undefined || less === undefined || more === less) return text;
+    return words.t('why.measured', { reason: text, first: nameOf(first), second: nameOf(second), more, less });
   };
   return (
     <p className={styles.sentence}>
@@ -126,6 +129,18 @@ function isAboutLoad(name: TermName): boolean {
   return name === 'evenness' || name === 'headroom';
 }
 
+/** The loads that a term about load rests on. */
+function loadsIn(name: TermName, loads: readonly Load[]): readonly Load[] {
+  return loads.filter(({ of }) => name === 'evenness' || of === 'cpu');
+}
+
+function loadsText(loads: readonly Load[], words: Words): string {
+  const texts = loads.map(({ of, share }) =>
+    words.t(of === 'cpu' && share === 1 ? 'why.load.cpu.full' : `why.load.${of}`, { share: formatShare(share, words.locale) }),
+  );
+  return formatList(texts, words.locale);
+}
+
 /** What a term was made from, where that is a number that people know; undefined for the others. */
 function measuredText({ name, value }: Term, machine: PoolMachine | undefined, needed: number, words: Words): string | undefined {
   switch (name) {
@@ -134,9 +149,6 @@ function measuredText({ name, value }: Term, machine: PoolMachine | undefined, n
     case 'cpu_left':
     case 'disk_left':
       return formatShare(value, words.locale);
-    case 'evenness':
-    case 'headroom':
-      return machine?.usage ? words.t('why.busy', { share: formatShare(machine.usage.cpu_percent / 100, words.locale) }) : undefined;
     default:
       return undefined;
   }
@@ -189,7 +201,7 @@ function Terms({ preview, machine, verdict, needed }: TermsProps) {
             <th scope="row">
               {words.t(`why.term.${term.name}`)}
               <small>
-                <TermDetail term={term} machine={machine} needed={needed} />
+                <TermDetail term={term} verdict={verdict} machine={machine} needed={needed} />
                 {' · '}
                 {words.t('why.share', { value: formatScore(term.value, words.locale), share: formatWeight(term.weight, words.locale) })}
               </small>
@@ -228,7 +240,7 @@ function Against({ value }: { value: number }) {
   return <small data-good={value > 0}>{formatSigned(value, words.locale)}</small>;
 }
 
-function TermDetail({ term, machine, needed }: { term: Term; machine: PoolMachine; needed: number }) {
+function TermDetail({ term, verdict, machine, needed }: { term: Term; verdict: Verdict; machine: PoolMachine; needed: number }) {
   const words = useWords();
   switch (term.name) {
     case 'memory_left': {
@@ -238,12 +250,13 @@ function TermDetail({ term, machine, needed }: { term: Term; machine: PoolMachin
       return words.t(engines > 0 ? 'why.term.memory_left.engines' : 'why.term.memory_left.detail', { left: part, whole, engines, instances });
     }
     case 'evenness':
-    case 'headroom':
-      return words.t(term.name === 'evenness' ? 'why.term.loaded' : 'why.term.busy', {
-        detail: words.t(`why.term.${term.name}.detail`),
-        share: formatShare((machine.usage?.cpu_percent ?? 0) / 100, words.locale),
-        memory: machine.usage?.memory_promised_mib ?? 0,
-      });
+    case 'headroom': {
+      const above = aboveMean(term.value);
+      const gap = formatScore(Math.abs(above), words.locale);
+      const detail = words.t(term.name === 'evenness' && above > 0 ? 'why.term.evenness.above' : `why.term.${term.name}.detail`, { gap });
+      const loads = loadsIn(term.name, loadsOf(verdict));
+      return loads.length > 0 ? words.t('why.term.loaded', { detail, loads: loadsText(loads, words) }) : detail;
+    }
     default:
       return words.t(`why.term.${term.name}.detail`, { share: formatShare(term.value, words.locale) });
   }
