@@ -50,6 +50,11 @@ describe('memory that is neither promised nor left', () => {
     expect(await why.findByRole('row', { name: /Memory left after/ })).toHaveTextContent(/after 336 MiB for the engines and [\d.]+ .iB for the instances/);
   });
 
+  it('is said to be the engines’ under the machine, where the whole stands beside what is left', async () => {
+    await lift(await openWithEngines());
+    expect(await screen.findByText(/^best · .* left after · engines take 336 MiB$/)).toBeVisible();
+  });
+
   it('is said to be the engines’ in the machine’s panel', async () => {
     const user = await openWithEngines();
     await user.click(screen.getByRole('button', { name: /^This computer: / }));

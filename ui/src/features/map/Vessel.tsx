@@ -5,6 +5,7 @@ import { formatChange, formatMib, formatPart } from '../../domain/format';
 import { orderedAway, pressing, standingText, troublesOf } from '../../domain/health';
 import { machineNamer, nameParts, titleOfTemplate } from '../../domain/naming';
 import { NO_INSTANCES } from '../../domain/pool';
+import { enginesMib } from '../../domain/room';
 import { briefRefusal, membersOn, membersText } from '../../domain/stacks';
 import { standingOf, verdictText } from '../../domain/verdict';
 import { marks, vesselHeight, waterLevel, type Scale } from '../../domain/vessel';
@@ -202,6 +203,9 @@ function Caption({ machine, name, scale }: { machine: PoolMachine; name: string;
   const free = (machine.usage?.memory_free_mib ?? 0) - change;
   const more = change + stack.memoryMib + (verdict?.refusals.length === 0 && !isHome ? needed : 0);
   const added = more === 0 || (verdict && verdict.refusals.length > 0) ? undefined : more;
+  // Where the whole is shown, what is taken and what is left must come to it.
+  const engines = scale.name === 'hero' && verdict?.refusals.length === 0 ? enginesMib(machine) : 0;
+  const said = verdict && words.say(verdictText(verdict, best, machineNamer(words).within(machine), Math.max(0, free - needed)));
   return (
     <div className={styles.caption}>
       <div className={styles.score} data-shown={verdict !== undefined} aria-hidden="true">
@@ -223,8 +227,8 @@ function Caption({ machine, name, scale }: { machine: PoolMachine; name: string;
       <p className={styles.words}>
         {verdict && isHome ? (
           words.t('verdict.home')
-        ) : verdict ? (
-          words.say(verdictText(verdict, best, machineNamer(words).within(machine), Math.max(0, free - needed)))
+        ) : said ? (
+          engines > 0 ? words.t('verdict.engines', { verdict: said, engines }) : said
         ) : stack.standing ? (
           stackText(stack, machine, words)
         ) : (

@@ -15,6 +15,7 @@ export const placement = {
   'drag.nowhere.more': 'The reason is shown under each machine while you drag.',
 
   'verdict.best': 'best · {{left, mib}} left after',
+  'verdict.engines': '{{verdict}} · engines take {{engines, mib}}',
   'verdict.home': 'where it is now',
   'verdict.fits': 'fits · {{left, mib}} left after',
 

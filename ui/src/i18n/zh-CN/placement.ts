@@ -18,6 +18,7 @@ export const placement: InWords<typeof english> = {
   'drag.nowhere.more': '拖动时，每台机器下方都会显示原因。',
 
   'verdict.best': '最佳 · 之后剩余 {{left, mib}}',
+  'verdict.engines': '{{verdict}} · 引擎另占 {{engines, mib}}',
   'verdict.home': '当前所在',
   'verdict.fits': '可以 · 之后剩余 {{left, mib}}',
 
