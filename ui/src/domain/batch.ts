@@ -1,6 +1,7 @@
-import type { BatchFailure } from '../api/generated/contract';
+import type { BatchFailure, PoolMachine, Verdict } from '../api/generated/contract';
 import type { Message } from './message';
 import { noPlace, type NameOf } from './plans';
+import { refusalText } from './verdict';
 
 /** How many instances one batch may have. */
 export const BATCH_MAX = 100;
@@ -26,4 +27,26 @@ export function placesOf(machines: readonly string[], order: readonly string[]):
   const counts = new Map<string, number>();
   for (const machine of machines) counts.set(machine, (counts.get(machine) ?? 0) + 1);
   return [...counts].sort((a, b) => b[1] - a[1] || order.indexOf(a[0]) - order.indexOf(b[0]));
+}
+
+/**
+ * The machines that get none of a batch for another reason than their score, each with that reason; first those that a drag would like best.
+ * `verdicts` are about one instance of the batch.
+ */
+export function leftOut(
+  places: readonly string[],
+  verdicts: readonly Verdict[],
+  machines: ReadonlyMap<string, Pick<PoolMachine, 'host'>>,
+  nameOf: NameOf,
+): readonly (readonly [string, Message])[] {
+  const isLinked = (machine: string) => machines.get(machine)?.host?.links !== undefined;
+  // The app keeps a batch to the linked machines wherever those have room for all of it.
+  const keptToLinks = places.every(isLinked);
+  const without = verdicts.filter(({ machine }) => !places.includes(machine)).sort((a, b) => b.score - a.score);
+  return without.flatMap(({ machine, refusals }): (readonly [string, Message])[] => {
+    // Those of a batch have names of their own.
+    const refusal = refusals.find(({ reason }) => reason !== 'name_taken');
+    if (refusal) return [[machine, refusalText(refusal, nameOf(machine))]];
+    return keptToLinks && !isLinked(machine) ? [[machine, { key: 'start.several.unlinked' }]] : [];
+  });
 }

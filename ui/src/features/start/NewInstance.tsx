@@ -233,7 +233,7 @@ export function NewInstance({ template, firstImage }: { template: Template | und
       <Check label={words.t(form.group === '' ? 'start.apart' : 'start.apart.group')} checked={apart} disabled={!several} onCheck={setApart} />
       <SaveTemplate request={request} title={template?.title ?? ''} />
       {batch ? (
-        <Places batch={batch} places={places} starting={starting} />
+        <Places batch={batch} places={places} preview={preview} starting={starting} />
       ) : (
         <Machines machines={machines} preview={preview} best={best} request={request} chosen={machine} onChoose={setMachine} />
       )}
@@ -274,6 +274,7 @@ function Machines({ machines, preview, best, request, chosen, onChoose }: Machin
         <input type="radio" name="machine" checked={chosen === null} onChange={() => onChoose(null)} />
         <b>{best === null ? words.t('start.best') : words.t('start.best.is', { machine: nameOf(best) })}</b>
         {reason !== undefined && <small>{words.t(`why.reason.${reason}`)}</small>}
+        {preview && best !== preview.best && <small>{words.t('start.best.not_own')}</small>}
       </label>
       {preview?.verdicts.map((verdict) => {
         const free = machines.get(verdict.machine)?.usage?.memory_free_mib ?? 0;

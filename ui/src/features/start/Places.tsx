@@ -1,5 +1,5 @@
-import type { Batch, BatchPreview } from '../../api/generated/contract';
-import { batchRefusal, placesOf } from '../../domain/batch';
+import type { Batch, BatchPreview, Preview } from '../../api/generated/contract';
+import { batchRefusal, leftOut, placesOf } from '../../domain/batch';
 import { machineNamer } from '../../domain/naming';
 import { useWords } from '../../i18n/useWords';
 import type { Platform } from '../../platform';
@@ -10,11 +10,16 @@ import { useAnswer } from './useAnswer';
 interface PlacesProps {
   batch: Batch;
   places: BatchPreview | undefined;
+  /** Every machine's answer to one of them. */
+  preview: Preview | undefined;
   starting: boolean;
 }
 
+/** How many of the machines that get none are listed. */
+const LEFT_OUT_MAX = 3;
+
 /** Where several would go, or why not all of them find a place; while they start, how far that is. */
-export function Places({ batch, places, starting }: PlacesProps) {
+export function Places({ batch, places, preview, starting }: PlacesProps) {
   const session = useSession();
   const words = useWords();
   const { machines, order } = session.pool((state) => state.pool);
@@ -24,6 +29,7 @@ export function Places({ batch, places, starting }: PlacesProps) {
     const machine = machines.get(id);
     return machine ? namer.within(machine) : id;
   };
+  const without = places?.outcome === 'places' && preview ? leftOut(places.machines, preview.verdicts, machines, nameOf) : [];
   return (
     <section className={styles.places} aria-label={words.t('start.several.places')} aria-live="polite">
       <h3>{words.t('start.several.places')}</h3>
@@ -33,6 +39,12 @@ export function Places({ batch, places, starting }: PlacesProps) {
           {placesOf(places.machines, order).map(([machine, count]) => (
             <li key={machine}>{words.t('start.several.place', { count, machine: nameOf(machine) })}</li>
           ))}
+          {without.slice(0, LEFT_OUT_MAX).map(([machine, why]) => (
+            <li key={machine} className={styles.without}>
+              {words.t('start.several.without', { machine: nameOf(machine), why: words.say(why) })}
+            </li>
+          ))}
+          {without.length > LEFT_OUT_MAX && <li className={styles.without}>{words.t('why.more', { count: without.length - LEFT_OUT_MAX })}</li>}
         </ul>
       )}
       {!starting && places?.outcome === 'refused' && (

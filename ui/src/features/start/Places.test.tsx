@@ -1,0 +1,49 @@
+import { act, screen, within } from '@testing-library/react';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+
+import type { PoolMachine } from '../../api/generated/contract';
+import { startWords } from '../../i18n';
+import { machineOf } from '../../platform/testing/scenes';
+import type { Session } from '../../session';
+import { openScene } from '../../testing/openScene';
+
+let session: Session;
+
+beforeEach(() => startWords('en'));
+afterEach(() => session.end());
+
+/** The form for so many, in a pool of this computer and atlas as `change` makes them. */
+async function form(count: number, change: (atlas: PoolMachine) => PoolMachine[]) {
+  const { platform, user, ...opened } = openScene('two');
+  session = opened.session;
+  await screen.findByRole('button', { name: /^atlas: / });
+  const [, atlas] = session.pool.getState().pool.machines.values();
+  if (!atlas) throw new Error('the scene has two machines');
+  act(() => platform.change({ machines: change(atlas) }));
+  await user.click(await screen.findByRole('button', { name: 'New instance…' }));
+  const dialog = within(await screen.findByRole('dialog'));
+  await user.clear(dialog.getByLabelText('How many'));
+  await user.type(dialog.getByLabelText('How many'), String(count));
+  return dialog;
+}
+
+it('a machine that gets none because it is not linked is said to', async () => {
+  const dialog = await form(2, () => [machineOf({ number: 2, name: 'atlas', gib: 62, linkedWith: ['borea'] })]);
+  expect(await dialog.findByText(/^None on this computer: it is not linked/)).toBeVisible();
+});
+
+it('links are no reason where no machine has any', async () => {
+  const dialog = await form(2, () => []);
+  await dialog.findByText('2 on atlas');
+  expect(dialog.queryByText(/^None on/)).toBeNull();
+});
+
+it('a machine that gets none because it refuses says why', async () => {
+  const dialog = await form(2, (atlas) => [{ ...atlas, draining: true }]);
+  expect(await dialog.findByText('None on atlas: atlas takes no new instances')).toBeVisible();
+});
+
+it('a single one is not put on this computer, which a drag prefers, without the reason', async () => {
+  const dialog = await form(1, () => []);
+  expect((await dialog.findByText('The best machine: atlas')).parentElement).toHaveTextContent('this computer comes last');
+});
