@@ -96,7 +96,7 @@ export const map = {
 
   'load.calm': 'calm',
   'load.busy': 'busy',
-  'load.hot': 'hot',
+  'load.hot': 'very busy',
 
   'phase.creating': 'being created',
   'phase.starting': 'starting',

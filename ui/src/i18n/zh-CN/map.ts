@@ -97,7 +97,7 @@ export const map: InWords<typeof english> = {
 
   'load.calm': '空闲',
   'load.busy': '繁忙',
-  'load.hot': '过载',
+  'load.hot': '非常繁忙',
 
   'phase.creating': '正在创建',
   'phase.starting': '正在启动',
