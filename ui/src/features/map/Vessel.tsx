@@ -5,7 +5,7 @@ import { formatChange, formatMib, formatPart } from '../../domain/format';
 import { orderedAway, pressing, standingText, troublesOf } from '../../domain/health';
 import { machineNamer, nameParts, titleOfTemplate } from '../../domain/naming';
 import { NO_INSTANCES } from '../../domain/pool';
-import { enginesMib } from '../../domain/room';
+import { enginesMib, promisedMib } from '../../domain/room';
 import { briefRefusal, membersOn, membersText } from '../../domain/stacks';
 import { standingOf, verdictText } from '../../domain/verdict';
 import { marks, vesselHeight, waterLevel, type Scale } from '../../domain/vessel';
@@ -43,7 +43,7 @@ export const Vessel = memo(function Vessel({ id, scale, largest }: VesselProps) 
   if (!machine) return null;
 
   const offered = machine.host?.memory_offered_mib ?? 0;
-  const promised = machine.usage?.memory_promised_mib ?? 0;
+  const promised = promisedMib(machine, instances);
   const height = vesselHeight(offered, largest, scale);
   const level = waterLevel(promised, offered);
   const name = machineNamer(words).title(machine);
@@ -67,7 +67,7 @@ export const Vessel = memo(function Vessel({ id, scale, largest }: VesselProps) 
           <After machine={machine} />
         </div>
         {scale.marks > 0 && <Marks offered={offered} height={height} />}
-        <Hit machine={machine} name={name} instances={instances.length} />
+        <Hit machine={machine} name={name} promised={promised} instances={instances.length} />
         <Blocks
           instances={instances}
           machine={id}
@@ -79,7 +79,7 @@ export const Vessel = memo(function Vessel({ id, scale, largest }: VesselProps) 
         {instances.length === 0 && <Invitation machine={machine} scale={scale} />}
       </div>
       <div className={styles.ground} aria-hidden="true" />
-      <Caption machine={machine} name={name} scale={scale} />
+      <Caption machine={machine} name={name} promised={promised} scale={scale} />
     </li>
   );
 });
@@ -145,10 +145,10 @@ function Marks({ offered, height }: { offered: number; height: number }) {
 }
 
 /** The vessel as a button beneath its blocks: it opens the machine. */
-function Hit({ machine, name, instances }: { machine: PoolMachine; name: string; instances: number }) {
+function Hit({ machine, name, promised, instances }: { machine: PoolMachine; name: string; promised: number; instances: number }) {
   const session = useSession();
   const words = useWords();
-  const { part, whole } = quantities(machine, words.locale);
+  const { part, whole } = quantities(machine, promised, words.locale);
   const label = words.t('map.vessel', {
     name,
     part,
@@ -191,7 +191,7 @@ function Invitation({ machine, scale }: { machine: PoolMachine; scale: Scale }) 
 }
 
 /** The vessel's name and numbers; during a drag its score and its reason. */
-function Caption({ machine, name, scale }: { machine: PoolMachine; name: string; scale: Scale }) {
+function Caption({ machine, name, promised, scale }: { machine: PoolMachine; name: string; promised: number; scale: Scale }) {
   const session = useSession();
   const words = useWords();
   const verdict = session.drag((state) => state.verdicts.get(machine.id));
@@ -222,7 +222,7 @@ function Caption({ machine, name, scale }: { machine: PoolMachine; name: string;
         <b data-tip={name}>
           <Name parts={nameParts(name)} />
         </b>
-        <span>{quantityText(machine, added, scale, words)}</span>
+        <span>{quantityText(machine, promised, added, scale, words)}</span>
       </button>
       <p className={styles.words}>
         {verdict && isHome ? (
@@ -281,16 +281,15 @@ function LinkWords({ machine }: { machine: PoolMachine }) {
   );
 }
 
-function quantities(machine: PoolMachine, locale: string): { part: string; whole: string } {
-  return formatPart(machine.usage?.memory_promised_mib ?? 0, machine.host?.memory_offered_mib ?? 0, locale);
+function quantities(machine: PoolMachine, promised: number, locale: string): { part: string; whole: string } {
+  return formatPart(promised, machine.host?.memory_offered_mib ?? 0, locale);
 }
 
 /** What a machine has promised, and with `added` what it would have; its whole only where there is room for three numbers. */
-function quantityText(machine: PoolMachine, added: number | undefined, scale: Scale, words: Words): string {
+function quantityText(machine: PoolMachine, promised: number, added: number | undefined, scale: Scale, words: Words): string {
   if (!machine.host) return words.t('map.never_seen');
-  const quantity = quantities(machine, words.locale);
+  const quantity = quantities(machine, promised, words.locale);
   if (added === undefined) return words.t('map.quantity', quantity);
-  const promised = machine.usage?.memory_promised_mib ?? 0;
   const change = formatChange(promised, Math.max(0, promised + added), words.locale);
   return scale.name === 'hero'
     ? words.t('map.quantity.after', { ...change, whole: quantity.whole })

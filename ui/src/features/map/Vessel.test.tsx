@@ -1,0 +1,30 @@
+import { act, screen } from '@testing-library/react';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+
+import { startWords } from '../../i18n';
+import type { Session } from '../../session';
+import { openScene } from '../../testing/openScene';
+
+let session: Session;
+
+beforeEach(() => startWords('en'));
+afterEach(() => session.end());
+
+it('a machine that is out of reach holds no water for an instance that was started elsewhere', async () => {
+  const { platform, ...opened } = openScene('troubled');
+  session = opened.session;
+  await screen.findByRole('button', { name: /^teacher-room-right: / });
+  const { machines, instances } = session.pool.getState().pool;
+  const [own, holder, away] = machines.values();
+  const instance = holder && instances.get(holder.id)?.[0];
+  if (!own || !holder || !away || !instance) throw new Error('the scene has three machines and an instance');
+  const dead = { ...holder, link: away.link };
+
+  act(() => platform.change({ machines: [dead] }));
+  await screen.findByRole('button', { name: /^teacher-room-right: 48 of .*cannot be reached/ });
+
+  act(() => platform.change({ machines: [dead], instances: [{ machine: own.id, instance }] }));
+  const vessel = (await screen.findByRole('button', { name: /^teacher-room-right: 0 of / })).closest('li');
+  expect(vessel).toHaveTextContent(/0 of [\d.]+ GiB/);
+  expect(vessel?.querySelector('[data-dry]')).toHaveAttribute('data-dry', 'true');
+});
