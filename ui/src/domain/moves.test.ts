@@ -39,7 +39,38 @@ describe('second copies of several', () => {
   const to = (pool: ReturnType<typeof placed>, wanted?: string) =>
     copyPlaces(pool, files.map(({ id }) => id), wanted).places.map((place) => place.to);
 
-  it('go where most room is left after those before them', () => expect(to(placed(files))).toEqual([other.id, third.id, other.id]));
+  describe('are spread', () => {
+    const ten = Array.from({ length: 10 }, (_, at) => instanceOf({ number: at, machine: 2, name: `tiny-${String(at)}`, mib: 512, snapshots: [] }));
+    const having = (machine: typeof one, memory: number, disk: number) => ({
+      ...machine,
+      usage: machine.usage && { ...machine.usage, memory_free_mib: memory, disk_available_mib: disk },
+    });
+    /** How many of those on `other` that have no copy get it on each of the machines. */
+    const shares = (machines: readonly (typeof one)[], instances = ten) => {
+      const pool = poolOf({ ...guarded, machines: [other, ...machines], instances: instances.map((instance) => ({ machine: other.id, instance })) });
+      const { places } = copyPlaces(pool, instances.filter(({ copy }) => !copy).map(({ id }) => id));
+      return machines.map(({ id }) => places.filter((place) => place.to === id).length);
+    };
+    const remote = { ...one, address: third.address };
+
+    it('by the memory that the others would have, however large their disks are', () => {
+      expect(shares([having(remote, 8192, 900_000), having(third, 8192, 200_000)])).toEqual([5, 5]);
+      expect(shares([having(remote, 6144, 900_000), having(third, 8192, 200_000)])).toEqual([3, 7]);
+    });
+
+    it('with those counted that their machine has there already', () => {
+      const copy = { machine: remote.host?.id ?? '', every_minutes: 5 };
+      const some = ten.map((instance, at) => (at < 6 ? instance : { ...instance, copy }));
+      expect(shares([having(remote, 8192, 900_000), having(third, 8192, 200_000)], some)).toEqual([1, 5]);
+    });
+
+    it('as far as a disk has room', () => expect(shares([having(remote, 8192, 900_000), having(third, 65_536, 25_000)])).toEqual([8, 2]));
+
+    it('to this computer only where they could start on no other', () => {
+      expect(shares([having(one, 65_536, 900_000), having(third, 8192, 200_000)])).toEqual([0, 10]);
+      expect(shares([having(one, 65_536, 900_000), having(third, 2048, 200_000)])).toEqual([6, 4]);
+    });
+  });
 
   it('go to the machine that is asked for, but not to their own', () => {
     expect(to(placed(files), third.id)).toEqual([third.id, third.id, third.id]);

@@ -30,9 +30,41 @@ export interface CopyPlace {
   readonly to: string;
 }
 
+/** What the other machines have left as they are given copies: room on their disks, and the memory that they would have if `from` were lost. */
+function roomForCopies(pool: Pool) {
+  const disks = new Map<string, number>();
+  const memories = new Map<string, number>();
+  const pair = (from: string, to: PoolMachine) => `${from} ${to.id}`;
+  const needs = ({ spec }: Instance, to: PoolMachine) => spec.memory_mib + (to.host?.instance_overhead_mib ?? 0);
+  const disk = ({ id, usage }: PoolMachine) => (usage?.disk_available_mib ?? usage?.disk_free_mib ?? 0) - (disks.get(id) ?? 0);
+  const memory = (from: string, to: PoolMachine) => (to.usage?.memory_free_mib ?? 0) - (memories.get(pair(from, to)) ?? 0);
+  const promise = (instance: Instance, from: string, to: PoolMachine) =>
+    memories.set(pair(from, to), (memories.get(pair(from, to)) ?? 0) + needs(instance, to));
+  for (const [from, held] of pool.instances) {
+    for (const instance of held) {
+      const holder = instance.copy && machineOfHost(pool, instance.copy.machine);
+      if (holder) promise(instance, from, holder);
+    }
+  }
+  return {
+    take: (instance: Instance, from: string, to: PoolMachine) => {
+      disks.set(to.id, (disks.get(to.id) ?? 0) + diskOf(instance.spec));
+      promise(instance, from, to);
+    },
+    best: (instance: Instance, from: string, ways: readonly PoolMachine[]): PoolMachine | undefined => {
+      const byDisk = [...ways].sort((one, other) => disk(other) - disk(one));
+      const fitting = byDisk.filter((way) => disk(way) > diskOf(instance.spec)).sort((one, other) => memory(from, other) - memory(from, one));
+      const starting = fitting.filter((way) => memory(from, way) >= needs(instance, way));
+      const good = starting.length > 0 ? starting : fitting;
+      // This computer is switched off sooner than the others. And where no disk has room for the whole size, what is written may still fit.
+      return good.find((way) => way.address.kind !== 'local') ?? good[0] ?? byDisk[0];
+    },
+  };
+}
+
 /**
- * Where several instances have their second copies. Those that have one keep its place; the others get the machine that is `wanted`, or else the one with the
- * most room, which grows smaller with each of them; this computer comes last.
+ * Where several instances have their second copies: on the machine that is `wanted`, or else where they have one already. The others are spread over the
+ * machines with room on their disks: each goes where most memory would be left if its own machine were lost; this computer comes last.
  */
 export function copyPlaces(
   pool: Pool,
@@ -41,24 +73,20 @@ export function copyPlaces(
 ): { readonly places: readonly CopyPlace[]; readonly others: readonly { readonly instance: Instance; readonly reason: Message }[] } {
   const places: CopyPlace[] = [];
   const others: { instance: Instance; reason: Message }[] = [];
-  const taken = new Map<string, number>();
-  const room = ({ id, usage }: PoolMachine) => (usage?.disk_available_mib ?? usage?.disk_free_mib ?? 0) - (taken.get(id) ?? 0);
+  const room = roomForCopies(pool);
   for (const id of ids) {
     const found = findInstance(pool, id);
     if (!found) continue;
     const { machine, instance } = found;
     const ways = waysFrom(pool, machine);
     const held = instance.copy && machineOfHost(pool, instance.copy.machine);
-    const byRoom = [...ways].sort((one, other) => room(other) - room(one));
-    // This computer is switched off sooner than the others: it has copies only where none of them has room.
-    const best = byRoom.find((way) => way.address.kind !== 'local' && room(way) > diskOf(instance.spec)) ?? byRoom[0];
-    const to = ways.find((way) => way.id === (wanted ?? held?.id)) ?? (wanted === undefined ? best : undefined);
+    const to = ways.find((way) => way.id === (wanted ?? held?.id)) ?? (wanted === undefined ? room.best(instance, machine.id, ways) : undefined);
     const reason = copyBlocked(pool, machine, instance);
     if (reason) others.push({ instance, reason });
     else if (!to) others.push({ instance, reason: { key: 'moves.copies.there' } });
     else {
       places.push({ instance, from: machine.id, to: to.id });
-      taken.set(to.id, (taken.get(to.id) ?? 0) + diskOf(instance.spec));
+      if (to !== held) room.take(instance, machine.id, to);
     }
   }
   return { places, others };

@@ -40,8 +40,14 @@ export function KeepCopies({ ids }: { ids: readonly string[] }) {
   const [stage, setStage] = useState<Stage>({ at: 'asking' });
   const rest = useRef(new AbortController());
   const namer = machineNamer(words);
-  const { places: all, others } = copyPlaces(pool, ids, wanted === '' ? undefined : wanted);
-  const places = all.filter(({ instance }) => !spared.has(instance.id));
+  const placesOf = (those: readonly string[]) => copyPlaces(pool, those, wanted === '' ? undefined : wanted);
+  const { places: all, others } = placesOf(ids);
+  // Those that are spared take no room.
+  const { places } = placesOf(ids.filter((id) => !spared.has(id)));
+  const shares = [...pool.machines.values()].flatMap((machine) => {
+    const count = places.filter(({ to }) => to === machine.id).length;
+    return count === 0 ? [] : [words.t('moves.copies.share', { machine: namer.title(machine), count })];
+  });
   const isReached = places.some(({ instance, to }) => {
     const machine = pool.machines.get(to);
     return machine !== undefined && reachedAt(pool, instance, machine).length > 0;
@@ -95,6 +101,7 @@ export function KeepCopies({ ids }: { ids: readonly string[] }) {
               label={words.t('moves.copies.to')}
               value={wanted}
               onValue={setWanted}
+              hint={wanted === '' && shares.length > 0 ? shares.join(' · ') : undefined}
               options={[
                 { value: '', label: words.t('moves.copies.best') },
                 ...[...pool.machines.values()]
