@@ -3,7 +3,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 
 // Read with this file: what waits for it would wait for a busy computer.
 import '../features/several/KeepCopies';
-import type { PoolPicture } from '../api/generated/contract';
+import type { HostFailover, PoolPicture } from '../api/generated/contract';
 import { startWords } from '../i18n';
 import { idOf, type InstanceSketch, pictureOf } from '../platform/testing/scenes';
 import type { Session } from '../session';
@@ -38,4 +38,17 @@ it('shows where second copies will go, and spreads those alone that are chosen',
   await user.click(dialog.getByLabelText('tiny-1'));
   await user.click(dialog.getByLabelText('tiny-3'));
   expect(dialog.getByLabelText('Where')).toHaveAccessibleDescription('pc1: 1 · pc2: 1');
+});
+
+it('lists the instances that start elsewhere as the picture calls them, and in order', async () => {
+  const failover: HostFailover = { state: 'ready', machines: PCS.map(({ number }) => idOf(900_000 + number)) };
+  const copy = { machine: idOf(900_001), every_minutes: 15, failover: true, is_guarded: true };
+  const picture = pictureOf(LINKED.map((pc) => ({ ...pc, failover })), [10, 9, 3].map((number) => ({ ...tiny(number, 2), copy })));
+  const instances = picture.instances.map(({ machine, instance }) => ({
+    machine,
+    instance: instance.spec.name === 'tiny-3' ? { ...instance, spec: { ...instance.spec, note: 'Ada' } } : instance,
+  }));
+  await open({ ...picture, instances });
+  act(() => session.view.getState().select({ kind: 'pool' }));
+  expect(await screen.findByText('3 instances are set to: Ada, tiny-9, and tiny-10')).toBeVisible();
 });

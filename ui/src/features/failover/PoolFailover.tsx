@@ -1,7 +1,8 @@
 import { FAILOVER_MACHINES_MIN, failoverOf } from '../../domain/failover';
 import { formatList } from '../../domain/format';
 import { linkingOf } from '../../domain/links';
-import { machineNamer } from '../../domain/naming';
+import { knownAs, machineNamer } from '../../domain/naming';
+import { sharedNotes } from '../../domain/pool';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
 import { Actions, Notice, Section, Stack } from '../../primitives/Panel';
@@ -37,7 +38,8 @@ export function PoolFailover() {
   const { state, keepers, lost, cutOff, servers, waiting, trouble, bearsLoss } = failover;
   const named = (machines: typeof keepers) => formatList(machines.map((machine) => namer.within(machine)), words.locale);
   const isTooFew = keepers.length > 0 && keepers.length < FAILOVER_MACHINES_MIN;
-  const namesOf = (all: typeof servers) => formatList(all.map(({ spec }) => spec.name), words.locale);
+  const { compare } = new Intl.Collator(words.locale, { numeric: true });
+  const namesOf = (all: typeof servers) => formatList(all.map((instance) => knownAs(instance, sharedNotes(pool))).sort(compare), words.locale);
   return (
     <div className={styles.failover}>
       <Section title={words.t('failover.title')}>
