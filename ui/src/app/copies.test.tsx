@@ -2,10 +2,11 @@ import { act, screen, waitFor, within } from '@testing-library/react';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 // Read with this file: what waits for it would wait for a busy computer.
+import '../features/instances/InstancePanel';
 import '../features/several/KeepCopies';
 import type { HostFailover, PoolPicture } from '../api/generated/contract';
 import { startWords } from '../i18n';
-import { idOf, type InstanceSketch, pictureOf } from '../platform/testing/scenes';
+import { idOf, instanceOf, type InstanceSketch, pictureOf } from '../platform/testing/scenes';
 import type { Session } from '../session';
 import { openScene } from '../testing/openScene';
 
@@ -51,4 +52,25 @@ it('lists the instances that start elsewhere as the picture calls them, and in o
   await open({ ...picture, instances });
   act(() => session.view.getState().select({ kind: 'pool' }));
   expect(await screen.findByText('3 instances are set to: Ada, tiny-9, and tiny-10')).toBeVisible();
+});
+
+const LEFTOVER: InstanceSketch = { ...tiny(7, 2), name: 'tiny-1-before', state: 'stopped', left_of: 'tiny-1' };
+
+it('says first what a leftover is, and offers to delete it', async () => {
+  const { user } = await open(pictureOf(LINKED, [LEFTOVER]));
+  const { id } = instanceOf(LEFTOVER);
+  act(() => session.view.getState().select({ kind: 'instance', id, tab: 'overview' }));
+  const panel = within(await screen.findByRole('region', { name: 'Instance' }));
+  expect(panel.getAllByRole('heading').slice(1, 3).map(({ textContent }) => textContent)).toEqual(['Left over from tiny-1', 'Actions']);
+  await user.click(panel.getByRole('button', { name: 'Delete this leftover…' }));
+  expect(session.view.getState().dialog).toEqual({ kind: 'act_on', action: 'delete', ids: [id] });
+});
+
+it('tells of a leftover as what it is, also where the entry comes before the instance', async () => {
+  const { platform } = await open(pictureOf(LINKED, []));
+  const instance = instanceOf(LEFTOVER);
+  const about = { machine: 'pc2', instance: instance.spec.name, instance_id: instance.id };
+  act(() => session.activity.getState().add({ id: 5000, at: instance.created_at, kind: 'instance_created', ...about, took_ms: null, error: null, request_id: null }));
+  act(() => platform.change({ instances: [{ machine: idOf(2), instance }] }));
+  expect(await screen.findByText('What pc2 still had of tiny-1 is kept as tiny-1-before')).toBeVisible();
 });

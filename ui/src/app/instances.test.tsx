@@ -64,7 +64,7 @@ const noted = (number: number, name: string, note: string): Instance => {
 const LEFTOVER: Instance = { ...noted(3, 'tiny-29-before', '王伟'), state: 'stopped', left_of: 'tiny-29' };
 
 it.each([
-  ['instance_created', LEFTOVER, 'tiny-29-before was created on atlas'],
+  ['instance_created', LEFTOVER, 'What atlas still had of tiny-29 is kept as tiny-29-before'],
   ['instance_deleted', LEFTOVER, 'tiny-29-before deleted'],
   ['instance_created', noted(3, 'tiny-01', '王伟'), 'Instance “tiny-01（王伟）” was created on atlas'],
   ['instance_created', noted(3, 'tiny-20', '马超'), 'Instance “马超” was created on atlas'],

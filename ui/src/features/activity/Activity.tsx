@@ -27,6 +27,8 @@ export function Activity() {
   const entries = session.activity((state) => state.entries);
   const open = session.view((state) => state.activityOpen);
   const newest = entries[0];
+  // An entry can come before the instance that its sentence depends on.
+  session.pool((state) => state.pool.places.has(newest?.instance_id ?? ''));
   const sentence = useSentence();
   const toggle = () => session.view.getState().showActivity(!open);
   return (
@@ -85,6 +87,9 @@ function useWhat(): (entry: ActivityEntry) => string {
       const { pool } = session.pool.getState();
       // What was deleted keeps the name that it had then, whatever the pool still has under its id.
       const now = id === null || entry.kind === 'instance_deleted' ? undefined : findInstance(pool, id)?.instance;
+      if (entry.kind === 'instance_created' && now?.left_of !== undefined && entry.machine !== null) {
+        return words.t('activity.instance_left_over', { instance: now.spec.name, name: now.left_of, machine: names.called.within(entry.machine) });
+      }
       const known = now && knownAs(now, sharedNotes(pool));
       return words.say(entryText({ ...entry, instance: now?.spec.name ?? instance }, names, known === now?.spec.name ? undefined : known));
     };

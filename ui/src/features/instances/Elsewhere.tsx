@@ -42,8 +42,8 @@ export function Elsewhere({ machine, instance }: ElsewhereProps) {
   const words = useWords();
   const pool = session.pool((state) => state.pool);
   const { act, nameOf } = useTravel(machine, instance);
-  const { copy, moving, recovered, left_of: leftOf } = instance;
-  const isAlone = pool.machines.size < 2 && !copy && !moving && !recovered && leftOf === undefined;
+  const { copy, moving, recovered } = instance;
+  const isAlone = pool.machines.size < 2 && !copy && !moving && !recovered;
   if (diskOf(instance.spec) === 0 || isAlone) return null;
   const blocked = travelBlocked(pool, machine, instance);
   const why = blocked && words.say(blocked);
@@ -54,7 +54,6 @@ export function Elsewhere({ machine, instance }: ElsewhereProps) {
   return (
     <Section title={words.t('moves.title')}>
       <Stack>
-        {leftOf !== undefined && <p>{words.t('failover.left', { name: leftOf })}</p>}
         {recovered && <Recovery recovered={recovered} name={nameOf(recovered.from)} reached={formatList(reachedAt(pool, instance, machine), words.locale)} />}
         {copy ? (
           <Copy

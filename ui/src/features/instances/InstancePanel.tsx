@@ -140,6 +140,7 @@ function Overview({ machine, machineName, instance, internet, backups }: Overvie
     <>
       {!isReached && <Unreached machine={machine} instance={instance} />}
       {isMissed(machine) && backups}
+      <Leftover machine={machine} instance={instance} />
       {instance.failure && <FailureNotice instance={instance} />}
       {!instance.failure && lostTo(instance, machine).length > 0 && (
         <Section title={words.t('instance.state')}>
@@ -182,6 +183,26 @@ function Overview({ machine, machineName, instance, internet, backups }: Overvie
         <InstanceFacts machine={machine} machineName={machineName} instance={instance} />
       </Section>
     </>
+  );
+}
+
+/** Nobody has asked for a leftover, so it says first what it is. */
+function Leftover({ machine, instance }: { machine: PoolMachine; instance: Instance }) {
+  const session = useSession();
+  const words = useWords();
+  if (instance.left_of === undefined) return null;
+  const why = blocked('delete', instance, machine.link);
+  return (
+    <Section title={words.t('failover.left.title', { name: instance.left_of })}>
+      <Stack>
+        <p>{words.t('failover.left', { name: instance.left_of })}</p>
+        <Actions>
+          <Button icon="bin" kind="danger" why={why && words.say(why)} onClick={() => void session.instances.act(machine.id, instance, 'delete')}>
+            {words.t('failover.left.delete')}
+          </Button>
+        </Actions>
+      </Stack>
+    </Section>
   );
 }
 

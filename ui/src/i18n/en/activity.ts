@@ -17,6 +17,7 @@ export const activity = {
   'activity.machine_asleep': '{{machine}} was switched off, or sent to sleep',
   'activity.machine_booted': '{{machine}} booted: it had been off, or was restarted',
   'activity.instance_created': '{{instance}} was created on {{machine}}',
+  'activity.instance_left_over': 'What {{machine}} still had of {{name}} is kept as {{instance}}',
   'activity.instance_started': '{{instance}} was switched on',
   'activity.instance_ready': '{{instance}} is ready',
   'activity.instance_ready_in': '{{instance}} is ready after {{took}}',

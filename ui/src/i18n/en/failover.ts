@@ -49,5 +49,7 @@ export const failover = {
   'failover.port_given_up': 'Port {{taken}} was taken on {{machine}}: {{name}} has port {{port}} in its place.',
   'failover.recovered.several': '{{count}} instances started again elsewhere, as their own machine did not answer: {{names}}. Their panels say where they are reached now.',
   'failover.ports_given_up': '{{count}} ports were taken on the new machine, and others stand in for them. See the panel of {{names}}.',
-  'failover.left': 'This is what was on the disks of {{name}} here when it started again elsewhere. Delete it once nobody needs it.',
+  'failover.left': 'This is what was on the disks of {{name}} here when it started again, elsewhere or from a backup. Delete it once nobody needs it: {{name}} stays as it is.',
+  'failover.left.title': 'Left over from {{name}}',
+  'failover.left.delete': 'Delete this leftover…',
 } as const;

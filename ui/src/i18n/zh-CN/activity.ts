@@ -20,6 +20,7 @@ export const activity: InWords<typeof english> = {
   'activity.machine_asleep': '{{machine}} 已按要求关机或睡眠',
   'activity.machine_booted': '{{machine}} 重新开机了：此前断过电，或被关机、重启',
   'activity.instance_created': '{{instance}} 已在 {{machine}} 上创建',
+  'activity.instance_left_over': '{{name}} 留在 {{machine}} 上的旧内容已保留为 {{instance}}',
   'activity.instance_started': '{{instance}} 已开机',
   'activity.instance_ready': '{{instance}} 已就绪',
   'activity.instance_ready_in': '{{instance}} 已就绪，启动用时 {{took}}',

@@ -52,5 +52,7 @@ export const failover: InWords<typeof english> = {
   'failover.port_given_up': '{{machine}} 上的端口 {{taken}} 已被占用：{{name}} 改用端口 {{port}}。',
   'failover.recovered.several': '{{count}} 个实例已在别处重新启动，因为原来的机器没有应答：{{names}}。现在的访问地址见各实例的面板。',
   'failover.ports_given_up': '新机器上有 {{count}} 个端口已被占用，已改用其他端口。详见 {{names}} 的面板。',
-  'failover.left': '这是 {{name}} 在别处重新启动时留在这里磁盘上的内容。不再需要时请删除。',
+  'failover.left': '这是 {{name}} 在别处重新启动或从备份恢复时，留在这里磁盘上的内容。不再需要时请删除，{{name}} 不受影响。',
+  'failover.left.title': '{{name}} 的遗留内容',
+  'failover.left.delete': '删除遗留内容…',
 };
