@@ -74,3 +74,40 @@ it('tells of a leftover as what it is, also where the entry comes before the ins
   act(() => platform.change({ instances: [{ machine: idOf(2), instance }] }));
   expect(await screen.findByText('What pc2 still had of tiny-1 is kept as tiny-1-before')).toBeVisible();
 });
+
+it('keeps no second copy of a leftover along with the others', async () => {
+  await open(pictureOf(LINKED, [tiny(1, 3), LEFTOVER]));
+  const dialog = await askForAll();
+  expect(dialog.getByText(/tiny-1-before.*It is only left over from another instance\./)).toBeVisible();
+  expect(dialog.queryByLabelText('tiny-1-before')).toBeNull();
+});
+
+/** Presses the top line once it says so. Of the machines the first one alone makes backups. */
+async function noteOf(picture: PoolPicture, line: string, said: RegExp) {
+  const { user } = await open(picture);
+  await user.click(await screen.findByRole('button', { name: line }, { timeout: 10_000 }));
+  const note = await screen.findByText(said);
+  return { user, note: within(note.parentElement ?? note) };
+}
+
+it('tells those that have backups from those that have nothing', async () => {
+  const said = /But tiny-2 has no second copy there.* There is no backup either\. tiny-1 has backups, but no second copy/;
+  const { note } = await noteOf(pictureOf(LINKED, [tiny(1, 1), tiny(2, 2), LEFTOVER]), '2 instances have no second copy', said);
+  expect(note.getByRole('button', { name: 'Second copies…' })).toBeVisible();
+});
+
+it('leads to backups where no second copy can be made', async () => {
+  const { user, note } = await noteOf(pictureOf(PCS, [tiny(2, 2)]), '1 instance has no backup', /No second copy can be made now\./);
+  await user.click(note.getByRole('button', { name: 'Backups…' }));
+  expect(session.view.getState().dialog).toEqual({ kind: 'backups', machine: idOf(2) });
+});
+
+it('offers no second copy that cannot be made to one that has backups', async () => {
+  const { note } = await noteOf(pictureOf(PCS, [tiny(1, 1)]), '1 instance has only backups', /^tiny-1 has backups.* No second copy can be made now\./);
+  expect(note.queryByRole('button', { name: 'Second copies…' })).toBeNull();
+});
+
+it('claims no second copies where only a leftover has a disk', async () => {
+  await noteOf(pictureOf(LINKED, [{ number: 1, machine: 1, name: 'web', mib: 512 }, LEFTOVER]), 'Room to restart if one machine fails', /^Checked for each/);
+  expect(screen.queryByText(/^Disks have second copies/)).toBeNull();
+});

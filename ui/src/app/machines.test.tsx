@@ -123,8 +123,8 @@ it('says that room is not all where disks have no second copy, and whose', async
     instances: scene.instances.filter(({ machine }) => machine !== idOf(2)),
   };
   const { user } = open('copied', { picture });
-  await user.click(await screen.findByRole('button', { name: /^(1 instance has|\d+ instances have) no second copy$/ }));
-  const notice = await screen.findByText(/But mail has no second copy there/);
+  await user.click(await screen.findByRole('button', { name: '1 instance has only backups' }));
+  const notice = await screen.findByText(/^mail has backups, but no second copy/);
   await user.click(within(notice.parentElement ?? notice).getByRole('button', { name: 'Second copies…' }));
   expect(await screen.findByRole('dialog')).toBeVisible();
 });

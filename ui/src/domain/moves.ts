@@ -96,6 +96,7 @@ export function copyPlaces(
 function copyBlocked(pool: Pool, machine: PoolMachine, instance: Instance): Message | undefined {
   if (instance.spec.placement?.keeps_data === true) return { key: 'stacks.keeper.no_copy' };
   if (instance.spec.placement?.service !== undefined) return { key: 'moves.copies.member' };
+  if (instance.left_of !== undefined) return { key: 'moves.copies.leftover' };
   if (diskOf(instance.spec) === 0) return { key: 'moves.copies.diskless' };
   return travelBlocked(pool, machine, instance);
 }

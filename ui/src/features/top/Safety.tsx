@@ -1,7 +1,7 @@
 import { failoverOf } from '../../domain/failover';
 import { pressingOf } from '../../domain/health';
 import { unaddedNames } from '../../domain/links';
-import { machineNamer, namesText } from '../../domain/naming';
+import { machineNamer } from '../../domain/naming';
 import { recoveryText } from '../../domain/plans';
 import { uncopiedIn } from '../../domain/pool';
 import { healthOf } from '../../domain/verdict';
@@ -9,6 +9,7 @@ import { useWords } from '../../i18n/useWords';
 import { tip } from '../../primitives/Tips';
 import { useSession } from '../../session';
 import styles from './TopLine.module.css';
+import { Uncopied } from './Uncopied';
 
 /** How long the whole answer stays. */
 const MORE_MS = 12_000;
@@ -19,7 +20,7 @@ export function Safety() {
   const words = useWords();
   const check = session.recovery((state) => state.check);
   const machines = session.pool((state) => state.pool.machines);
-  const uncopied = session.pool((state) => uncopiedIn(state.pool).length);
+  const hasUncopied = session.pool((state) => uncopiedIn(state.pool).length > 0);
   const isThin = session.pool((state) => {
     const failover = failoverOf(state.pool);
     return failover?.state === 'ready' && !failover.bearsLoss;
@@ -28,9 +29,6 @@ export function Safety() {
   // A verdict on a part of the pool is none.
   if (unaddedNames([...machines.values()]).length > 0) return null;
   const { recovery } = check;
-  // Room is not all: what is on a disk goes with its machine, but for what a second copy has.
-  const disks = check.disks_at_stake.instances > 0;
-  const lost = disks && uncopied > 0;
   const { away, refused } = healthOf(machines.values());
   const trouble = away + refused + pressingOf(machines.values(), words.locale) > 0;
   const nameOf = (id: string) => {
@@ -50,28 +48,18 @@ export function Safety() {
         </button>
       );
     }
+    // Room is not all: what is on a disk goes with its machine, but for what a second copy has.
+    if (check.disks_at_stake.instances > 0 && hasUncopied) return <Uncopied />;
     const more = () => {
-      const { show, dismiss } = session.toasts.getState();
-      if (!lost) {
-        show({ kind: 'said', message: { key: 'recovery.any.more', values: { count: machines.size } } }, { ms: MORE_MS });
-        if (disks) show({ kind: 'said', message: { key: 'recovery.copies' } }, { ms: MORE_MS });
-        return;
-      }
-      const those = uncopiedIn(session.pool.getState().pool);
-      const names = namesText(those.map(({ spec }) => spec.name), words);
-      const keep = () => {
-        dismiss(toast);
-        session.view.getState().openDialog({ kind: 'keep_copies', ids: those.map(({ id }) => id) });
-      };
-      const toast = show(
-        { kind: 'said', message: { key: 'recovery.disks', values: { names, count: uncopied } } },
-        { ms: MORE_MS, act: { label: { key: 'moves.copies.open' }, run: keep } },
-      );
+      const { show } = session.toasts.getState();
+      show({ kind: 'said', message: { key: 'recovery.any.more', values: { count: machines.size } } }, { ms: MORE_MS });
+      const hasCopies = [...session.pool.getState().pool.instances.values()].flat().some(({ copy }) => copy !== undefined);
+      if (hasCopies) show({ kind: 'said', message: { key: 'recovery.copies' } }, { ms: MORE_MS });
     };
     return (
-      <button type="button" className={styles.safety} data-tone={lost ? 'plain' : 'ok'} {...tip(words.t(lost ? 'recovery.any.lost.title' : 'recovery.any.title'))} onClick={more}>
+      <button type="button" className={styles.safety} data-tone="ok" {...tip(words.t('recovery.any.title'))} onClick={more}>
         <i aria-hidden="true" />
-        <span>{lost ? words.t('recovery.any.lost', { count: uncopied }) : text}</span>
+        <span>{text}</span>
       </button>
     );
   }

@@ -1,0 +1,117 @@
+import { useEffect, useState } from 'react';
+
+import type { Backups, Instance } from '../../api/generated/contract';
+import { unlinkedText } from '../../domain/links';
+import { waysFrom } from '../../domain/moves';
+import { knownAs, namesText } from '../../domain/naming';
+import { findInstance, type Pool, sharedNotes, uncopiedIn } from '../../domain/pool';
+import { useWords } from '../../i18n/useWords';
+import { tip } from '../../primitives/Tips';
+import { useSession } from '../../session';
+import styles from './TopLine.module.css';
+
+/** A backup comes once an hour at most, but the first one is waited for. */
+const LOOK_MS = 60_000;
+/** How long the whole answer stays. */
+const NOTE_MS = 20_000;
+
+/** The backups of those of the machines that tell. They are asked anew once a dialog is closed, which may have changed them. */
+function useBackupsOf(machines: readonly string[]): ReadonlyMap<string, Backups | undefined> {
+  const session = useSession();
+  const isCovered = session.view((state) => state.dialog !== undefined);
+  const [told, setTold] = useState<ReadonlyMap<string, Backups | undefined>>(new Map());
+  const asked = machines.join(' ');
+  useEffect(() => {
+    if (isCovered) return undefined;
+    let timer: ReturnType<typeof setTimeout> | undefined;
+    let isOpen = true;
+    const ask = async (machine: string) => {
+      const standing = await session.platform.call('machine_backups', { machine, action: { kind: 'look' } }).catch(() => undefined);
+      return [machine, standing?.backups] as const;
+    };
+    const look = async () => {
+      const answers = await Promise.all(asked.split(' ').filter(Boolean).map(ask));
+      if (!isOpen) return;
+      setTold(new Map(answers));
+      timer = setTimeout(() => void look(), LOOK_MS);
+    };
+    void look();
+    return () => {
+      isOpen = false;
+      clearTimeout(timer);
+    };
+  }, [session, asked, isCovered]);
+  return told;
+}
+
+/** The instances without a second copy, each with its machine and with whether that is linked with one that could hold a copy. */
+function placedIn(pool: Pool) {
+  return uncopiedIn(pool).flatMap(({ id }) => findInstance(pool, id) ?? []).map((found) => ({ ...found, hasWay: waysFrom(pool, found.machine).length > 0 }));
+}
+
+/** How many instances have no second copy, and whether backups stand in. Pressed, it says which, and leads to what can be done. */
+export function Uncopied() {
+  const session = useSession();
+  const words = useWords();
+  const instances = session.pool((state) => state.pool.instances);
+  const machines = session.pool((state) => state.pool.machines);
+  const uncopied = uncopiedIn({ instances, machines });
+  const ids = new Set(uncopied.map(({ id }) => id));
+  const homes = [...machines.values()].filter(({ id }) => instances.get(id)?.some((one) => ids.has(one.id)));
+  const told = useBackupsOf(homes.filter(({ link }) => link.state === 'connected').map(({ id }) => id));
+  const kept = [...told.values()].flatMap((backups) => (backups?.keep ? backups.instances : []));
+  const backed = new Set(kept.filter((one) => one.taken_at !== undefined && !one.is_left_out).map(({ instance }) => instance));
+  const lacking = uncopied.filter(({ id }) => !backed.has(id)).length;
+  // Who cannot have a second copy can still have a backup.
+  const isBare = homes.every((home) => told.get(home.id) !== undefined && waysFrom({ machines }, home).length === 0);
+  const text =
+    lacking === 0
+      ? words.t('moves.uncopied.backed', { count: uncopied.length })
+      : isBare
+        ? words.t('moves.uncopied.bare', { count: lacking })
+        : words.t('recovery.any.lost', { count: uncopied.length });
+
+  const more = () => {
+    const { pool } = session.pool.getState();
+    const { show, dismiss } = session.toasts.getState();
+    const all = placedIn(pool);
+    const about = (key: 'recovery.disks' | `moves.uncopied.note.${'backed' | 'unknown'}`, those: readonly { readonly instance: Instance }[]) => {
+      const names = namesText(those.map(({ instance }) => knownAs(instance, sharedNotes(pool))), words);
+      return those.length === 0 ? undefined : words.t(key, { names, count: those.length });
+    };
+    const unbacked = all.filter(({ instance }) => !backed.has(instance.id));
+    const bare = unbacked.filter(({ machine }) => told.get(machine.id) !== undefined);
+    const copyable = all.filter(({ hasWay }) => hasWay).map(({ instance }) => instance.id);
+    const why = copyable.length === 0 && all[0] ? unlinkedText(pool.machines.values(), all[0].machine) : undefined;
+    const sentences = words.row(
+      about('recovery.disks', bare),
+      bare.length > 0 ? words.t('moves.uncopied.note.bare') : undefined,
+      about('moves.uncopied.note.unknown', unbacked.filter(({ machine }) => told.get(machine.id) === undefined)),
+      about('moves.uncopied.note.backed', all.filter(({ instance }) => backed.has(instance.id))),
+      why && words.t('moves.uncopied.note.no_way', { why: words.say(why) }),
+    );
+    const { openDialog } = session.view.getState();
+    const offer = (key: 'moves.copies.open' | 'links.open' | 'backups.open', dialog: Parameters<typeof openDialog>[0]) => ({
+      label: { key },
+      run: () => {
+        dismiss(toast);
+        openDialog(dialog);
+      },
+    });
+    const act =
+      copyable.length > 0
+        ? offer('moves.copies.open', { kind: 'keep_copies', ids: copyable })
+        : bare[0]
+          ? offer('backups.open', { kind: 'backups', machine: bare[0].machine.id })
+          : why?.key === 'links.blocked.open'
+            ? offer('links.open', { kind: 'link_machines' })
+            : undefined;
+    const toast: number = show({ kind: 'said', message: { key: 'moves.uncopied.note', values: { sentences } } }, { ms: NOTE_MS, act });
+  };
+  return (
+    <button type="button" className={styles.safety} data-tone="plain" {...tip(words.t(backed.size === 0 ? 'recovery.any.lost.title' : 'moves.uncopied.title'))} onClick={more}>
+      <i aria-hidden="true" />
+      <span>{text}</span>
+    </button>
+  );
+}
