@@ -7,7 +7,7 @@ import { orderedAway, standingText } from '../../domain/health';
 import { phaseOf } from '../../domain/lifecycle';
 import { namedWithNote, nameOfMachine, targetOf } from '../../domain/naming';
 import { NO_INSTANCES } from '../../domain/pool';
-import { enginesMib } from '../../domain/room';
+import { enginesMib, promisedMib } from '../../domain/room';
 import { isOlder } from '../../domain/version';
 import { useWords } from '../../i18n/useWords';
 import { Badge } from '../../primitives/Badge';
@@ -275,11 +275,13 @@ function Trouble({ machine }: { machine: PoolMachine }) {
 }
 
 function Gauges({ machine }: { machine: PoolMachine }) {
+  const session = useSession();
   const words = useWords();
+  const promised = session.pool((state) => promisedMib(machine, state.pool.instances.get(machine.id) ?? NO_INSTANCES));
   const { host, usage, link } = machine;
   if (!host || !usage) return null;
   const engines = enginesMib(machine);
-  const memory = formatPart(usage.memory_promised_mib, host.memory_offered_mib, words.locale);
+  const memory = formatPart(promised, host.memory_offered_mib, words.locale);
   const disk = usage.disk_promised_mib + usage.disk_free_mib;
   const diskPart = formatPart(usage.disk_promised_mib, disk, words.locale);
   return (
@@ -299,7 +301,7 @@ function Gauges({ machine }: { machine: PoolMachine }) {
           layout="block"
           label={words.t('machine.memory')}
           value={words.t('map.quantity', memory)}
-          share={usage.memory_promised_mib / Math.max(1, host.memory_offered_mib)}
+          share={promised / Math.max(1, host.memory_offered_mib)}
           note={words.t(engines > 0 ? 'machine.memory.engines' : 'machine.memory.more', { total: formatMib(host.memory_total_mib, words.locale), engines })}
         />
         <Gauge

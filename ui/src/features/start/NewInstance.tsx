@@ -1,13 +1,14 @@
 import { useEffect, useMemo, useState } from 'react';
 
 import type { InstanceRequest, OwnLogin, PoolMachine, Preview, Template } from '../../api/generated/contract';
+import { poolAddressOf } from '../../domain/address';
 import { BATCH_MAX } from '../../domain/batch';
 import { namesIn, noteOf, numbered } from '../../domain/called';
 import { ENGINES } from '../../domain/engines';
 import { compare } from '../../domain/explain';
 import { machineNamer } from '../../domain/naming';
 import { groupsOf, namesTaken } from '../../domain/pool';
-import { AUDIENCES } from '../../domain/ports';
+import { audienceHint, AUDIENCES } from '../../domain/ports';
 import { storageNames } from '../../domain/storages';
 import { uuidV7 } from '../../domain/uuid';
 import { standingOf, usualPlace, verdictText } from '../../domain/verdict';
@@ -31,6 +32,7 @@ export function NewInstance({ template, firstImage }: { template: Template | und
   const session = useSession();
   const words = useWords();
   const machines = session.pool((state) => state.pool.machines);
+  const poolAddress = session.pool((state) => poolAddressOf(state.pool));
   const templates = session.templates((state) => state.templates);
   const images = imagesOf(machines.values(), templates);
   const [form, setForm] = useState(() => initialForm(template, images, firstImage ?? templates[0]?.spec.image));
@@ -136,7 +138,7 @@ export function NewInstance({ template, firstImage }: { template: Template | und
         value={form.audience}
         onValue={set('audience')}
         options={AUDIENCES.map((audience) => ({ value: audience, label: words.t(`start.audience.${audience}`) }))}
-        hint={words.t(`start.audience.${audience}.hint`)}
+        hint={words.say(audienceHint(audience, poolAddress))}
       />
       {listed === undefined ? (
         <Field label={words.t('start.name')} value={form.name} onValue={set('name')} hint={nameHint(form, prefix, names, words)} />

@@ -48,7 +48,6 @@ export const start = {
   'start.audience.me': 'Only I, through this app',
   'start.audience.me.hint': 'Other instances of its group reach all of its ports anyway.',
   'start.audience.network': 'Everybody in the machine’s network, at these ports',
-  'start.audience.network.hint': 'They open it at the machine’s address, or at the pool’s, which stays when it moves. Port 22 (SSH) stays yours alone. For the Internet, have the router lead the port to the machine.',
   'start.audience.network_ssh': 'Everybody in the machine’s network, also by SSH',
   'start.audience.network_ssh.hint': 'At the machine’s address, SSH at a port of its own. Do not open that to the Internet where passwords are easy to guess.',
   'start.audience.lan': 'Everybody in the machine’s network, at an address of its own',

@@ -91,7 +91,7 @@ export const window = {
   'legend.vessel': 'Each tank is a machine, as tall as its memory. Four times the memory is twice the height.',
   'legend.water': 'The water is memory reserved by running instances.',
   'legend.block': 'Each block is an instance, sized by its memory. The smallest are drawn larger, so that you can see them.',
-  'legend.load': 'Its marks show how hard it works: calm, busy, hot.',
+  'legend.load': 'Its marks show how hard it works: calm, busy, very busy.',
   'legend.hollow': 'A hollow block is stopped and reserves no memory.',
   'legend.failed': 'A marked block has failed: open it to see why.',
 

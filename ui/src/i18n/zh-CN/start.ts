@@ -51,7 +51,6 @@ export const start: InWords<typeof english> = {
   'start.audience.me': '只有我，通过本应用',
   'start.audience.me.hint': '同组的其他实例本来就能访问它的所有端口。',
   'start.audience.network': '机器所在网络中的所有人，使用这些端口',
-  'start.audience.network.hint': '通过机器的地址访问，或通过迁移后也不变的资源池地址访问。22 端口（SSH）仍只供你使用。如需从互联网访问，请在路由器上把该端口转发到这台机器。',
   'start.audience.network_ssh': '机器所在网络中的所有人，还可以用 SSH 登录',
   'start.audience.network_ssh.hint': '使用机器的地址，SSH 有单独的端口。如果密码容易猜到，请不要向互联网开放。',
   'start.audience.lan': '机器所在网络中的所有人，使用独立地址',

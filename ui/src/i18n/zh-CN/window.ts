@@ -94,7 +94,7 @@ export const window: InWords<typeof english> = {
   'legend.vessel': '每个水箱是一台机器，越高内存越大；内存为四倍时，高度为两倍。',
   'legend.water': '水位是运行中实例已分配的内存。',
   'legend.block': '每个方块是一个实例，大小随内存而定；太小的会画大一些，以便看清。',
-  'legend.load': '刻度表示负载：空闲、繁忙、过载。',
+  'legend.load': '刻度表示负载：空闲、繁忙、非常繁忙。',
   'legend.hollow': '空心方块表示已停止，不占内存。',
   'legend.failed': '带标记的方块表示出现故障：点开查看原因。',
 
