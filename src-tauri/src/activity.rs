@@ -52,7 +52,9 @@ pub fn observe(before: Option<&Instance>, after: &Instance) -> Vec<Observed> {
         tell(ActivityKind::InstanceStarted);
     }
     let ready_before = before.is_some_and(|instance| instance.progress == Some(Progress::Ready));
-    if after.progress == Some(Progress::Ready) && (new_run || !ready_before) && !goes_on {
+    // A guest that is told to stop while it boots comes to its login prompt first.
+    let goes = matches!(after.state, RunState::Stopping | RunState::Deleting);
+    if after.progress == Some(Progress::Ready) && (new_run || !ready_before) && !goes_on && !goes {
         tell(ActivityKind::InstanceReady);
     }
     let rested = matches!(was, None | Some(RunState::Creating | RunState::Stopped));
@@ -253,6 +255,20 @@ mod tests {
             kinds,
             [ActivityKind::InstanceMoved, ActivityKind::InstanceRecovered]
         );
+    }
+
+    #[test]
+    fn an_instance_that_is_on_its_way_down_is_not_called_ready() {
+        let instance = |state: &str, progress: &str| -> Instance {
+            serde_json::from_value(json!({
+                "id": Uuid::from_u128(1), "generation": 1, "state": state, "wanted_running": true, "created_at": "2026-01-01T00:00:00Z", "ports": [],
+                "spec": {"name": "web-1", "image": "tiny-linux", "vcpus": 1, "memory_mib": 128}, "progress": progress,
+            }))
+            .expect("an instance")
+        };
+        let told = ["running", "stopping", "deleting"]
+            .map(|state| observe(Some(&instance("running", "booting")), &instance(state, "ready")).len());
+        assert_eq!(told, [1, 0, 0]);
     }
 
     #[test]

@@ -110,7 +110,7 @@ interface ChoiceProps {
   value: string;
   options: readonly { readonly value: string; readonly label: string }[];
   onValue: (value: string) => void;
-  hint?: string;
+  hint?: string | undefined;
   problem?: string | undefined;
 }
 

@@ -1172,7 +1172,11 @@ machine: string,
 /**
  * Such as `office` or `cellar`.
  */
-site: string, } } | { "name": "port_open", "args": { 
+site: string, } } | { "name": "machine_key_authorize", "args": { 
+/**
+ * The machine, which has let the person in.
+ */
+machine: string, } } | { "name": "port_open", "args": { 
 /**
  * The instance.
  */
@@ -1334,7 +1338,7 @@ instance_act: Instance | null, instance_change: Instance, image_download: ImageD
 /**
  * `null` where its image has users of its own, and before its first start.
  */
-console_login_get: ConsoleLogin | null, machine_add: AddMachineOutcome, machine_remove: null, machine_storage: string | null, machine_backups: BackupStanding, backups_find: Array<FoundBackup>, machine_drain_set: PoolMachine, machine_reconnect: LoginQuestions | null, login_answer: AddMachineOutcome | null, machine_install: AddMachineOutcome | null, machine_install_cancel: boolean, machine_upgrade: AddMachineOutcome | null, machine_leave: LeaveOutcome, machine_site_set: null, machine_audit: AuditPage, machine_switch: null, machine_wake: null, machines_link: Array<MachineOutcome>, machine_unlink: null, service_set: null, service_scale: null, service_hours_set: null, service_rent_set: null, service_certificate_set: null, service_roll_out: null, service_roll_back: null, service_end: null, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_secrets: Array<Role>, stack_end: null, door_open: null, door_ports_set: null, door_close: null, failover_begin: null, failover_end: null, upkeep_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, plan_apply: string, moves_apply: string, plan_steer: null, instance_travel: Instance, copy_start: null, machine_log: Array<LogLine>, notifications_set: Array<MachineOutcome>, notifications_test: Array<MachineOutcome>, machine_suggest: Array<MachineSuggestion>, port_open: OpenPort, deleted_list: Array<KeptInstance>, instance_snapshot: Instance, file_send: FileSending, file_send_cancel: boolean, deleted_restore: Instance, deleted_remove: null, activity_list: ActivityPage, plan_make: MadePlan, plan_check: PlanStanding, recovery_check: FailureCheck, inventory_save: SavedFile, settings_set: Settings, versions_look: Published, machine_chart: string, };
+console_login_get: ConsoleLogin | null, machine_add: AddMachineOutcome, machine_remove: null, machine_storage: string | null, machine_backups: BackupStanding, backups_find: Array<FoundBackup>, machine_drain_set: PoolMachine, machine_reconnect: LoginQuestions | null, login_answer: AddMachineOutcome | null, machine_install: AddMachineOutcome | null, machine_install_cancel: boolean, machine_upgrade: AddMachineOutcome | null, machine_leave: LeaveOutcome, machine_site_set: null, machine_key_authorize: null, machine_audit: AuditPage, machine_switch: null, machine_wake: null, machines_link: Array<MachineOutcome>, machine_unlink: null, service_set: null, service_scale: null, service_hours_set: null, service_rent_set: null, service_certificate_set: null, service_roll_out: null, service_roll_back: null, service_end: null, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_secrets: Array<Role>, stack_end: null, door_open: null, door_ports_set: null, door_close: null, failover_begin: null, failover_end: null, upkeep_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, plan_apply: string, moves_apply: string, plan_steer: null, instance_travel: Instance, copy_start: null, machine_log: Array<LogLine>, notifications_set: Array<MachineOutcome>, notifications_test: Array<MachineOutcome>, machine_suggest: Array<MachineSuggestion>, port_open: OpenPort, deleted_list: Array<KeptInstance>, instance_snapshot: Instance, file_send: FileSending, file_send_cancel: boolean, deleted_restore: Instance, deleted_remove: null, activity_list: ActivityPage, plan_make: MadePlan, plan_check: PlanStanding, recovery_check: FailureCheck, inventory_save: SavedFile, settings_set: Settings, versions_look: Published, machine_chart: string, };
 
 /**
  * What a guest was at when a snapshot of its disks was taken.

@@ -3,7 +3,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import type { PoolMachine } from '../../api/generated/contract';
 import { startWords } from '../../i18n';
-import { machineOf } from '../../platform/testing/scenes';
+import { idOf, machineOf } from '../../platform/testing/scenes';
 import type { Session } from '../../session';
 import { openScene } from '../../testing/openScene';
 
@@ -28,7 +28,7 @@ async function form(count: number, change: (atlas: PoolMachine) => PoolMachine[]
 }
 
 it('a machine that gets none because it is not linked is said to', async () => {
-  const dialog = await form(2, () => [machineOf({ number: 2, name: 'atlas', gib: 62, linkedWith: ['borea'] })]);
+  const dialog = await form(2, () => [machineOf({ number: 2, name: 'atlas', gib: 62, linkedWith: [{ machine: idOf(3), name: 'borea', state: 'up' }] })]);
   expect(await dialog.findByText(/^None on this computer: it is not linked/)).toBeVisible();
 });
 
