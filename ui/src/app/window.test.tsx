@@ -119,7 +119,7 @@ describe('the window', () => {
     const { platform, user } = open('two');
     await user.click(screen.getByRole('button', { name: 'New instance…' }));
     const form = await screen.findByRole('dialog', { name: 'New instance' });
-    expect(await within(form).findByRole('radio', { name: 'The best machine: atlas' })).toBeChecked();
+    expect(await within(form).findByRole('radio', { name: /^The best machine: atlas.*this computer comes last/ })).toBeChecked();
     await user.click(within(form).getByRole('button', { name: 'Start' }));
     await waitFor(() =>
       expect(platform.asked.find(({ name }) => name === 'instance_create')).toMatchObject({ args: { machine: idOf(2) } }),
