@@ -127,7 +127,7 @@ it('finds what a machine keeps of others, also where it is linked with none any 
   const { user, platform, dialog } = await backupsOf(/^This computer: /);
   await user.click(await within(dialog).findByRole('button', { name: 'Bring an instance back…' }));
   await user.selectOptions(await screen.findByRole('combobox', { name: 'Backups' }), 'Of other machines, kept on this one');
-  await user.click(screen.getByRole('button', { name: 'Look there' }));
+  await user.click(screen.getByRole('button', { name: 'Look for backups' }));
   await screen.findByLabelText('Instance');
   const own = [...session.pool.getState().pool.machines.values()][0]?.host?.id;
   expect(platform.asked.map(({ args }) => args)).toContainEqual(expect.objectContaining({ place: { machine: own, key: '' } }));
@@ -136,12 +136,12 @@ it('finds what a machine keeps of others, also where it is linked with none any 
 it('brings all servers back with their pool', async () => {
   const { user, platform, dialog } = await backupsOf(/^This computer: /);
   await user.click(await within(dialog).findByRole('button', { name: 'Bring an instance back…' }));
-  await user.selectOptions(await screen.findByRole('combobox', { name: 'Backups' }), 'In a folder, of any machine');
+  await user.selectOptions(await screen.findByRole('combobox', { name: 'Backups' }), 'Any machine’s, kept in a folder');
   // It begins as the machine's own.
   expect(screen.getByLabelText('Folder')).not.toHaveValue('');
   await user.clear(screen.getByLabelText('Folder'));
   await user.type(screen.getByLabelText('Folder'), '/mnt/nas');
-  await user.click(screen.getByRole('button', { name: 'Look there' }));
+  await user.click(screen.getByRole('button', { name: 'Look for backups' }));
   await user.selectOptions(await screen.findByLabelText('Instance'), 'All, with their pool');
   expect(screen.getByRole('button', { name: 'Bring it back' })).toHaveAccessibleDescription(/would be there twice/);
   await user.click(screen.getByRole('button', { name: 'Bring it back' }));
@@ -183,7 +183,7 @@ it('prints the recovery key', async () => {
 it('shows the recovery key that is typed, for whoever asks', async () => {
   const { user, dialog } = await backupsOf(/^This computer: /);
   await user.click(await within(dialog).findByRole('button', { name: 'Bring an instance back…' }));
-  await user.selectOptions(await screen.findByRole('combobox', { name: 'Backups' }), 'In a folder, of any machine');
+  await user.selectOptions(await screen.findByRole('combobox', { name: 'Backups' }), 'Any machine’s, kept in a folder');
   expect(screen.getByLabelText('Recovery key')).toHaveAttribute('type', 'password');
   await user.click(screen.getByRole('button', { name: 'Show' }));
   expect(screen.getByLabelText('Recovery key')).toHaveAttribute('type', 'text');
@@ -192,7 +192,7 @@ it('shows the recovery key that is typed, for whoever asks', async () => {
 it('looks for backups at Enter, and blames a key that is cut short on the key', async () => {
   const { user, dialog, platform } = await backupsOf(/^This computer: /);
   await user.click(await within(dialog).findByRole('button', { name: 'Bring an instance back…' }));
-  await user.selectOptions(await screen.findByRole('combobox', { name: 'Backups' }), 'In a folder, of any machine');
+  await user.selectOptions(await screen.findByRole('combobox', { name: 'Backups' }), 'Any machine’s, kept in a folder');
   const error = { code: 'backup_failed', message: 'invalid Bech32 encoding', details: {} } as const;
   vi.spyOn(platform, 'call').mockRejectedValue(new CommandRefused({ error, machine: null, request_id: '1' }));
   await user.type(screen.getByLabelText('Recovery key'), 'AGE{Enter}');
@@ -249,7 +249,7 @@ it.each(['Change…', 'Bring an instance back…'])('offers as the folder those 
   await waitFor(() => expect(session.pool.getState().read).toBe(true));
   act(() => session.view.getState().openDialog({ kind: 'backups', machine: idOf(1) }));
   await user.click(await screen.findByRole('button', { name: way }));
-  if (way !== 'Change…') await user.selectOptions(await screen.findByRole('combobox', { name: 'Backups' }), 'In a folder, of any machine');
+  if (way !== 'Change…') await user.selectOptions(await screen.findByRole('combobox', { name: 'Backups' }), 'Any machine’s, kept in a folder');
   await user.click(await screen.findByRole('button', { name: 'Use the storage nas' }));
   expect(screen.getByLabelText('Folder')).toHaveValue('/mnt/share');
   expect(screen.getAllByRole('button', { name: /^Use the storage/ })).toHaveLength(1);

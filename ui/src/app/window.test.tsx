@@ -214,7 +214,7 @@ describe('the window', () => {
     await user.click(await screen.findByRole('button', { name: /^dns, / }));
     const panel = await screen.findByRole('region', { name: 'Instance' });
     expect(within(panel).getByText(/^ssh -J admin@atlas .* ada@10\.77\.1\.\d+$/)).toBeVisible();
-    await user.click(within(panel).getByRole('button', { name: 'Log in by name, from any terminal' }));
+    await user.click(within(panel).getByRole('checkbox', { name: /^Log in by name, from any terminal.*adds one line to ~\/\.ssh\/config/ }));
     expect(await within(panel).findByText('ssh dns')).toBeVisible();
     expect(platform.asked.findLast(({ name }) => name === 'settings_set')).toMatchObject({ args: { settings: { ssh_names: true } } });
     await user.click(within(panel).getByRole('button', { name: 'Show the console’s password' }));

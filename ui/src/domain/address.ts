@@ -21,6 +21,11 @@ export function canKeepAddress(pool: Machines): boolean {
   return [...pool.machines.values()].filter((machine) => linkingOf(machine) === 'linked').length > 1;
 }
 
+/** Whether it is of use, and nobody has chosen one yet. */
+export function lacksAddress(pool: Machines): boolean {
+  return canKeepAddress(pool) && upkeepOf(pool)?.address === undefined;
+}
+
 /** An example in the machines' own network, at its end, where routers seldom give any out. */
 export function exampleAddress(pool: Machines): string {
   const linked = [...pool.machines.values()].filter((machine) => linkingOf(machine) === 'linked');

@@ -1,10 +1,9 @@
 import { useState } from 'react';
 
 import type { Instance, PoolMachine } from '../../api/generated/contract';
-import { canKeepAddress, poolAddressOf } from '../../domain/address';
+import { lacksAddress, poolAddressOf } from '../../domain/address';
 import { findInstance, groupsOf } from '../../domain/pool';
 import { audienceHint, audienceOf, AUDIENCES } from '../../domain/ports';
-import { upkeepOf } from '../../domain/services';
 import { storagesOf } from '../../domain/storages';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
@@ -56,7 +55,7 @@ function Form({ machine, instance, share }: { machine: PoolMachine; instance: In
   const audience = AUDIENCES.find((one) => one === form.audience) ?? 'me';
   const isLinked = machine.host?.links !== undefined;
   const poolAddress = session.pool(({ pool }) => (isLinked ? poolAddressOf(pool) : undefined));
-  const lacksAddress = session.pool(({ pool }) => isLinked && canKeepAddress(pool) && upkeepOf(pool)?.address === undefined);
+  const offersAddress = session.pool(({ pool }) => isLinked && lacksAddress(pool));
   return (
     <FormDialog
       title={words.t(share ? 'change.share' : 'change.title', { name: before.spec.name })}
@@ -135,7 +134,7 @@ function Form({ machine, instance, share }: { machine: PoolMachine; instance: In
         options={AUDIENCES.map((audience) => ({ value: audience, label: words.t(`start.audience.${audience}`) }))}
         hint={words.say(audienceHint(audience, poolAddress))}
       />
-      {lacksAddress && (audience === 'network' || audience === 'network_ssh') && (
+      {offersAddress && (audience === 'network' || audience === 'network_ssh') && (
         <Button onClick={() => leave({ kind: 'pool_address' }, { before, form })}>{words.t('address.port.keep')}</Button>
       )}
     </FormDialog>

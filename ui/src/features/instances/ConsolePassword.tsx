@@ -26,7 +26,7 @@ export function ConsolePassword({ machine, instance, caveat }: { machine: PoolMa
       {caveat}
     </div>
   ) : (
-    <Button kind="quiet" onClick={() => void ask()}>
+    <Button onClick={() => void ask()}>
       {words.t(login === null ? 'login.console.none' : 'login.console.ask')}
     </Button>
   );

@@ -52,3 +52,9 @@ it('says that a new port is still to come while it shuts down for it, and does n
   expect(await screen.findByText(/restarts, and has the change once it is back/)).toBeInTheDocument();
   expect(await within(panel).findByText('Stays off, unless it has been started again by then')).toBeVisible();
 });
+
+it('uses no more than all of its vCPUs, whatever its engine takes besides', async () => {
+  const { panel, become } = await openPanel();
+  become({ usage: { cpu_percent: 6500, memory_mib: 100 } });
+  expect(await within(panel).findByText(/^100% of \d+ vCPU/)).toBeVisible();
+});

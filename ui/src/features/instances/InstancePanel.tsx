@@ -363,7 +363,8 @@ function InstanceFacts({ machine, machineName, instance }: OverviewProps) {
       <Fact name={words.t('instance.cpu')}>
         {usage
           ? words.t('instance.cpu.of', {
-              share: formatShare(usage.cpu_percent / 100 / spec.vcpus, words.locale),
+              // What is measured includes the engine's own threads.
+              share: formatShare(Math.min(1, usage.cpu_percent / 100 / spec.vcpus), words.locale),
               count: spec.vcpus,
             })
           : `${String(spec.vcpus)} vCPU`}

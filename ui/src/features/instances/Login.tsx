@@ -3,6 +3,7 @@ import { hasItsName, letsAppIn, sshCommand } from '../../domain/login';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
 import { Commands } from '../../primitives/Commands';
+import { Check } from '../../primitives/Field';
 import { Section, Stack } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
@@ -24,10 +25,10 @@ export function Login({ machine, instance }: { machine: PoolMachine; instance: I
         ) : (
           <>
             <Commands label={words.t('login.ssh')} text={command} copy={[words.t('login.copy'), words.t('login.copied')]} />
-            <ByName instance={instance} />
             {machine.address.kind === 'ssh' && <p>{words.t('login.through', { machine: machine.name })}</p>}
+            <ByName instance={instance} />
             {letsAppIn(instance) && (
-              <Button kind="quiet" onClick={() => session.view.getState().openDialog({ kind: 'send_file', id: instance.id })}>
+              <Button onClick={() => session.view.getState().openDialog({ kind: 'send_file', id: instance.id })}>
                 {words.t('file.open')}
               </Button>
             )}
@@ -55,16 +56,10 @@ function ByName({ instance }: { instance: Instance }) {
       tellRefusal(session.toasts, thrown);
     }
   };
-  return isOn ? (
+  return (
     <>
-      <Commands label={words.t('login.by_name')} text={`ssh ${name}`} copy={[words.t('login.copy'), words.t('login.copied')]} />
-      <Button kind="quiet" title={words.t('login.by_name.off.title')} onClick={() => void choose(false)}>
-        {words.t('login.by_name.off')}
-      </Button>
+      <Check label={words.t('login.by_name.on')} hint={words.t('login.by_name.on.hint')} checked={isOn} onCheck={(next) => void choose(next)} />
+      {isOn && <Commands label={words.t('login.by_name')} text={`ssh ${name}`} copy={[words.t('login.copy'), words.t('login.copied')]} />}
     </>
-  ) : (
-    <Button kind="quiet" title={words.t('login.by_name.on.title')} onClick={() => void choose(true)}>
-      {words.t('login.by_name.on')}
-    </Button>
   );
 }

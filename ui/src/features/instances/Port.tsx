@@ -1,5 +1,5 @@
 import type { Instance, PoolMachine, PublishedPort } from '../../api/generated/contract';
-import { canKeepAddress } from '../../domain/address';
+import { lacksAddress } from '../../domain/address';
 import { machineNamer } from '../../domain/naming';
 import { addressAt, audienceOf, SSH_PORT } from '../../domain/ports';
 import { openAt } from '../../domain/reached';
@@ -50,7 +50,7 @@ export function Port({ instance, port, on }: { instance: Instance; port: Publish
             copy={[words.t('login.copy'), words.t('login.copied')]}
           />
           {own === undefined && <small>{place.stays ? words.t('address.port') : words.t('instance.port.network', { machine })}</small>}
-          {own === undefined && !place.stays && on.host?.links && canKeepAddress(pool) && (
+          {own === undefined && on.host?.links && lacksAddress(pool) && (
             <Button kind="quiet" onClick={() => session.view.getState().openDialog({ kind: 'pool_address' })}>
               {words.t('address.port.keep')}
             </Button>

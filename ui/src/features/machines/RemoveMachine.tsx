@@ -58,7 +58,7 @@ export function RemoveMachine({ id }: { id: string }) {
       )}
       {/* Once the pool has forgotten them, nobody is offered to start them from their copies. */}
       {machine.link.state === 'unreachable' && saved > 0 && <Notice tone="warn">{words.t('machine.remove.saved', { count: saved })}</Notice>}
-      {machine.link.state === 'unreachable' && <p>{words.t('machine.remove.returns')}</p>}
+      {machine.link.state === 'unreachable' && <Notice tone="warn">{words.t('machine.remove.returns')}</Notice>}
       {isNeeded && <Notice tone="warn">{words.t('machine.remove.needed', { count: FAILOVER_MACHINES_MIN - 1 })}</Notice>}
       {problem !== undefined && (
         <Notice tone="no">

@@ -188,7 +188,7 @@ export const machines: InWords<typeof english> = {
   'add.key.accept': '完全一致，信任它',
   'add.key.reject': '不一致',
   'add.password.title': '{{user}} 的密码',
-  'add.password.line': '你的密钥均未被接受。',
+  'add.password.line': '你没有它能接受的密钥。',
   'add.password.refused': '该密码被拒绝。',
   'add.password.field': '密码',
   'add.password.left': '未能尝试的密钥',
