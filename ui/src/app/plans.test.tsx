@@ -99,11 +99,18 @@ describe('a plan', () => {
     // A click that closes the list must not lose the way back.
     expect(screen.queryByRole('button', { name: 'Close' })).toBeNull();
     expect(back).toBeVisible();
+    expect(screen.getByText(/^atlas has been up for /)).toBeVisible();
+    const warning = /^web restarts if it is moved back/;
+    expect(screen.queryByText(warning)).toBeNull();
+    const inLan = { ...web.instance, spec: { ...web.instance.spec, networks: [{}, { lan: {} }] } };
+    act(() => platform.change({ instances: [{ machine: borea.id, instance: inLan }] }));
+    expect(await screen.findByText(warning)).toAppearBefore(back);
     // That is what a machine is mostly emptied for.
     await user.click(screen.getByRole('button', { name: 'Restart atlas…' }));
     await user.click(within(await screen.findByRole('dialog', { name: 'Restart atlas?' })).getByRole('button', { name: 'Cancel' }));
     await user.click(await screen.findByRole('button', { name: /^atlas: / }));
     expect(await screen.findByText('web was moved away to empty this machine.')).toBeVisible();
+    expect(screen.getByText(warning)).toBeVisible();
     await user.click(screen.getByRole('button', { name: 'Bring its instances back' }));
     await waitFor(() => {
       const asked = platform.asked.filter(({ name }) => name === 'machine_drain_set' || name === 'plan_steer');

@@ -1,6 +1,8 @@
 import type { CarriedMove, CarriedPlan, Instance, PlanAsk, PoolMachine } from '../api/generated/contract';
+import type { Words } from '../i18n/useWords';
 import type { Message } from './message';
-import { lostOn } from './moves';
+import { lostOn, machineOfHost, restartReason } from './moves';
+import { namesText } from './naming';
 import { findInstance, type Pool } from './pool';
 
 /** A plan, and the machine that carries it out. */
@@ -47,6 +49,16 @@ export function awayFrom(pool: Pool, { purpose, steps }: CarriedPlan): { readonl
   const found = done.flatMap(({ instance }) => findInstance(pool, instance) ?? []);
   const servers = found.filter((one) => one.machine.id !== machine.id).map(({ instance }) => instance);
   return servers.length > 0 ? { machine, servers } : undefined;
+}
+
+/** Who has to restart where a plan's moves are taken back, in words; undefined where all run on. */
+export function restartsBackText(pool: Pool, plan: CarriedPlan, words: Words): string | undefined {
+  const names = movesIn(plan).moves.flatMap(({ instance, from, state }) => {
+    const [found, home] = [findInstance(pool, instance), machineOfHost(pool, from)];
+    const restarts = state === 'done' && found && home && found.machine.id !== home.id && restartReason(found.instance, found.machine, home);
+    return restarts ? [found.instance.spec.name] : [];
+  });
+  return names.length === 0 ? undefined : words.t('carried.back.restarts', { names: namesText(names, words), count: names.length });
 }
 
 /** Why a plan cannot be carried out; undefined means go ahead. What a failure would bring can be done only once there is one. */

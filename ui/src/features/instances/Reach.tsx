@@ -16,7 +16,7 @@ export function Reach({ machine, instance }: { machine: PoolMachine; instance: I
       {audienceOf(spec) === 'lan' && (
         <Fact name={words.t('instance.lan')} note={who}>
           {instance.lan_address === undefined ? (
-            words.t(instance.state === 'running' ? 'instance.lan.none' : 'instance.ports.off')
+            words.t(instance.state === 'running' ? 'instance.lan.none' : 'instance.lan.off')
           ) : (
             <Commands inline label={words.t('instance.lan')} text={instance.lan_address} copy={[words.t('login.copy'), words.t('login.copied')]} />
           )}

@@ -1,5 +1,5 @@
 import type { PlanAsk, PoolMachine } from '../../api/generated/contract';
-import { awayFrom, carriedIn } from '../../domain/carried';
+import { awayFrom, carriedIn, restartsBackText } from '../../domain/carried';
 import { namesText } from '../../domain/naming';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
@@ -17,6 +17,7 @@ export function Ahead({ machine, name }: { machine: PoolMachine; name: string })
   const pool = session.pool((state) => state.pool);
   const emptied = carriedIn(pool).find((carried) => awayFrom(pool, carried.plan)?.machine.id === machine.id);
   const servers = emptied && awayFrom(pool, emptied.plan)?.servers;
+  const restarts = emptied && restartsBackText(pool, emptied.plan, words);
   const plan = (ask: PlanAsk) => () => void session.plans.make(ask);
   const setDraining = async (draining: boolean) => {
     try {
@@ -35,6 +36,7 @@ export function Ahead({ machine, name }: { machine: PoolMachine; name: string })
         {emptied && servers && (
           <>
             <p>{words.t('machine.emptied', { count: servers.length, names: namesText(servers.map(({ spec }) => spec.name), words) })}</p>
+            {restarts !== undefined && <p>{restarts}</p>}
             <Actions>
               <Button kind="primary" icon="rewind" why={away} onClick={() => void takeBack(session, emptied)}>
                 {words.t('carried.back')}

@@ -1,6 +1,7 @@
 import type { CarriedMove, PlanSteering } from '../../api/generated/contract';
 import { errorWords } from '../../domain/errors';
-import { awayFrom, movesIn, percentCarried, wayBack, type CarriedBy } from '../../domain/carried';
+import { awayFrom, movesIn, percentCarried, restartsBackText, wayBack, type CarriedBy } from '../../domain/carried';
+import { formatDuration } from '../../domain/format';
 import { canSwitch } from '../../domain/health';
 import { machineOfHost } from '../../domain/moves';
 import { machineNamer } from '../../domain/naming';
@@ -23,12 +24,14 @@ export function Carried({ carried }: { carried: CarriedBy }) {
   const away = session.pool((state) => awayFrom(state.pool, plan)?.machine);
   const isBack = session.pool((state) => wayBack(state.pool, plan) !== undefined);
   const percent = session.pool((state) => percentCarried(state.pool, plan));
+  const restarts = session.pool((state) => restartsBackText(state.pool, plan, words));
   const { moves, done } = movesIn(plan);
   const steer = (action: PlanSteering) =>
     void session.platform
       .call('plan_steer', { machine, plan: plan.id, action })
       .catch((thrown: unknown) => tellRefusal(session.toasts, thrown));
   const isOpen = plan.progress === 'running' || plan.progress === 'paused';
+  const mayGoBack = !isOpen && done > 0 && plan.purpose !== 'undo' && !isBack;
   return (
     <Section title={words.find(`plan.title.${plan.purpose}`) ?? words.t('plan.region')}>
       <Stack>
@@ -42,7 +45,11 @@ export function Carried({ carried }: { carried: CarriedBy }) {
             <Moved key={move.instance} move={move} />
           ))}
         </ul>
+        {away?.link.state === 'connected' && away.usage && (
+          <p>{words.t('carried.up', { machine: machineNamer(words).title(away), duration: formatDuration(away.usage.uptime_s * 1000, words.locale) })}</p>
+        )}
         {isBack && <p>{words.t('carried.undone')}</p>}
+        {mayGoBack && restarts !== undefined && <p>{restarts}</p>}
         <Actions>
           {plan.progress === 'running' && <Button onClick={() => steer('pause')}>{words.t('carried.pause')}</Button>}
           {plan.progress === 'paused' && (
@@ -55,7 +62,7 @@ export function Carried({ carried }: { carried: CarriedBy }) {
               {words.t('carried.restart', { machine: machineNamer(words).within(away) })}
             </Button>
           )}
-          {!isOpen && done > 0 && plan.purpose !== 'undo' && !isBack && (
+          {mayGoBack && (
             <Button icon="rewind" onClick={() => void takeBack(session, carried)}>
               {words.t(away ? 'carried.back' : 'carried.undo')}
             </Button>

@@ -2,6 +2,7 @@ import type { MachineDisks, MadePlan, Move, PlanAsk, PlanReport, PoolState, Powe
 import { applyBlocked, carriedIn, wayBack } from '../../domain/carried';
 import { errorWords } from '../../domain/errors';
 import { formatAge, formatDuration, formatList, formatShare } from '../../domain/format';
+import { restartReason } from '../../domain/moves';
 import { namedWithNote, namesText } from '../../domain/naming';
 import {
   changedText,
@@ -395,6 +396,7 @@ function MoveLine({ move, nameOf }: { move: Move; nameOf: NameOf }) {
   const placed = findInstance(pool, move.instance);
   const to = pool.machines.get(move.to);
   const reached = placed && to ? reachedAt(pool, placed.instance, to) : [];
+  const restarts = carried && placed && to && move.how === 'cold' ? restartReason(placed.instance, placed.machine, to) : undefined;
   return (
     <li className={styles.move}>
       <p>
@@ -408,6 +410,7 @@ function MoveLine({ move, nameOf }: { move: Move; nameOf: NameOf }) {
         {carried && reason && ' · '}
         {reason && words.say(reason)}
       </small>
+      {restarts && <small>{words.say(restarts)}</small>}
       {reached.length > 0 && <small>{words.t('moves.reached', { addresses: formatList(reached, words.locale) })}</small>}
     </li>
   );

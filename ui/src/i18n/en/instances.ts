@@ -45,6 +45,7 @@ export const instances = {
   'instance.port.network': 'for everybody who reaches {{machine}}',
   'instance.ipv6': 'IPv6 address',
   'instance.lan': 'Local network',
+  'instance.lan.off': 'It gets an address there once it runs.',
   'instance.lan.none': 'waiting for an address…',
   'instance.lan.who': 'For everybody there; {{machine}} itself reaches it at {{address}}',
   'instance.lan.others': 'For everybody there but its own machine',

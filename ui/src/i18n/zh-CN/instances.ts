@@ -48,6 +48,7 @@ export const instances: InWords<typeof english> = {
   'instance.port.network': '对能访问 {{machine}} 的所有人开放',
   'instance.ipv6': 'IPv6 地址',
   'instance.lan': '本地网络',
+  'instance.lan.off': '运行后才会在那里获得地址。',
   'instance.lan.none': '正在等待地址…',
   'instance.lan.who': '对该网络中的所有人开放；{{machine}} 本身通过 {{address}} 访问它',
   'instance.lan.others': '对该网络中的所有人开放，它所在的机器除外',
