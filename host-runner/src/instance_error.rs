@@ -57,7 +57,7 @@ pub enum InstanceError {
         id: Uuid,
     },
     /// Another instance has the name.
-    #[error("another instance on this machine is called {name}")]
+    #[error("another instance is called {name}")]
     NameTaken {
         /// The name.
         name: String,

@@ -3,8 +3,12 @@
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
+use api::CarryOut;
 use planner::inventory::Inventory;
+use serde_json::json;
+use uuid::Uuid;
 
+use crate::linked::link;
 use crate::moves::two_machines_and_a_server;
 use crate::pool_scene::Scene;
 
@@ -23,6 +27,41 @@ fn dump(scene: &Scene) -> Inventory {
         .expect("it runs");
     let words = String::from_utf8_lossy(&output.stderr);
     serde_json::from_slice(&output.stdout).unwrap_or_else(|err| panic!("{err}: {words}"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_that_would_wait_for_ever_is_refused() {
+    let (atlas, borea, laptop) = (Scene::new(), Scene::new(), Scene::new());
+    link(&[&atlas, &borea]).await;
+    let [from, linked, unlinked] = [
+        atlas.facts().await.id,
+        borea.facts().await.id,
+        laptop.facts().await.id,
+    ];
+    for (carrier, to, is_taken) in [
+        (&laptop, linked, false),
+        (&borea, unlinked, false),
+        (&borea, linked, true),
+    ] {
+        let one =
+            json!({"instance": Uuid::now_v7(), "name": "web-1", "from": from, "to": to, "state": "waiting"});
+        let order = json!({"purpose": "drain", "steps": [{"moves": [one]}]});
+        let order: CarryOut = serde_json::from_value(order).expect("an order");
+        match carrier
+            .client
+            .carry_out(&carrier.context, Uuid::now_v7(), &order)
+            .await
+        {
+            Ok(plan) => assert!(is_taken, "{plan:?}"),
+            Err(error) => {
+                let message = error.to_api().message;
+                assert!(
+                    !is_taken && message.contains("is not linked with this machine"),
+                    "{message}"
+                );
+            }
+        }
+    }
 }
 
 mod long {

@@ -114,7 +114,7 @@ impl Controller {
     /// Begins to carry a plan out. One that is known is left as it is.
     ///
     /// # Errors
-    /// It breaks a rule, or another one is under way.
+    /// It breaks a rule, names a machine that this one is not linked with, or another one is under way.
     pub fn begin(&self, id: Uuid, order: CarryOut) -> Result<CarriedPlan, ApiError> {
         let moves = order.steps.iter().map(|step| step.moves.len()).sum::<usize>();
         let is_word = |word: &str| {
@@ -134,9 +134,16 @@ impl Controller {
                 format!("a plan has at most {MOVES_MAX} moves, and words of at most {WORD_BYTES_MAX} bytes");
             return Err(ApiError::new(ErrorCode::OutOfRange, message).with("field", "steps"));
         }
+        let unlinked = self.unlinked_in(&order);
         let begun = self.change(|plans| {
             if let Some(known) = plans.iter().find(|plan| plan.id == id) {
                 return Ok(known.clone());
+            }
+            if let Some(machine) = unlinked {
+                let message = format!(
+                    "{machine} is not linked with this machine; give the plan to one that is linked with all machines of its moves"
+                );
+                return Err(ApiError::new(ErrorCode::WrongState, message).with("action", "carry out"));
             }
             if let Some(other) = plans.iter().find(|plan| is_open(plan)) {
                 let message = format!(
@@ -165,6 +172,22 @@ impl Controller {
         });
         self.wake.notify_one();
         begun
+    }
+
+    /// A machine of a plan's moves that this one would wait for in vain, by name.
+    fn unlinked_in(&self, order: &CarryOut) -> Option<String> {
+        let here = self.copies.machine();
+        let is_linked = |machine| self.copies.is_linked_by_pool(machine);
+        let moves = order.steps.iter().flat_map(|step| &step.moves);
+        let mut others = moves
+            .flat_map(|one| [one.from, one.to])
+            .filter(|machine| *machine != here);
+        let unlinked = if is_linked(here) {
+            others.find(|machine| !is_linked(*machine))
+        } else {
+            others.next()
+        };
+        unlinked.map(|machine| self.copies.name_of(machine))
     }
 
     /// Has a plan pause or go on; `None` where there is no such plan.

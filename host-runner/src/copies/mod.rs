@@ -187,8 +187,8 @@ impl Copies {
         self.links.moves_of(id).is_some()
     }
 
-    /// Whether another machine is to be linked with this one, be there a way to it now or not.
-    fn is_linked_by_pool(&self, machine: Uuid) -> bool {
+    /// Whether a machine is to be linked with the pool's others, be there a way to it now or not.
+    pub fn is_linked_by_pool(&self, machine: Uuid) -> bool {
         // What cannot be read says nothing of anybody.
         let pool = self.facts.pool();
         pool.map_or(true, |pool| {

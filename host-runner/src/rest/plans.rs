@@ -17,7 +17,7 @@ use super::extract::{InstanceId, JsonBody};
     request_body = CarryOut,
     responses(
         (status = 202, body = CarriedPlan),
-        (status = 409, body = ApiError, description = "Another one is being carried out"),
+        (status = 409, body = ApiError, description = "Another one is being carried out, or this machine is not linked with those of its moves"),
         (status = 422, body = ApiError, description = "It has too many moves"),
     )
 )]

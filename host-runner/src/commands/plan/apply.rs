@@ -57,12 +57,13 @@ pub(super) async fn apply(common: &Common, plan: &Plan, names: &Names) -> Result
     }
 }
 
-fn tell(plan: &CarriedPlan, told: &mut BTreeMap<Uuid, CarriedState>, names: &Names) {
+fn tell(plan: &CarriedPlan, told: &mut BTreeMap<Uuid, String>, names: &Names) {
     for one in plan.steps.iter().flat_map(|step| &step.moves) {
-        if told.insert(one.instance, one.state) != Some(one.state)
-            && let Some(words) = in_words(one, &names.of_id(one.to))
+        if let Some(words) = in_words(one, &names.of_id(one.to))
+            && told.get(&one.instance) != Some(&words)
         {
             note(&words);
+            told.insert(one.instance, words);
         }
     }
 }
@@ -70,7 +71,8 @@ fn tell(plan: &CarriedPlan, told: &mut BTreeMap<Uuid, CarriedState>, names: &Nam
 fn in_words(one: &CarriedMove, to: &str) -> Option<String> {
     let name = &one.name;
     Some(match one.state {
-        CarriedState::Waiting | CarriedState::Unknown => return None,
+        CarriedState::Unknown => return None,
+        CarriedState::Waiting => format!("{name} waits: {}", one.problem.as_ref()?.message),
         CarriedState::Moving => format!("{name} goes to {to}"),
         CarriedState::Done => format!("{name} is on {to}"),
         CarriedState::Failed => {
@@ -78,4 +80,20 @@ fn in_words(one: &CarriedMove, to: &str) -> Option<String> {
             format!("{name} did not get to {to}: {why}")
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_move_that_waits_is_told_only_where_something_holds_it_up() {
+        let mut one = json!({"instance": Uuid::nil(), "name": "web", "from": Uuid::nil(), "to": Uuid::max(), "state": "waiting"});
+        let told = |one: &serde_json::Value| in_words(&serde_json::from_value(one.clone()).unwrap(), "borea");
+        assert_eq!(told(&one), None);
+        one["problem"] = json!({"code": "unreachable", "message": "borea is not found yet", "details": {}});
+        assert_eq!(told(&one).unwrap(), "web waits: borea is not found yet");
+    }
 }

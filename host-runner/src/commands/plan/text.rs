@@ -37,7 +37,7 @@ pub(super) fn plan(report: &PlanReport, names: &Names) -> String {
     );
     section(
         &mut text,
-        "Lost, unless the machine comes back: what is on these disks",
+        "Lost, unless the machine comes back: what is on these disks, but for what a shared storage, a copy or a backup has",
         disks_lost(&plan.disks_lost),
     );
     section(
@@ -71,7 +71,7 @@ fn outcome(plan: &Plan) -> String {
             counted(stranded, "instance")
         ),
         _ => format!(
-            "{} in {}, about {}",
+            "{} in {}, at least {}",
             counted(moves, "move"),
             counted(plan.steps.len(), "step"),
             duration(length_s(plan))
@@ -224,7 +224,7 @@ fn disks_at_stake(text: &mut String, stake: &DisksAtStake) {
     if stake.machines.is_empty() {
         return;
     }
-    text.push_str("  and unless it came back, what is on its disks would be lost:\n");
+    text.push_str("  and unless it came back, what is on its disks would be lost, but for what a shared storage, a copy or a backup has:\n");
     let mut table = Table::new(4, &[Align::Left, Align::Right, Align::Left]);
     let mut told = 0;
     for machine in &stake.machines {
