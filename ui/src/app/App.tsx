@@ -1,4 +1,4 @@
-import { lazy, Suspense, useEffect, useLayoutEffect, useRef } from 'react';
+import { useEffect, useLayoutEffect, useRef } from 'react';
 
 import { Activity } from '../features/activity/Activity';
 import { ViewSwitch } from '../features/list/ViewSwitch';
@@ -18,72 +18,73 @@ import { Tips } from '../primitives/Tips';
 import { useSession } from '../session';
 import { isPanelShown } from '../session/layout';
 import styles from './App.module.css';
+import { onDemand } from './onDemand';
 import { Toasts } from './Toasts';
 import { useComposing } from './useComposing';
 import { useKeys } from './useKeys';
 
 // What a start does not show is read when it is asked for; but the palette, which takes what is typed from the very next key.
-const ActOn = lazy(async () => ({ default: (await import('../features/several/ActOn')).ActOn }));
-const AddMachine = lazy(async () => ({ default: (await import('../features/machines/AddMachine')).AddMachine }));
-const Audit = lazy(async () => ({ default: (await import('../features/machines/Audit')).Audit }));
-const LeaveMachine = lazy(async () => ({ default: (await import('../features/machines/LeaveMachine')).LeaveMachine }));
-const RemoveMachine = lazy(async () => ({ default: (await import('../features/machines/RemoveMachine')).RemoveMachine }));
-const AddStorage = lazy(async () => ({ default: (await import('../features/machines/AddStorage')).AddStorage }));
-const Backups = lazy(async () => ({ default: (await import('../features/backups/Backups')).Backups }));
-const ChangeInstance = lazy(async () => ({ default: (await import('../features/instances/ChangeInstance')).ChangeInstance }));
-const CloneInstance = lazy(async () => ({ default: (await import('../features/instances/CloneInstance')).CloneInstance }));
-const Console = lazy(async () => ({ default: (await import('../features/console/Console')).Console }));
-const Deleted = lazy(async () => ({ default: (await import('../features/several/Deleted')).Deleted }));
-const GoBack = lazy(async () => ({ default: (await import('../features/instances/GoBack')).GoBack }));
-const About = lazy(async () => ({ default: (await import('../features/top/About')).About }));
-const Tokens = lazy(async () => ({ default: (await import('../features/top/Tokens')).Tokens }));
-const Notifications = lazy(async () => ({ default: (await import('../features/top/Notifications')).Notifications }));
-const SwitchMachine = lazy(async () => ({ default: (await import('../features/machines/SwitchMachine')).SwitchMachine }));
-const Shell = lazy(async () => ({ default: (await import('../features/console/Console')).Shell }));
-const Images = lazy(async () => ({ default: (await import('../features/images/Images')).Images }));
-const InstanceList = lazy(async () => ({ default: (await import('../features/list/InstanceList')).InstanceList }));
-const InstancePanel = lazy(async () => ({ default: (await import('../features/instances/InstancePanel')).InstancePanel }));
-const MachinePanel = lazy(async () => ({ default: (await import('../features/machines/MachinePanel')).MachinePanel }));
-const PlanPanel = lazy(async () => ({ default: (await import('../features/plans/PlanPanel')).PlanPanel }));
-const EndFailover = lazy(async () => ({ default: (await import('../features/failover/EndFailover')).EndFailover }));
-const BeginFailover = lazy(async () => ({ default: (await import('../features/failover/BeginFailover')).BeginFailover }));
-const LinkMachines = lazy(async () => ({ default: (await import('../features/links/LinkMachines')).LinkMachines }));
-const FromInternet = lazy(async () => ({ default: (await import('../features/doors/FromInternet')).FromInternet }));
-const InstanceOnInternet = lazy(async () => ({ default: (await import('../features/doors/FromInternet')).InstanceOnInternet }));
-const MachineDoor = lazy(async () => ({ default: (await import('../features/doors/MachineDoor')).MachineDoor }));
-const BeDoor = lazy(async () => ({ default: (await import('../features/doors/BeDoor')).BeDoor }));
-const OpenToInternet = lazy(async () => ({ default: (await import('../features/doors/OpenToInternet')).OpenToInternet }));
-const ScaleService = lazy(async () => ({ default: (await import('../features/services/ScaleService')).ScaleService }));
-const MakeServiceOfTemplate = lazy(async () => ({ default: (await import('../features/services/MakeService')).MakeServiceOfTemplate }));
-const RentedMachines = lazy(async () => ({ default: (await import('../features/services/RentedMachines')).RentedMachines }));
-const BusyHours = lazy(async () => ({ default: (await import('../features/services/BusyHours')).BusyHours }));
-const Certificate = lazy(async () => ({ default: (await import('../features/services/Certificate')).Certificate }));
-const PoolAddress = lazy(async () => ({ default: (await import('../features/address/PoolAddress')).PoolAddress }));
-const SetAddress = lazy(async () => ({ default: (await import('../features/address/SetAddress')).SetAddress }));
-const EndService = lazy(async () => ({ default: (await import('../features/services/EndService')).EndService }));
-const FewerMembers = lazy(async () => ({ default: (await import('../features/services/FewerMembers')).FewerMembers }));
-const EndStack = lazy(async () => ({ default: (await import('../features/services/EndStack')).EndStack }));
-const StackPasswords = lazy(async () => ({ default: (await import('../features/services/StackPasswords')).StackPasswords }));
-const StartStack = lazy(async () => ({ default: (await import('../features/stacks/StartStack')).StartStack }));
-const RollOut = lazy(async () => ({ default: (await import('../features/services/RollOut')).RollOut }));
-const MakeService = lazy(async () => ({ default: (await import('../features/services/MakeService')).MakeService }));
-const PoolServices = lazy(async () => ({ default: (await import('../features/services/PoolServices')).PoolServices }));
-const PoolFailover = lazy(async () => ({ default: (await import('../features/failover/PoolFailover')).PoolFailover }));
-const PoolLinks = lazy(async () => ({ default: (await import('../features/links/PoolLinks')).PoolLinks }));
-const TrialPanel = lazy(async () => ({ default: (await import('../features/plans/TrialPanel')).TrialPanel }));
-const TryMove = lazy(async () => ({ default: (await import('../features/plans/TryMove')).TryMove }));
-const PoolPlans = lazy(async () => ({ default: (await import('../features/plans/PoolPlans')).PoolPlans }));
-const LastBackup = lazy(async () => ({ default: (await import('../features/backups/LastBackup')).LastBackup }));
-const KeepCopy = lazy(async () => ({ default: (await import('../features/moves/KeepCopy')).KeepCopy }));
-const KeepCopies = lazy(async () => ({ default: (await import('../features/several/KeepCopies')).KeepCopies }));
-const MoveInstance = lazy(async () => ({ default: (await import('../features/moves/MoveInstance')).MoveInstance }));
-const StartAgain = lazy(async () => ({ default: (await import('../features/moves/StartAgain')).StartAgain }));
-const SaveImage = lazy(async () => ({ default: (await import('../features/instances/SaveImage')).SaveImage }));
-const SendFile = lazy(async () => ({ default: (await import('../features/instances/SendFile')).SendFile }));
-const Screen = lazy(async () => ({ default: (await import('../features/console/Screen')).Screen }));
-const TemplateFile = lazy(async () => ({ default: (await import('../features/start/TemplateFile')).TemplateFile }));
-const WhatIf = lazy(async () => ({ default: (await import('../features/plans/WhatIf')).WhatIf }));
-const NewInstance = lazy(async () => ({ default: (await import('../features/start/NewInstance')).NewInstance }));
+const ActOn = onDemand(async () => (await import('../features/several/ActOn')).ActOn);
+const AddMachine = onDemand(async () => (await import('../features/machines/AddMachine')).AddMachine);
+const Audit = onDemand(async () => (await import('../features/machines/Audit')).Audit);
+const LeaveMachine = onDemand(async () => (await import('../features/machines/LeaveMachine')).LeaveMachine);
+const RemoveMachine = onDemand(async () => (await import('../features/machines/RemoveMachine')).RemoveMachine);
+const AddStorage = onDemand(async () => (await import('../features/machines/AddStorage')).AddStorage);
+const Backups = onDemand(async () => (await import('../features/backups/Backups')).Backups);
+const ChangeInstance = onDemand(async () => (await import('../features/instances/ChangeInstance')).ChangeInstance);
+const CloneInstance = onDemand(async () => (await import('../features/instances/CloneInstance')).CloneInstance);
+const Console = onDemand(async () => (await import('../features/console/Console')).Console);
+const Deleted = onDemand(async () => (await import('../features/several/Deleted')).Deleted);
+const GoBack = onDemand(async () => (await import('../features/instances/GoBack')).GoBack);
+const About = onDemand(async () => (await import('../features/top/About')).About);
+const Tokens = onDemand(async () => (await import('../features/top/Tokens')).Tokens);
+const Notifications = onDemand(async () => (await import('../features/top/Notifications')).Notifications);
+const SwitchMachine = onDemand(async () => (await import('../features/machines/SwitchMachine')).SwitchMachine);
+const Shell = onDemand(async () => (await import('../features/console/Console')).Shell);
+const Images = onDemand(async () => (await import('../features/images/Images')).Images);
+const InstanceList = onDemand(async () => (await import('../features/list/InstanceList')).InstanceList);
+const InstancePanel = onDemand(async () => (await import('../features/instances/InstancePanel')).InstancePanel);
+const MachinePanel = onDemand(async () => (await import('../features/machines/MachinePanel')).MachinePanel);
+const PlanPanel = onDemand(async () => (await import('../features/plans/PlanPanel')).PlanPanel);
+const EndFailover = onDemand(async () => (await import('../features/failover/EndFailover')).EndFailover);
+const BeginFailover = onDemand(async () => (await import('../features/failover/BeginFailover')).BeginFailover);
+const LinkMachines = onDemand(async () => (await import('../features/links/LinkMachines')).LinkMachines);
+const FromInternet = onDemand(async () => (await import('../features/doors/FromInternet')).FromInternet);
+const InstanceOnInternet = onDemand(async () => (await import('../features/doors/FromInternet')).InstanceOnInternet);
+const MachineDoor = onDemand(async () => (await import('../features/doors/MachineDoor')).MachineDoor);
+const BeDoor = onDemand(async () => (await import('../features/doors/BeDoor')).BeDoor);
+const OpenToInternet = onDemand(async () => (await import('../features/doors/OpenToInternet')).OpenToInternet);
+const ScaleService = onDemand(async () => (await import('../features/services/ScaleService')).ScaleService);
+const MakeServiceOfTemplate = onDemand(async () => (await import('../features/services/MakeService')).MakeServiceOfTemplate);
+const RentedMachines = onDemand(async () => (await import('../features/services/RentedMachines')).RentedMachines);
+const BusyHours = onDemand(async () => (await import('../features/services/BusyHours')).BusyHours);
+const Certificate = onDemand(async () => (await import('../features/services/Certificate')).Certificate);
+const PoolAddress = onDemand(async () => (await import('../features/address/PoolAddress')).PoolAddress);
+const SetAddress = onDemand(async () => (await import('../features/address/SetAddress')).SetAddress);
+const EndService = onDemand(async () => (await import('../features/services/EndService')).EndService);
+const FewerMembers = onDemand(async () => (await import('../features/services/FewerMembers')).FewerMembers);
+const EndStack = onDemand(async () => (await import('../features/services/EndStack')).EndStack);
+const StackPasswords = onDemand(async () => (await import('../features/services/StackPasswords')).StackPasswords);
+const StartStack = onDemand(async () => (await import('../features/stacks/StartStack')).StartStack);
+const RollOut = onDemand(async () => (await import('../features/services/RollOut')).RollOut);
+const MakeService = onDemand(async () => (await import('../features/services/MakeService')).MakeService);
+const PoolServices = onDemand(async () => (await import('../features/services/PoolServices')).PoolServices);
+const PoolFailover = onDemand(async () => (await import('../features/failover/PoolFailover')).PoolFailover);
+const PoolLinks = onDemand(async () => (await import('../features/links/PoolLinks')).PoolLinks);
+const TrialPanel = onDemand(async () => (await import('../features/plans/TrialPanel')).TrialPanel);
+const TryMove = onDemand(async () => (await import('../features/plans/TryMove')).TryMove);
+const PoolPlans = onDemand(async () => (await import('../features/plans/PoolPlans')).PoolPlans);
+const LastBackup = onDemand(async () => (await import('../features/backups/LastBackup')).LastBackup);
+const KeepCopy = onDemand(async () => (await import('../features/moves/KeepCopy')).KeepCopy);
+const KeepCopies = onDemand(async () => (await import('../features/several/KeepCopies')).KeepCopies);
+const MoveInstance = onDemand(async () => (await import('../features/moves/MoveInstance')).MoveInstance);
+const StartAgain = onDemand(async () => (await import('../features/moves/StartAgain')).StartAgain);
+const SaveImage = onDemand(async () => (await import('../features/instances/SaveImage')).SaveImage);
+const SendFile = onDemand(async () => (await import('../features/instances/SendFile')).SendFile);
+const Screen = onDemand(async () => (await import('../features/console/Screen')).Screen);
+const TemplateFile = onDemand(async () => (await import('../features/start/TemplateFile')).TemplateFile);
+const WhatIf = onDemand(async () => (await import('../features/plans/WhatIf')).WhatIf);
+const NewInstance = onDemand(async () => (await import('../features/start/NewInstance')).NewInstance);
 
 /** The window, put together. Features meet here and nowhere else. */
 export function App() {
@@ -114,9 +115,7 @@ export function App() {
       <Activity />
       <DragCard />
       <DragVoice />
-      <Suspense fallback={null}>
-        <Dialogs />
-      </Suspense>
+      <Dialogs />
       <Toasts />
       <Tips />
       <Announcer text={announced.text} turn={announced.turn} />
@@ -132,11 +131,7 @@ function PoolView() {
   return (
     <div className={styles.pool}>
       {(!listed || dragging) && <PoolMap />}
-      {listed && (
-        <Suspense fallback={null}>
-          <InstanceList hidden={dragging} />
-        </Suspense>
-      )}
+      {listed && <InstanceList hidden={dragging} />}
       <ViewSwitch />
     </div>
   );
@@ -159,68 +154,34 @@ function SidePanel() {
       {/* Covered, not taken away: a console stays open beneath a drag. */}
       <div className={styles.content} hidden={dragging}>
         {selection.kind === 'pool' && <Welcome />}
-        <Suspense fallback={null}>
-          {selection.kind === 'pool' && (
-            <PoolServices
-              internet={(id) => (
-                <Suspense fallback={null}>
-                  <FromInternet id={id} />
-                </Suspense>
-              )}
-            />
-          )}
-          {selection.kind === 'pool' && <PoolLinks />}
-          {selection.kind === 'pool' && <PoolAddress />}
-          {selection.kind === 'pool' && <PoolFailover />}
-          {selection.kind === 'pool' && <PoolPlans />}
-          {selection.kind === 'pool' && <Keys />}
-          {selection.kind === 'plan' && <PlanPanel />}
-          {selection.kind === 'trial' && <TrialPanel />}
-          {selection.kind === 'machine' && (
-            <MachinePanel
-              key={selection.id}
-              id={selection.id}
-              tab={selection.tab}
-              shell={(machine) => (
-                <Suspense fallback={null}>
-                  <Shell machine={machine} />
-                </Suspense>
-              )}
-              door={(machine, name) => (
-                <Suspense fallback={null}>
-                  <MachineDoor machine={machine} name={name} />
-                </Suspense>
-              )}
-            />
-          )}
-          {selection.kind === 'instance' && (
-            <InstancePanel
-              key={selection.id}
-              id={selection.id}
-              tab={selection.tab}
-              console={(machine, instance) => (
-                <Suspense fallback={null}>
-                  <Console machine={machine} instance={instance} />
-                </Suspense>
-              )}
-              screen={(machine, instance) => (
-                <Suspense fallback={null}>
-                  <Screen machine={machine} instance={instance} />
-                </Suspense>
-              )}
-              internet={(instance) => (
-                <Suspense fallback={null}>
-                  <InstanceOnInternet instance={instance} />
-                </Suspense>
-              )}
-              backups={(machine, instance) => (
-                <Suspense fallback={null}>
-                  <LastBackup machine={machine} instance={instance} />
-                </Suspense>
-              )}
-            />
-          )}
-        </Suspense>
+        {selection.kind === 'pool' && <PoolServices internet={(id) => <FromInternet id={id} />} />}
+        {selection.kind === 'pool' && <PoolLinks />}
+        {selection.kind === 'pool' && <PoolAddress />}
+        {selection.kind === 'pool' && <PoolFailover />}
+        {selection.kind === 'pool' && <PoolPlans />}
+        {selection.kind === 'pool' && <Keys />}
+        {selection.kind === 'plan' && <PlanPanel />}
+        {selection.kind === 'trial' && <TrialPanel />}
+        {selection.kind === 'machine' && (
+          <MachinePanel
+            key={selection.id}
+            id={selection.id}
+            tab={selection.tab}
+            shell={(machine) => <Shell machine={machine} />}
+            door={(machine, name) => <MachineDoor machine={machine} name={name} />}
+          />
+        )}
+        {selection.kind === 'instance' && (
+          <InstancePanel
+            key={selection.id}
+            id={selection.id}
+            tab={selection.tab}
+            console={(machine, instance) => <Console machine={machine} instance={instance} />}
+            screen={(machine, instance) => <Screen machine={machine} instance={instance} />}
+            internet={(instance) => <InstanceOnInternet instance={instance} />}
+            backups={(machine, instance) => <LastBackup machine={machine} instance={instance} />}
+          />
+        )}
       </div>
       {dragging && <WhyPanel />}
       {dragging && <HeldStack />}
