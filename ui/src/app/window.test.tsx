@@ -299,6 +299,10 @@ describe('the window', () => {
     await opened.user.click(await screen.findByRole('button', { name: /^tiny-1, / }));
     expect(await screen.findByText('http://192.168.1.115')).toBeVisible();
     expect(screen.queryByRole('button', { name: 'Let colleagues in…' })).toBeNull();
+    expect(screen.queryByText(/has this address, too/)).toBeNull();
+    const twins = instances.slice(0, 1).map(({ machine, instance }) => ({ machine, instance: { ...instance, id: idOf(999), spec: { ...instance.spec, name: 'twin' } } }));
+    act(() => opened.platform.change({ instances: twins }));
+    expect(await screen.findByText(/^twin has this address, too/)).toBeVisible();
   });
 
   it('tells instances of one name apart in the palette', async () => {

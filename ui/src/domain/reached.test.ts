@@ -1,9 +1,13 @@
 import { expect, it } from 'vitest';
 
+import { startWords } from '../i18n';
+import type { Words } from '../i18n/useWords';
 import { instanceOf, SCENES } from '../platform/testing/scenes';
 import { poolOf } from './pool';
 import { foundAt, reachedAt } from './reached';
 
+const i18n = await startWords('en');
+const words: Pick<Words, 't'> = { t: (key, values) => i18n.t(key, { ...values }) };
 const pool = poolOf(SCENES['copied']?.() ?? { version: 1, machines: [], instances: [] });
 const [borea] = [...pool.machines.values()].filter(({ name }) => name === 'borea');
 if (!borea?.host) throw new Error('there is no borea');
@@ -12,19 +16,19 @@ const web = instanceOf({ number: 9, machine: 1, name: 'web', mib: 512, snapshots
 
 it('an open port is reached at the address of the machine that the server is on', () => {
   const ports = [{ guest: 80, host: 80, open: true }, { guest: 22, host: 40_022 }];
-  expect(reachedAt(pool, { ...web, ports }, there)).toEqual(['192.168.50.12:80']);
-  expect(reachedAt(pool, web, there)).toEqual([]);
+  expect(reachedAt(pool, { ...web, ports }, there, words)).toEqual(['192.168.50.12:80']);
+  expect(reachedAt(pool, web, there, words)).toEqual([]);
 });
 
 it('one that is off has the numbers that it asks for', () => {
   const spec = { ...web.spec, ports: [{ guest: 80, host: null, open: true }, { guest: 443, host: 8443, open: true }] };
-  expect(reachedAt(pool, { ...web, spec, ports: [] }, there)).toEqual(['192.168.50.12:80', '192.168.50.12:8443']);
+  expect(reachedAt(pool, { ...web, spec, ports: [] }, there, words)).toEqual(['192.168.50.12:80', '192.168.50.12:8443']);
 });
 
 it('no number is promised that another server has there', () => {
   const ports = [{ guest: 80, host: 80, open: true }];
   const held = new Map([[there.id, [{ ...web, id: 'other', ports }]]]);
-  expect(reachedAt({ ...pool, instances: held }, { ...web, ports }, there)).toEqual(['192.168.50.12']);
+  expect(reachedAt({ ...pool, instances: held }, { ...web, ports }, there, words)).toEqual(['192.168.50.12 with a new port number (80 is taken there)']);
 });
 
 const at = (open: readonly number[], more: object = {}, on = pool) => {
@@ -52,7 +56,7 @@ it('the pool’s address is named in the place of a machine’s, but only while 
   const server = { ...web, ports: [{ guest: 80, host: 20_080, open: true, pool: 80 }] };
   const kept = having({ pool_address: { is_here: true } });
   expect(foundAt(kept, server, there)).toEqual(['http://192.168.50.250']);
-  expect(reachedAt(kept, server, there)).toEqual([]);
+  expect(reachedAt(kept, server, there, words)).toEqual([]);
   for (const unkept of [having({}), having({ pool_address: { is_here: false, trouble: 'no keepalived' } })]) {
     expect(foundAt(unkept, server, there)).toEqual(['http://192.168.50.12:20080']);
   }

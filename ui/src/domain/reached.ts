@@ -1,7 +1,8 @@
 import type { Instance, PoolMachine, PublishedPort } from '../api/generated/contract';
+import type { Words } from '../i18n/useWords';
 import { poolAddressOf } from './address';
 import { addressOf } from './naming';
-import { NO_INSTANCES, type Pool } from './pool';
+import { findInstance, NO_INSTANCES, type Pool } from './pool';
 import { audienceOf, SSH_PORT } from './ports';
 import { servicesOf } from './services';
 
@@ -45,6 +46,16 @@ export function openAt(pool: Pick<Pool, 'machines'>, port: PublishedPort, machin
   return { host: addressOf(machine) ?? machine.name, port: port.host, stays: false };
 }
 
+/** Another instance that runs with the same address of the local network, at the same site. */
+export function rivalInLan(pool: Pool, { id, lan_address: address }: Instance): Instance | undefined {
+  if (address === undefined) return undefined;
+  const siteOf = (machine: PoolMachine | undefined) => machine?.host?.pool?.site ?? '';
+  const site = siteOf(findInstance(pool, id)?.machine);
+  const near = [...pool.machines.values()].filter((machine) => machine.link.state === 'connected' && siteOf(machine) === site);
+  const all = near.flatMap((machine) => pool.instances.get(machine.id) ?? NO_INSTANCES);
+  return all.find((other) => other.id !== id && other.state === 'running' && other.lan_address === address);
+}
+
 function typed(address: string, port: number, scheme: string | undefined): string {
   const isUsual = (scheme === 'http' && port === 80) || (scheme === 'https' && port === 443);
   return `${scheme === undefined ? '' : `${scheme}://`}${address}${isUsual ? '' : `:${String(port)}`}`;
@@ -52,12 +63,12 @@ function typed(address: string, port: number, scheme: string | undefined): strin
 
 /**
  * Where others of the office reach an instance once it is on a machine, such as `192.168.50.12:80`; none where nobody but its owner uses it, or where it has
- * an address that stays, its own or the pool's. A number that somebody else has there changes, so that the machine's address is all that is known.
+ * an address that stays, its own or the pool's. A number that somebody else has there changes: the bare address would lead to that one.
  */
-export function reachedAt(pool: Pick<Pool, 'instances' | 'machines'>, instance: Served, machine: PoolMachine): readonly string[] {
+export function reachedAt(pool: Pick<Pool, 'instances' | 'machines'>, instance: Served, machine: PoolMachine, words: Pick<Words, 't'>): readonly string[] {
   if (poolAddressOf(pool) !== undefined) return [];
   const others = (pool.instances.get(machine.id) ?? NO_INSTANCES).filter(({ id }) => id !== instance.id);
   const taken = new Set(others.flatMap(({ ports }) => ports.map(({ host }) => host)));
   const address = addressOf(machine) ?? machine.name;
-  return [...new Set(openPorts(instance).map((port) => (taken.has(port) ? address : `${address}:${String(port)}`)))];
+  return [...new Set(openPorts(instance).map((port) => (taken.has(port) ? words.t('moves.reached.other_port', { address, port }) : `${address}:${String(port)}`)))];
 }

@@ -1,15 +1,18 @@
 import type { Instance, PoolMachine } from '../../api/generated/contract';
 import { machineNamer } from '../../domain/naming';
 import { audienceOf } from '../../domain/ports';
+import { rivalInLan } from '../../domain/reached';
 import { useWords } from '../../i18n/useWords';
 import { Commands } from '../../primitives/Commands';
-import { Fact } from '../../primitives/Panel';
+import { Fact, Notice } from '../../primitives/Panel';
+import { useSession } from '../../session';
 import { Port } from './Port';
 
 /** The facts by which an instance is reached: its address in the local network, and its ports. */
 export function Reach({ machine, instance }: { machine: PoolMachine; instance: Instance }) {
   const words = useWords();
   const { spec, ports, address } = instance;
+  const rival = useSession().pool((state) => rivalInLan(state.pool, instance)?.spec.name);
   const who = address === undefined ? words.t('instance.lan.others') : words.t('instance.lan.who', { machine: machineNamer(words).within(machine), address });
   return (
     <>
@@ -20,6 +23,7 @@ export function Reach({ machine, instance }: { machine: PoolMachine; instance: I
           ) : (
             <Commands inline label={words.t('instance.lan')} text={instance.lan_address} copy={[words.t('login.copy'), words.t('login.copied')]} />
           )}
+          {rival !== undefined && <Notice tone="warn">{words.t('instance.lan.twice', { name: rival })}</Notice>}
         </Fact>
       )}
       <Fact name={words.t('instance.ports')} note={spec.ports.length > 0 && ports.length === 0 ? words.t('instance.ports.off') : undefined}>

@@ -30,7 +30,7 @@ export function KeepCopy({ id }: { id: string }) {
   const namer = machineNamer(words);
   const ways = waysFrom(pool, machine);
   const chosen = ways.find((way) => way.id === wanted) ?? ways[0];
-  const reached = chosen ? reachedAt(pool, instance, chosen) : [];
+  const reached = chosen ? reachedAt(pool, instance, chosen, words) : [];
   const blocked = travelBlocked(pool, machine, instance);
   const why = blocked && words.say(blocked);
   const close = () => session.view.getState().openDialog(undefined);

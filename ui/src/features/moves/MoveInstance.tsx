@@ -43,7 +43,7 @@ export function MoveInstance({ id, to }: { id: string; to: string | undefined })
         ? words.t(instance.engine?.accelerated === false ? 'moves.line.runs.emulated' : 'moves.line.runs')
         : words.t('moves.line.pauses', { time: formatDuration(pause, words.locale) });
   const storages = [...new Set(instance.spec.disks.flatMap(({ storage }) => storage ?? []))];
-  const reached = chosen ? formatList(reachedAt(pool, instance, chosen), words.locale) : '';
+  const reached = chosen ? formatList(reachedAt(pool, instance, chosen, words), words.locale) : '';
   const close = () => session.view.getState().openDialog(undefined);
   const move = async (target: string) => {
     close();

@@ -35,7 +35,7 @@ export function StartAgain({ machine: id }: { machine: string }) {
   };
   const reachedFrom = (instance: Instance) => {
     const holder = machineOfHost(pool, instance.copy?.machine ?? '');
-    return holder ? formatList(reachedAt(pool, instance, holder), words.locale) : '';
+    return holder ? formatList(reachedAt(pool, instance, holder, words), words.locale) : '';
   };
   const comesAs = (instance: Instance) => {
     const holder = machineOfHost(pool, instance.copy?.machine ?? '');

@@ -2,6 +2,7 @@ import type { MachineDisks, MadePlan, Move, PlanAsk, PlanReport, PoolState, Powe
 import { applyBlocked, carriedIn, wayBack } from '../../domain/carried';
 import { errorWords } from '../../domain/errors';
 import { formatAge, formatDuration, formatList, formatShare } from '../../domain/format';
+import { sharedBetween } from '../../domain/storages';
 import { restartReason } from '../../domain/moves';
 import { namedWithNote, namesText } from '../../domain/naming';
 import {
@@ -215,7 +216,11 @@ function LostDisks({ machines, nameOf }: { machines: readonly MachineDisks[]; na
   const now = useNow(10_000);
   const pool = useSession().pool((state) => state.pool);
   const lostOf = (id: string, instance: string, size: number) => {
-    const taken = findInstance(pool, id)?.instance.copy?.taken_at;
+    const found = findInstance(pool, id);
+    const others = [...pool.machines.values()].filter((other) => other.id !== found?.machine.id);
+    const storage = found && others.map((other) => sharedBetween(found.instance, found.machine, other)).find((name) => name !== undefined);
+    if (storage !== undefined) return words.t('plan.lost.nothing', { instance, storage });
+    const taken = found?.instance.copy?.taken_at;
     if (taken === undefined) return words.t('plan.lost.disk', { instance, size });
     return words.t('plan.lost.since', { instance, age: formatAge(new Date(taken), new Date(now), words.locale) });
   };
@@ -395,7 +400,7 @@ function MoveLine({ move, nameOf }: { move: Move; nameOf: NameOf }) {
   const carried = isCarried(move);
   const placed = findInstance(pool, move.instance);
   const to = pool.machines.get(move.to);
-  const reached = placed && to ? reachedAt(pool, placed.instance, to) : [];
+  const reached = placed && to ? reachedAt(pool, placed.instance, to, words) : [];
   const restarts = carried && placed && to && move.how === 'cold' ? restartReason(placed.instance, placed.machine, to) : undefined;
   return (
     <li className={styles.move}>

@@ -50,7 +50,7 @@ export function KeepCopies({ ids }: { ids: readonly string[] }) {
   });
   const isReached = places.some(({ instance, to }) => {
     const machine = pool.machines.get(to);
-    return machine !== undefined && reachedAt(pool, instance, machine).length > 0;
+    return machine !== undefined && reachedAt(pool, instance, machine, words).length > 0;
   });
   const choose = (id: string, isChosen: boolean) =>
     setSpared((now) => new Set(isChosen ? [...now].filter((one) => one !== id) : [...now, id]));

@@ -46,6 +46,7 @@ export const instances = {
   'instance.ipv6': 'IPv6 address',
   'instance.lan': 'Local network',
   'instance.lan.off': 'It gets an address there once it runs.',
+  'instance.lan.twice': '{{name}} has this address, too. Copies of one disk may look the same to the router: empty /etc/machine-id in one of them, and restart it.',
   'instance.lan.none': 'waiting for an address…',
   'instance.lan.who': 'For everybody there; {{machine}} itself reaches it at {{address}}',
   'instance.lan.others': 'For everybody there but its own machine',

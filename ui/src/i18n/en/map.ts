@@ -24,7 +24,7 @@ export const map = {
   'recovery.by_hand.title': 'If one more machine fails, too few are left to agree on that. The pool’s panel says more.',
   'recovery.any.lost_one': '1 instance has no second copy',
   'recovery.any.lost_other': '{{count}} instances have no second copy',
-  'recovery.any.lost.title': 'Whichever machine fails, its instances find room on the others. What is on disks without a second copy is lost with it.',
+  'recovery.any.lost.title': 'Whichever machine fails, its instances find room on the others. What is on its own disks, without a second copy, is lost with it.',
   'recovery.any.title': 'Whichever machine fails, its instances find room on the others',
   'recovery.any.more': 'Checked for each of the {{count}} machines: whichever fails, its instances find room on the others.',
   'recovery.stranding.short': 'No room if {{machine}} fails',

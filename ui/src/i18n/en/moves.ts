@@ -63,6 +63,7 @@ export const moves = {
   'moves.storage': 'Its disk leaves {{storage}}: it will be on the own disk of {{machine}}.',
   'moves.backups': 'It has backups here, and none are made on {{machine}}. “Backups…” in that machine’s panel changes that.',
   'moves.reached': 'Others in its network reach it at {{addresses}} from then on.',
+  'moves.reached.other_port': '{{address}} with a new port number ({{port}} is taken there)',
   'moves.begun.reached': '{{name}} moves to {{machine}}. Once it is there, others in its network reach it at {{addresses}}.',
   'moves.yes': 'Move',
   'moves.links': 'The two machines are not linked yet.',

@@ -85,6 +85,7 @@ export const plans = {
   'plan.recovery.too_busy_other': 'If {{machine}} fails, the others have too little idle CPU for {{count}} instances',
   'plan.lost': 'Lost unless {{machine}} comes back',
   'plan.lost.since': 'What {{instance}} has written since its second copy ({{age}})',
+  'plan.lost.nothing': 'Nothing of {{instance}}: its disk is on {{storage}}',
   'plan.lost.disk': 'What {{instance}} has on disk ({{size, mib}})',
   'plan.power': 'Power',
   'plan.power.wake': 'Wake {{machine}} first',

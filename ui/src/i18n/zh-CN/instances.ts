@@ -49,6 +49,7 @@ export const instances: InWords<typeof english> = {
   'instance.ipv6': 'IPv6 地址',
   'instance.lan': '本地网络',
   'instance.lan.off': '运行后才会在那里获得地址。',
+  'instance.lan.twice': '{{name}} 也在使用这个地址。路由器可能把同一磁盘的副本当成同一台设备：请清空其中一个实例的 /etc/machine-id，然后重启它。',
   'instance.lan.none': '正在等待地址…',
   'instance.lan.who': '对该网络中的所有人开放；{{machine}} 本身通过 {{address}} 访问它',
   'instance.lan.others': '对该网络中的所有人开放，它所在的机器除外',

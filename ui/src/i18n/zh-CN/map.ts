@@ -25,7 +25,7 @@ export const map: InWords<typeof english> = {
   'recovery.by_hand.title': '如果再有一台机器失联，剩下的机器太少，无法达成一致。详情见资源池面板。',
   'recovery.any.lost_one': '1 个实例没有第二份副本',
   'recovery.any.lost_other': '{{count}} 个实例没有第二份副本',
-  'recovery.any.lost.title': '任一机器故障时，其实例都能在其他机器上找到空间；没有副本的磁盘，其内容会随机器一起丢失。',
+  'recovery.any.lost.title': '任一机器故障时，其实例都能在其他机器上找到空间；本地磁盘上没有第二份副本的内容会随机器一起丢失。',
   'recovery.any.title': '任一机器故障时，其实例都能在其他机器上重新启动',
   'recovery.any.more': '已逐一检查 {{count}} 台机器：任何一台故障时，其实例都能在其他机器上找到空间。',
   'recovery.stranding.short': '{{machine}} 故障时空间不足',

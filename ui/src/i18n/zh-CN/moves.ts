@@ -64,6 +64,7 @@ export const moves: InWords<typeof english> = {
   'moves.storage': '它的磁盘会离开 {{storage}}，存放到 {{machine}} 自己的磁盘上。',
   'moves.backups': '它在这里有备份，而 {{machine}} 不做备份。可以在那台机器的面板中点击“备份…”来更改。',
   'moves.reached': '此后，网络中的其他人通过 {{addresses}} 访问它。',
+  'moves.reached.other_port': '{{address}} 的新端口（{{port}} 端口在那里已被占用）',
   'moves.begun.reached': '{{name}} 正在迁移到 {{machine}}。迁移完成后，网络中的其他人通过 {{addresses}} 访问它。',
   'moves.yes': '迁移',
   'moves.links': '这两台机器尚未互联。',

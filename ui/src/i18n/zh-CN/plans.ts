@@ -88,6 +88,7 @@ export const plans: InWords<typeof english> = {
   'plan.recovery.too_busy_other': '如果 {{machine}} 出故障，其余机器的空闲 CPU 不够 {{count}} 个实例使用',
   'plan.lost': '如果 {{machine}} 无法恢复，将会丢失',
   'plan.lost.since': '{{instance}} 自上次复制（{{age}}）以来写入的内容',
+  'plan.lost.nothing': '{{instance}} 不会丢失数据：它的磁盘在 {{storage}} 上',
   'plan.lost.disk': '{{instance}} 磁盘上的数据（{{size, mib}}）',
   'plan.power': '电源',
   'plan.power.wake': '先唤醒 {{machine}}',
