@@ -70,6 +70,7 @@ const RollOut = onDemand(async () => (await import('../features/services/RollOut
 const MakeService = onDemand(async () => (await import('../features/services/MakeService')).MakeService);
 const PoolServices = onDemand(async () => (await import('../features/services/PoolServices')).PoolServices);
 const PoolFailover = onDemand(async () => (await import('../features/failover/PoolFailover')).PoolFailover);
+const Aftermath = onDemand(async () => (await import('../features/failover/Aftermath')).Aftermath);
 const PoolLinks = onDemand(async () => (await import('../features/links/PoolLinks')).PoolLinks);
 const TrialPanel = onDemand(async () => (await import('../features/plans/TrialPanel')).TrialPanel);
 const TryMove = onDemand(async () => (await import('../features/plans/TryMove')).TryMove);
@@ -153,6 +154,7 @@ function SidePanel() {
     <aside ref={side} className={styles.side} aria-label={words.t('side.region')} hidden={!shown}>
       {/* Covered, not taken away: a console stays open beneath a drag. */}
       <div className={styles.content} hidden={dragging}>
+        {selection.kind === 'pool' && <Aftermath />}
         {selection.kind === 'pool' && <Welcome />}
         {selection.kind === 'pool' && <PoolServices internet={(id) => <FromInternet id={id} />} />}
         {selection.kind === 'pool' && <PoolLinks />}

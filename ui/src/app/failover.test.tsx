@@ -1,7 +1,8 @@
-import { act, screen, waitFor } from '@testing-library/react';
+import { act, screen, waitFor, within } from '@testing-library/react';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import { startWords } from '../i18n';
+import { idOf, machineOf, pictureOf } from '../platform/testing/scenes';
 import type { Session } from '../session';
 import { openScene } from '../testing/openScene';
 
@@ -35,4 +36,27 @@ it('says of an instance that was started elsewhere why, and how old its disk is'
   const recovered = [...session.pool.getState().pool.instances.values()].flat().find((one) => one.recovered);
   session.view.getState().select({ kind: 'instance', id: recovered?.id ?? '', tab: 'overview' });
   expect(await screen.findByText(/^It started here 12 min.*, as atlas did not answer\. Its disk is as it was 21 min/)).toBeVisible();
+});
+
+it('leads back to how it was once a lost machine answers again', async () => {
+  const linkedWith = [{ machine: idOf(70), name: 'other', state: 'up' as const }];
+  const machines = ['atlas', 'borea'].map((name, index) => ({ number: 2 + index, name, gib: 8, linkedWith }));
+  const from = machineOf({ number: 2, name: 'atlas', gib: 8 }).host?.id ?? '';
+  const recovered = (hours: number) => ({ from, at: new Date(Date.now() - hours * 3_600_000).toISOString(), copied_at: new Date(0).toISOString() });
+  const picture = pictureOf(machines, [
+    { number: 11, machine: 3, name: 'web', mib: 128, recovered: recovered(1) },
+    { number: 12, machine: 3, name: 'settled', mib: 128, recovered: recovered(25) },
+    { number: 13, machine: 2, name: 'web-before', mib: 128, state: 'stopped', left_of: 'web' },
+  ]);
+  const [web, , leftover] = picture.instances.map(({ instance }) => instance.id);
+  const { user, platform, ...opened } = openScene('two', { picture });
+  session = opened.session;
+  const back = within(await screen.findByRole('region', { name: 'atlas is back' }));
+  expect(screen.getByText('old web')).toBeVisible();
+  await user.click(back.getByRole('button', { name: 'Delete the leftover…' }));
+  expect(session.view.getState().dialog).toEqual({ kind: 'act_on', action: 'delete', ids: [leftover] });
+  act(() => session.view.getState().openDialog(undefined));
+  await user.click(back.getByRole('button', { name: 'Plan to move it back' }));
+  await user.click(await screen.findByRole('button', { name: 'Carry it out' }));
+  expect(platform.asked).toContainEqual({ name: 'moves_apply', args: { steps: [[{ instance: web, to: idOf(2) }]] } });
 });

@@ -2,7 +2,7 @@ import { act, screen, waitFor, within } from '@testing-library/react';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
 import { startWords } from '../i18n';
-import { idOf } from '../platform/testing/scenes';
+import { idOf, pictureOf } from '../platform/testing/scenes';
 import type { Session } from '../session';
 import { openScene } from '../testing/openScene';
 
@@ -206,4 +206,23 @@ describe('the moves that were tried', () => {
     expect(screen.getByRole('button', { name: 'Carry it out' })).toHaveAccessibleDescription(/^The machines are not linked yet/);
     expect(within(await list()).getByText(/^The machines are not linked yet/)).toBeVisible();
   });
+});
+
+it('an instance in the hand fits no machine that its own is not linked with', async () => {
+  const linkedWith = [{ machine: idOf(70), name: 'other', state: 'up' as const }];
+  const machines = [{ number: 2, name: 'atlas', gib: 8, linkedWith }, { number: 4, name: 'castor', gib: 8, linkedWith }, { number: 5, name: 'dione', gib: 64 }];
+  open('two', { picture: pictureOf(machines, [{ number: 11, machine: 2, name: 'web', mib: 128 }]) });
+  await screen.findByRole('button', { name: /^web, / });
+  const { id, spec } = named('web');
+  act(() => {
+    session.dragging.lift({ id: 'instance', title: 'web', name_prefix: 'web', spec, catalogue: null }, 'pointer', { instance: id, from: ATLAS });
+    session.dragging.aim({ kind: 'machine', id: DIONE });
+  });
+  expect(await screen.findByRole('heading', { name: 'Why not dione' })).toBeVisible();
+  expect(screen.getByText('not linked with the instance’s machine').closest('li')).toHaveAttribute('data-standing', 'refused');
+  expect(session.drag.getState().preview?.best).not.toBe(DIONE);
+
+  act(() => session.dragging.cancel());
+  act(() => session.view.getState().openDialog({ kind: 'move', id, to: ATLAS }));
+  expect(await within(await screen.findByRole('dialog')).findAllByText('It is on that machine already.')).not.toEqual([]);
 });

@@ -290,7 +290,7 @@ describe('the window', () => {
 
   it('gives the page of an instance at its own address, and lets nobody in who is in already', async () => {
     const picture = SCENES['one_running']?.() ?? { version: 1, machines: [], instances: [] };
-    const instances = picture.instances.map(({ machine, instance }) => ({
+    const instances = picture.instances.slice(0, 1).map(({ machine, instance }) => ({
       machine,
       instance: { ...instance, lan_address: '192.168.1.115', ports: [{ guest: 80, host: 23_164 }], spec: { ...instance.spec, networks: [{}, { lan: {} }] } },
     }));
@@ -300,7 +300,7 @@ describe('the window', () => {
     expect(await screen.findByText('http://192.168.1.115')).toBeVisible();
     expect(screen.queryByRole('button', { name: 'Let colleagues in…' })).toBeNull();
     expect(screen.queryByText(/has this address, too/)).toBeNull();
-    const twins = instances.slice(0, 1).map(({ machine, instance }) => ({ machine, instance: { ...instance, id: idOf(999), spec: { ...instance.spec, name: 'twin' } } }));
+    const twins = instances.map(({ machine, instance }) => ({ machine, instance: { ...instance, id: idOf(999), spec: { ...instance.spec, name: 'twin' } } }));
     act(() => opened.platform.change({ instances: twins }));
     expect(await screen.findByText(/^twin has this address, too/)).toBeVisible();
   });

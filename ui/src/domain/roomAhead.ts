@@ -70,6 +70,12 @@ export function answersAfter(preview: Preview, pool: Pool, moves: readonly OpenM
   return { verdicts, best: bestOf(verdicts, preview.best) };
 }
 
+/** The answers of all machines but these. */
+export function withoutMachines(preview: Preview, machines: readonly string[]): Preview {
+  const verdicts = preview.verdicts.filter(({ machine }) => !machines.includes(machine));
+  return { verdicts, best: bestOf(verdicts, preview.best) };
+}
+
 const ABOUT_ROOM: ReadonlySet<Refusal['reason']> = new Set(['insufficient_memory', 'insufficient_disk', 'name_taken']);
 
 /** The one that was the best, as long as it fits. */

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { idOf, SCENES } from '../platform/testing/scenes';
+import { idOf, instanceOf, SCENES } from '../platform/testing/scenes';
 import { POSTGRESQL, serviceOf, SPARK, withServices } from '../platform/testing/stacks';
 import { fatesOf } from './plans';
 import { findInstance, poolOf } from './pool';
@@ -66,4 +66,12 @@ it('a member of a service without a port is found nowhere', () => {
   const found = findInstance(pool, picture.instances.find(({ instance }) => instance.spec.name === 'postgresql-etcd-1')?.instance.id ?? '');
   if (!found) throw new Error('there is no member');
   expect(foundAt(pool, found.instance, found.machine)).toBeUndefined();
+});
+
+it.each([
+  ['阿依古丽·买买提', '阿依古丽·买买提', ['阿依古丽·买买提', '']],
+  ['张敏', 'tiny-25（张敏）', ['张敏', '-25']],
+])('a block begins with its note, and is told from another with the same: %s', (note, known, parts) => {
+  const { spec } = instanceOf({ number: 1, machine: 1, name: 'tiny-25', mib: 128 });
+  expect(blockName({ ...spec, note }, known)).toEqual(parts);
 });

@@ -84,8 +84,9 @@ export function shortName(stack: string, member: string): string {
   return member.startsWith(`${stack}-`) ? member.slice(stack.length + 1) : member;
 }
 
-/** What an instance is known by, in two parts of which the second is never cut: of a stack's member, whose group is its stack, that is role and number. */
+/** What an instance is known by, in two parts of which the second is never cut: of a stack's member, whose group is its stack, that is role and number. A note is read from its beginning, and has the name's ending where another instance has the same. */
 export function blockName(spec: InstanceSpec, known: string): readonly [string, string] {
+  if (spec.note !== undefined && known !== spec.name) return [spec.note, known === spec.note ? '' : /-[^-]{1,8}$/.exec(spec.name)?.[0] ?? ` ${spec.name}`];
   const stack = spec.placement?.service === undefined ? null : spec.placement.group;
   const isInRole = stack !== null && known.startsWith(`${stack}-`) && shortName(stack, known).includes('-');
   return isInRole ? [stack, known.slice(stack.length)] : nameParts(known);

@@ -94,6 +94,14 @@ export function hasLinks({ machines }: Pick<Pool, 'machines'>): boolean {
   return [...machines.values()].filter(({ host }) => host?.links !== undefined).length > 1;
 }
 
+/** The machines that answer, and to which no instance moves from this one for want of a link. Moves can be tried before any is linked. */
+export function unlinkedFrom(pool: Pool, from: string, isTried: boolean): readonly string[] {
+  if (isTried && !hasLinks(pool)) return [];
+  const isLinked = pool.machines.get(from)?.host?.links !== undefined;
+  const others = [...pool.machines.values()].filter(({ id, link }) => id !== from && link.state === 'connected');
+  return others.filter(({ host }) => !isLinked || host?.links === undefined).map(({ id }) => id);
+}
+
 /** Why nothing can be carried out now; undefined means go ahead. */
 export function carryBlocked(pool: Pool, { steps }: Outlook): Message | undefined {
   if (steps.length === 0) return { key: 'trial.nothing' };

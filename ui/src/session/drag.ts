@@ -46,6 +46,8 @@ export interface DragState {
   readonly preview: Preview | undefined;
   /** The same by machine. */
   readonly verdicts: ReadonlyMap<string, Verdict>;
+  /** The machines that the instance in the hand has no link to, and that are not asked. */
+  readonly unlinked: readonly string[];
   /** Machines that would use up room that is kept for a failure; empty until that is known. */
   readonly reserve: ReadonlyMap<string, ReserveLost>;
   /** What the machines say to a stack, in place of all that. */
@@ -66,6 +68,7 @@ export const AT_REST: Omit<DragState, 'landings'> = {
   lifted: undefined,
   preview: undefined,
   verdicts: NO_VERDICTS,
+  unlinked: [],
   reserve: NOTHING_LOST,
   survey: undefined,
   target: OUTSIDE,

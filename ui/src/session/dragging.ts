@@ -1,6 +1,8 @@
 import type { StackTemplate, Template } from '../api/generated/contract';
 import { roomOf } from '../domain/pool';
+import { withoutMachines } from '../domain/roomAhead';
 import { askedFor, type Survey } from '../domain/stacks';
+import { unlinkedFrom } from '../domain/trial';
 import { dropOutcome, refusalText, type DropTarget } from '../domain/verdict';
 import type { Platform } from '../platform';
 import { AT_REST, type Carried, type DragStore, type Lifted, type LiftedInstance, type LiftedStack, meantProspect, WATER, OUTSIDE } from './drag';
@@ -77,9 +79,11 @@ export function dragging({ platform, pool, drag, toasts, instances, stacks, tria
   const askForInstance = async (lifted: LiftedInstance) => {
     const answered = await platform.call('placement_preview', { request: lifted.request, ...(lifted.carried && { moves: true }) });
     if (drag.getState().lifted !== lifted) return;
-    const preview = lifted.carried ? trial.answers(answered, lifted.carried.instance) : answered;
+    const { carried } = lifted;
+    const unlinked = carried ? unlinkedFrom(pool.getState().pool, carried.from, trial.store.getState().on) : [];
+    const preview = carried ? withoutMachines(trial.answers(answered, carried.instance), unlinked) : answered;
     const verdicts = new Map(preview.verdicts.map((verdict) => [verdict.machine, verdict]));
-    drag.setState({ preview, verdicts });
+    drag.setState({ preview, verdicts, unlinked });
     void lookAtReserve(lifted);
   };
 

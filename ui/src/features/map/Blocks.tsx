@@ -229,7 +229,7 @@ const Block = memo(function Block(props: BlockProps) {
       {roomForWords && (
         <span className={styles.words}>
           <b>
-            <Name parts={blockName(instance.spec, known)} />
+            <Name parts={instance.left_of === undefined ? blockName(instance.spec, known) : [words.t('map.leftover', { name: instance.spec.note ?? instance.left_of }), '']} />
           </b>
           {roomForTwo && <small>{words.t(`phase.${phase}`)}</small>}
         </span>

@@ -35,7 +35,7 @@ export const Vessel = memo(function Vessel({ id, scale, largest }: VesselProps) 
   const instances = session.pool((state) => state.pool.instances.get(id) ?? NO_INSTANCES);
   const standing = session.drag((state) => {
     const verdict = state.verdicts.get(id);
-    return verdict && standingOf(verdict, state.preview?.best ?? null);
+    return state.unlinked.includes(id) ? 'refused' : verdict && standingOf(verdict, state.preview?.best ?? null);
   });
   const stack = useHeldStack(id);
   const aimed = session.drag((state) => state.target.kind === 'machine' && state.target.id === id);
@@ -199,6 +199,7 @@ function Caption({ machine, name, promised, scale }: { machine: PoolMachine; nam
   const needed = session.drag(memoryInHand);
   const stack = useHeldStack(machine.id);
   const isHome = useIsHome(machine.id);
+  const isUnlinked = session.drag((state) => state.unlinked.includes(machine.id));
   const { change } = usePlanned(machine.id);
   const free = (machine.usage?.memory_free_mib ?? 0) - change;
   const more = change + stack.memoryMib + (verdict?.refusals.length === 0 && !isHome ? needed : 0);
@@ -227,6 +228,8 @@ function Caption({ machine, name, promised, scale }: { machine: PoolMachine; nam
       <p className={styles.words}>
         {verdict && isHome ? (
           words.t('verdict.home')
+        ) : isUnlinked ? (
+          words.t('verdict.unlinked')
         ) : said ? (
           engines > 0 ? words.t('verdict.engines', { verdict: said, engines }) : said
         ) : stack.standing ? (

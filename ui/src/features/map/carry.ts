@@ -1,6 +1,7 @@
 import type { PointerEvent as Press } from 'react';
 
 import type { Instance } from '../../api/generated/contract';
+import { namedWithNote } from '../../domain/naming';
 import type { Session } from '../../session';
 
 /** How far a press must move before it is a drag and not a click, in CSS pixels. */
@@ -23,7 +24,7 @@ export function carry(session: Session, machine: string, instance: Instance, pre
       if (Math.hypot(event.clientX - clientX, event.clientY - clientY) < LIFT_AFTER_PX) return;
       isLifted = true;
       const { spec } = instance;
-      const template = { id: 'instance', title: spec.name, name_prefix: spec.name, spec, catalogue: null };
+      const template = { id: 'instance', title: namedWithNote(spec), name_prefix: spec.name, spec, catalogue: null };
       session.dragging.lift(template, 'pointer', { instance: instance.id, from: machine });
     }
     session.track.move(event.clientX, event.clientY);

@@ -3,7 +3,7 @@ import { useEffect, useState } from 'react';
 import type { PoolMachine } from '../../api/generated/contract';
 import { formatDuration, formatList } from '../../domain/format';
 import { pauseMs, restartReason, travelBlocked, waysFrom } from '../../domain/moves';
-import { machineNamer } from '../../domain/naming';
+import { machineNamer, namedWithNote } from '../../domain/naming';
 import { findInstance } from '../../domain/pool';
 import { reachedAt } from '../../domain/reached';
 import { sharedBetween } from '../../domain/storages';
@@ -32,7 +32,7 @@ export function MoveInstance({ id, to }: { id: string; to: string | undefined })
   const ways = waysFrom(pool, machine);
   const chosen = ways.find((way) => way.id === wanted) ?? (wanted === undefined ? ways[0] : undefined);
   const blocked = travelBlocked(pool, machine, instance);
-  const why = blocked ? words.say(blocked) : chosen ? undefined : words.t('moves.links');
+  const why = blocked ? words.say(blocked) : chosen ? undefined : words.t(unchosenWhy(machine, pool.machines.get(wanted ?? '')));
   const restart = restartReason(instance, machine, chosen ?? machine);
   const pause = pauseMs(instance);
   const line = !instance.wanted_running
@@ -62,7 +62,7 @@ export function MoveInstance({ id, to }: { id: string; to: string | undefined })
   };
   return (
     <FormDialog
-      title={words.t('moves.ask', { name: instance.spec.name })}
+      title={words.t('moves.ask', { name: namedWithNote(instance.spec) })}
       line={line}
       closeLabel={words.t('dialog.close')}
       cancel={words.t('dialog.cancel')}
@@ -95,6 +95,12 @@ export function MoveInstance({ id, to }: { id: string; to: string | undefined })
       )}
     </FormDialog>
   );
+}
+
+/** Why a machine that was wanted is none to move to. */
+function unchosenWhy(from: PoolMachine, wanted: PoolMachine | undefined) {
+  if (wanted?.id === from.id) return 'moves.there';
+  return wanted?.link.state === 'connected' ? 'moves.links' : 'moves.away';
 }
 
 /** Says so where the other machine makes no backups: they would end without a word. */

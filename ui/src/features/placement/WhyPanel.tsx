@@ -23,12 +23,19 @@ export function WhyPanel() {
   const meant = session.drag(meantMachine);
   const verdict = session.drag((state) => (meant === undefined ? undefined : state.verdicts.get(meant)));
   const machine = session.pool((state) => (meant === undefined ? undefined : state.pool.machines.get(meant)));
+  const isUnlinked = session.drag((state) => meant !== undefined && state.unlinked.includes(meant));
   if (lifted?.kind !== 'instance') return null;
   const template = titleOfTemplate(lifted.template, words);
   return (
     <section className={styles.panel} aria-label={words.t('why.region')}>
       {preview === undefined && <p className={styles.quiet}>{words.t('drag.asking')}</p>}
-      {preview && !(verdict && machine) && <h2>{words.t('why.title_none')}</h2>}
+      {preview && !(verdict && machine) && !isUnlinked && <h2>{words.t('why.title_none')}</h2>}
+      {machine && isUnlinked && (
+        <>
+          <h2>{words.t('why.title_not', { machine: machineNamer(words).within(machine) })}</h2>
+          <p>{words.t('moves.links')}</p>
+        </>
+      )}
       {preview && verdict && machine && (
         <>
           <Heading machine={machine} verdict={verdict} isBest={machine.id === preview.best} />

@@ -96,6 +96,7 @@ export const map = {
 
   'load.calm': 'calm',
   'load.busy': 'busy',
+  'map.leftover': 'old {{name}}',
   'load.hot': 'very busy',
 
   'phase.creating': 'being created',

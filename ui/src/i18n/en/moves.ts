@@ -66,6 +66,8 @@ export const moves = {
   'moves.reached.other_port': '{{address}} with a new port number ({{port}} is taken there)',
   'moves.begun.reached': '{{name}} moves to {{machine}}. Once it is there, others in its network reach it at {{addresses}}.',
   'moves.yes': 'Move',
+  'moves.there': 'It is on that machine already.',
+  'moves.away': 'That machine does not answer.',
   'moves.links': 'The two machines are not linked yet.',
   'moves.step.copying': 'Moves to {{machine}}: its disk is copied.',
   'moves.step.carrying': 'Moves to {{machine}} while it runs.',

@@ -16,6 +16,7 @@ export const placement = {
 
   'verdict.best': 'best · {{left, mib}} left after',
   'verdict.engines': '{{verdict}} · engines take {{engines, mib}}',
+  'verdict.unlinked': 'not linked with the instance’s machine',
   'verdict.home': 'where it is now',
   'verdict.fits': 'fits · {{left, mib}} left after',
 

@@ -97,6 +97,7 @@ export const map: InWords<typeof english> = {
 
   'load.calm': '空闲',
   'load.busy': '繁忙',
+  'map.leftover': '旧 {{name}}',
   'load.hot': '非常繁忙',
 
   'phase.creating': '正在创建',

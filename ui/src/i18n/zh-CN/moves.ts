@@ -67,6 +67,8 @@ export const moves: InWords<typeof english> = {
   'moves.reached.other_port': '{{address}} 的新端口（{{port}} 端口在那里已被占用）',
   'moves.begun.reached': '{{name}} 正在迁移到 {{machine}}。迁移完成后，网络中的其他人通过 {{addresses}} 访问它。',
   'moves.yes': '迁移',
+  'moves.there': '它已经在那台机器上了。',
+  'moves.away': '那台机器没有应答。',
   'moves.links': '这两台机器尚未互联。',
   'moves.step.copying': '正在迁移到 {{machine}}：正在复制磁盘。',
   'moves.step.carrying': '正在迁移到 {{machine}}，期间继续运行。',

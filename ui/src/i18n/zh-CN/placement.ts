@@ -19,6 +19,7 @@ export const placement: InWords<typeof english> = {
 
   'verdict.best': '最佳 · 之后剩余 {{left, mib}}',
   'verdict.engines': '{{verdict}} · 引擎另占 {{engines, mib}}',
+  'verdict.unlinked': '未与实例所在的机器互联',
   'verdict.home': '当前所在',
   'verdict.fits': '可以 · 之后剩余 {{left, mib}}',
 

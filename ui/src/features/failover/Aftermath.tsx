@@ -1,0 +1,49 @@
+import { type Aftermath as Left, aftermathOf } from '../../domain/aftermath';
+import { machineNamer } from '../../domain/naming';
+import { useWords } from '../../i18n/useWords';
+import { Button } from '../../primitives/Button';
+import { Actions, Section, Stack } from '../../primitives/Panel';
+import { useNow } from '../../primitives/useNow';
+import { useSession } from '../../session';
+
+/** The machines that were lost and are back, each with the way to how it was before. */
+export function Aftermath() {
+  const pool = useSession().pool((state) => state.pool);
+  const now = useNow(60_000);
+  return aftermathOf(pool, now).map((left) => <Returned key={left.machine.id} {...left} />);
+}
+
+function Returned({ machine, displaced, leftovers }: Left) {
+  const session = useSession();
+  const words = useWords();
+  const tryBack = () => {
+    session.trial.turn(true);
+    for (const id of displaced) session.trial.place(id, machine.id);
+  };
+  return (
+    <Section title={words.t('failover.back.title', { machine: machineNamer(words).title(machine) })}>
+      <Stack>
+        {leftovers.length > 0 && (
+          <>
+            <p>{words.t('failover.back.leftovers', { count: leftovers.length })}</p>
+            <Actions>
+              <Button icon="bin" onClick={() => session.view.getState().openDialog({ kind: 'act_on', action: 'delete', ids: leftovers })}>
+                {words.t('failover.back.delete', { count: leftovers.length })}
+              </Button>
+            </Actions>
+          </>
+        )}
+        {displaced.length > 0 && (
+          <>
+            <p>{words.t('failover.back.displaced', { count: displaced.length })}</p>
+            <Actions>
+              <Button icon="rewind" onClick={tryBack}>
+                {words.t('failover.back.move', { count: displaced.length })}
+              </Button>
+            </Actions>
+          </>
+        )}
+      </Stack>
+    </Section>
+  );
+}
