@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::client::RequestContext;
 use api::seen::{instance_seen, machine_seen, needs_of, with_its_image};
-use api::{ApiError, ErrorCode, InstanceSpec, PeerState, PoolMember, Snapshot};
+use api::{ApiError, ErrorCode, Instance, InstanceSpec, PeerState, PoolMember, Snapshot};
 use planner::inventory::{INVENTORY_FORMAT, Inventory, MachineState};
 use planner::placing::{Policy, Subject, choose};
 use uuid::Uuid;
@@ -127,10 +127,11 @@ pub fn inventory(snapshots: &[Snapshot], willing: impl Fn(&Snapshot) -> bool) ->
             ..seen
         }
     });
-    let instances = snapshots.iter().flat_map(|said| {
-        let instances = said.instances.iter();
-        instances.map(|instance| with_its_image(instance_seen(instance, said.host.id, &of_host, None)))
-    });
+    let held = snapshots
+        .iter()
+        .flat_map(|said| said.instances.iter().map(|instance| (said.host.id, instance)));
+    let instances = each_once(held)
+        .map(|(machine, instance)| with_its_image(instance_seen(instance, machine, &of_host, None)));
     Inventory {
         format: INVENTORY_FORMAT,
         version: 1,
@@ -138,6 +139,20 @@ pub fn inventory(snapshots: &[Snapshot], willing: impl Fn(&Snapshot) -> bool) ->
         machines: machines.collect(),
         instances: instances.collect(),
     }
+}
+
+/// Each instance with its machine, by id. At the end of a move both machines tell of it: it is on the one where it has moved more often.
+fn each_once<'a>(
+    held: impl Iterator<Item = (Uuid, &'a Instance)>,
+) -> impl Iterator<Item = (Uuid, &'a Instance)> {
+    let mut by_id = BTreeMap::new();
+    for (machine, instance) in held {
+        let known = by_id.entry(instance.id).or_insert((machine, instance));
+        if known.1.moves < instance.moves {
+            *known = (machine, instance);
+        }
+    }
+    by_id.into_values()
 }
 
 /// Where a machine stands, as far as somebody has said so.
@@ -225,6 +240,32 @@ impl<'a> Placer<'a> {
         let instance = self.pool.add_instance(id, &spec.name, asked);
         if let Some(machine) = self.pool.machine_of_id(machine) {
             self.pool.seat(instance, machine);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_instance_that_two_machines_tell_of_is_on_the_one_that_it_has_moved_to() {
+        let instance = |id: u128, moves: u32| -> Instance {
+            serde_json::from_value(json!({
+                "id": Uuid::from_u128(id), "generation": 1, "state": "running", "wanted_running": true, "created_at": "2026-01-01T00:00:00Z", "ports": [],
+                "spec": {"name": "web-1", "image": "tiny-linux", "vcpus": 1, "memory_mib": 128}, "moves": moves,
+            }))
+            .unwrap()
+        };
+        let (atlas, borea) = (Uuid::nil(), Uuid::max());
+        let (left, arrived, other) = (instance(1, 0), instance(1, 1), instance(2, 0));
+        let mut held = [(atlas, &left), (borea, &arrived), (atlas, &other)];
+        for _either_order in 0..2 {
+            let machines: Vec<Uuid> = each_once(held.into_iter()).map(|(machine, _)| machine).collect();
+            assert_eq!(machines, [borea, atlas]);
+            held.reverse();
         }
     }
 }
