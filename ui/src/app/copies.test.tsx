@@ -1,10 +1,11 @@
 import { act, screen, waitFor, within } from '@testing-library/react';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 
 // Read with this file: what waits for it would wait for a busy computer.
 import '../features/instances/InstancePanel';
 import '../features/several/KeepCopies';
 import type { HostFailover, PoolPicture } from '../api/generated/contract';
+import { poolOf } from '../domain/pool';
 import { startWords } from '../i18n';
 import { idOf, instanceOf, type InstanceSketch, pictureOf } from '../platform/testing/scenes';
 import type { Session } from '../session';
@@ -110,4 +111,29 @@ it('offers no second copy that cannot be made to one that has backups', async ()
 it('claims no second copies where only a leftover has a disk', async () => {
   await noteOf(pictureOf(LINKED, [{ number: 1, machine: 1, name: 'web', mib: 512 }, LEFTOVER]), 'Room to restart if one machine fails', /^Checked for each/);
   expect(screen.queryByText(/^Disks have second copies/)).toBeNull();
+});
+
+it('says how many were skipped where the dialog is closed at work', async () => {
+  const { platform, user } = await open(pictureOf(LINKED, [1, 2, 3, 4, 5, 6].map((number) => tiny(number, 2))));
+  const dialog = await askForAll();
+  const answers: (() => void)[] = [];
+  const call = platform.call.bind(platform);
+  vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
+    if (name === 'instance_travel') await new Promise<void>((answer) => answers.push(answer));
+    return call(name, args);
+  });
+  await user.click(dialog.getByRole('button', { name: 'Keep copies' }));
+  await user.click(await dialog.findByRole('button', { name: 'Skip the rest' }));
+  for (const answer of answers) answer();
+  expect(await screen.findByText('2 instances were skipped, and stay as they were.')).toBeVisible();
+});
+
+it('acts on an instance where it is by then, though it has moved since it was chosen', async () => {
+  const { platform, user } = await open(pictureOf(LINKED, [tiny(1, 2)]));
+  const instance = instanceOf(tiny(1, 2));
+  act(() => session.view.getState().openDialog({ kind: 'act_on', action: 'restart', ids: [instance.id] }));
+  const dialog = within(await screen.findByRole('dialog'));
+  act(() => session.pool.setState({ pool: poolOf(pictureOf(LINKED, [tiny(1, 3)])) }));
+  await user.click(dialog.getByRole('button', { name: /^Restart/ }));
+  expect(platform.asked.find(({ name }) => name === 'instance_act')).toMatchObject({ args: { machine: idOf(3) } });
 });

@@ -59,4 +59,11 @@ it('leads back to how it was once a lost machine answers again', async () => {
   await user.click(back.getByRole('button', { name: 'Plan to move it back' }));
   await user.click(await screen.findByRole('button', { name: 'Carry it out' }));
   expect(platform.asked).toContainEqual({ name: 'moves_apply', args: { steps: [[{ instance: web, to: idOf(2) }]] } });
+
+  const steps = [{ moves: [{ instance: web ?? '', name: 'web', from: '', to: from, state: 'waiting' as const }] }];
+  const plans = [{ id: idOf(80), purpose: 'chosen', begun_at: new Date().toISOString(), progress: 'running' as const, steps, sleep: [] }];
+  act(() => platform.change({ machines: picture.machines.slice(0, 1).map((machine) => ({ ...machine, plans })) }));
+  act(() => session.view.getState().select({ kind: 'pool' }));
+  await screen.findByRole('button', { name: 'Delete the leftover…' });
+  await waitFor(() => expect(screen.queryByRole('button', { name: 'Plan to move it back' })).toBeNull());
 });

@@ -315,3 +315,11 @@ it('adds all other machines of the pool in turn, under the names that they have 
     { args: { request: { name: 'mini', address: { host: '192.0.2.2', user: 'ada' } } } },
   ]);
 });
+
+it('counts instances that are about to be switched on among those that boot', async () => {
+  const instances = (['creating', 'starting', 'stopped'] as const).map((state, index) => ({ number: 101 + index, machine: 2, name: state, mib: 128, state }));
+  const picture = pictureOf([{ number: 2, name: 'nuc', gib: 8 }], instances);
+  const wanted = picture.instances.map(({ machine, instance }) => ({ machine, instance: { ...instance, wanted_running: instance.state !== 'stopped' } }));
+  open('one', { picture: { ...picture, instances: wanted } });
+  expect(await screen.findByText('2 instances booting')).toBeVisible();
+});

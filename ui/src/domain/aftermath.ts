@@ -1,4 +1,5 @@
 import type { PoolMachine } from '../api/generated/contract';
+import { carriedIn, movesIn } from './carried';
 import { isUnderWay } from './moves';
 import { NO_INSTANCES, type Pool } from './pool';
 
@@ -8,7 +9,7 @@ const SETTLED_MS = 24 * 3_600_000;
 /** What is not as it was before a machine was lost. */
 export interface Aftermath {
   readonly machine: PoolMachine;
-  /** Its instances that the pool has started elsewhere, by id. */
+  /** Its instances that the pool has started elsewhere, and that are not about to move, by id. */
   readonly displaced: readonly string[];
   /** What it still had of such instances, by id. */
   readonly leftovers: readonly string[];
@@ -16,7 +17,10 @@ export interface Aftermath {
 
 /** That of each machine that answers again, and has any. */
 export function aftermathOf({ machines, instances }: Pool, nowMs: number): readonly Aftermath[] {
-  const recent = [...instances.values()].flat().filter(({ recovered, moving }) => recovered && nowMs - Date.parse(recovered.at) < SETTLED_MS && !isUnderWay(moving));
+  const open = carriedIn({ machines }).filter(({ plan }) => plan.progress === 'running' || plan.progress === 'paused');
+  const planned = new Set(open.flatMap(({ plan }) => movesIn(plan).moves.map(({ instance }) => instance)));
+  const staying = [...instances.values()].flat().filter(({ id, moving }) => !isUnderWay(moving) && !planned.has(id));
+  const recent = staying.filter(({ recovered }) => recovered && nowMs - Date.parse(recovered.at) < SETTLED_MS);
   return [...machines.values()].flatMap((machine) => {
     if (machine.link.state !== 'connected') return [];
     const held = instances.get(machine.id) ?? NO_INSTANCES;

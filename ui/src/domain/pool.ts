@@ -165,6 +165,7 @@ export function sharedNotes({ instances }: Pick<Pool, 'instances'>): readonly st
 const countsOf = once((list) => ({
   running: list.filter(({ state }) => state === 'running').length,
   booting: list.filter((instance) => phaseOf(instance) === 'booting').length,
+  starting: list.filter(({ state, wanted_running: runs }) => state === 'starting' || (state === 'creating' && runs)).length,
   failed: list.filter(({ state }) => state === 'failed').length,
 }));
 
@@ -180,6 +181,8 @@ export interface Totals {
   readonly running: number;
   /** Those of the running ones that are not ready yet. */
   readonly booting: number;
+  /** Those that are to run, and are not switched on yet. */
+  readonly starting: number;
 }
 
 /** Adds the pool up. */
@@ -194,6 +197,7 @@ export function totalsOf(pool: Pool): Totals {
     instances: 0,
     running: 0,
     booting: 0,
+    starting: 0,
   };
   for (const { host, usage, link } of pool.machines.values()) {
     // What a machine had is of no use while it is away, and its servers may run elsewhere by now.
@@ -215,6 +219,7 @@ export function totalsOf(pool: Pool): Totals {
     if (pool.machines.get(machine)?.link.state !== 'connected') continue;
     sums.running += countsOf(list).running;
     sums.booting += countsOf(list).booting;
+    sums.starting += countsOf(list).starting;
   }
   return { ...sums, cpuShare: sums.threads > 0 ? busyThreads / sums.threads : 0 };
 }

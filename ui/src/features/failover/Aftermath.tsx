@@ -5,12 +5,17 @@ import { Button } from '../../primitives/Button';
 import { Actions, Section, Stack } from '../../primitives/Panel';
 import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
+import styles from './Failover.module.css';
 
 /** The machines that were lost and are back, each with the way to how it was before. */
 export function Aftermath() {
   const pool = useSession().pool((state) => state.pool);
   const now = useNow(60_000);
-  return aftermathOf(pool, now).map((left) => <Returned key={left.machine.id} {...left} />);
+  return aftermathOf(pool, now).map((left) => (
+    <div key={left.machine.id} className={styles.failover}>
+      <Returned {...left} />
+    </div>
+  ));
 }
 
 function Returned({ machine, displaced, leftovers }: Left) {

@@ -101,8 +101,10 @@ function MapTitle() {
   const session = useSession();
   const words = useWords();
   const machines = session.pool((state) => state.pool.order.length);
-  const running = session.pool((state) => totalsOf(state.pool).running);
-  const booting = session.pool((state) => totalsOf(state.pool).booting);
+  // One that is being switched on counts as booting: else a start of thirty begins with "nothing running".
+  const starting = session.pool((state) => totalsOf(state.pool).starting);
+  const running = session.pool((state) => totalsOf(state.pool).running) + starting;
+  const booting = session.pool((state) => totalsOf(state.pool).booting) + starting;
   // What they run is not known, so it is not said that nothing runs.
   const isAnyAway = session.pool((state) => [...state.pool.machines.values()].some(({ link }) => link.state !== 'connected'));
   const isLeast = session.pool((state) => mayRunMore(state.pool));

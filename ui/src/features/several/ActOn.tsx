@@ -12,7 +12,7 @@ import { Dialog } from '../../primitives/Dialog';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { bringBack } from '../../session/deleted';
-import { doToAll, type NotDone, type Placed } from '../../session/several';
+import { doToAll, tellSkipped, type NotDone, type Placed } from '../../session/several';
 import styles from './ActOn.module.css';
 import { Failures, gatherLeftOut, LeftOutLines, namesOf, Progress, type LeftOut } from './Several';
 
@@ -42,7 +42,9 @@ export function ActOn({ action, ids }: { action: InstanceAction; ids: readonly s
     const { signal } = rest.current;
     setAsked(all);
     setStage({ at: 'working', done: 0 });
-    const act = async ({ machine, instance }: Placed) => {
+    const act = async ({ machine: before, instance }: Placed) => {
+      // It may have moved while it waited for its turn.
+      const machine = session.pool.getState().pool.places.get(instance.id) ?? before;
       const now = await session.platform.call('instance_act', { machine, instance: instance.id, action });
       const { selection, select } = session.view.getState();
       // What was reset has another id.
@@ -50,6 +52,7 @@ export function ActOn({ action, ids }: { action: InstanceAction; ids: readonly s
     };
     const notDone = await doToAll(all, act, {
       signal,
+      onSkipped: tellSkipped(session.toasts),
       onDone: (done) => setStage((now) => (now.at === 'working' ? { at: 'working', done } : now)),
     });
     if (signal.aborted) return;

@@ -11,7 +11,7 @@ import { Dialog } from '../../primitives/Dialog';
 import { Check, Choice } from '../../primitives/Field';
 import { Actions } from '../../primitives/Panel';
 import { useSession } from '../../session';
-import { doToAll, type NotDone, type Placed } from '../../session/several';
+import { doToAll, tellSkipped, type NotDone, type Placed } from '../../session/several';
 import styles from './ActOn.module.css';
 import { Failures, gatherLeftOut, LeftOutLines, Progress } from './Several';
 
@@ -70,7 +70,7 @@ export function KeepCopies({ ids }: { ids: readonly string[] }) {
         instance: instance.id,
         action: { kind: 'copy', to: to.get(instance.id) ?? '', every_minutes: minutes, failover: failsOver && way === 'ready' },
       });
-    const notDone = await doToAll(all, keep, { signal, onDone: (done) => setStage({ at: 'working', done, count }) });
+    const notDone = await doToAll(all, keep, { signal, onSkipped: tellSkipped(session.toasts), onDone: (done) => setStage({ at: 'working', done, count }) });
     if (signal.aborted) return;
     if (notDone.length > 0) {
       setStage({ at: 'ended', notDone, count });

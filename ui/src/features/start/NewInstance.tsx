@@ -86,7 +86,8 @@ export function NewInstance({ template, firstImage }: { template: Template | und
   /** What was understood, where that is not what stands there. */
   const sizeHint = (field: 'memory' | 'disk') => {
     const size = numberOf(field, form);
-    return size === undefined || (size < 1024 && String(size) === form[field]) ? undefined : words.t('start.size.is', { size });
+    if (size === undefined || (size < 1024 && String(size) === form[field])) return undefined;
+    return words.t(size < 1024 || size % 1024 === 0 ? 'start.size.is' : 'start.size.about', { size });
   };
   const submit = async () => {
     if (!request || !ready) return;

@@ -57,7 +57,7 @@ export const errors = {
   'error.unreachable.broken': 'The connection has broken.',
   'error.unreachable.broken.remedy': 'The machine or its host-runner may be restarting.',
   'error.unreachable.no_route': 'There is no network path to {{address}}.',
-  'error.unreachable.unknown_name': 'No machine is known by the name in {{address}}.',
+  'error.unreachable.unknown_name': 'The host name of {{address}} is not known in this network.',
   'error.unreachable.unknown_name.remedy': 'Check the spelling, or use the machine’s IP address.',
   'error.unreachable.wake.remedy': 'Is this computer connected to that machine’s network?',
   'error.unreachable.file.remedy': 'Its panel has an ssh command: does your key open the instance with that?',

@@ -35,7 +35,7 @@ export const health = {
   'problem.agent_errors_one': 'host-runner met an error today',
   'problem.agent_errors_other': 'host-runner met {{count}} errors today',
   'problem.agent_errors.line': 'Its log says more.',
-  'problem.machine_silent': '{{machine}} does not answer',
+  'problem.machine_silent': 'No answer from {{machine}}',
   'problem.machine_silent.line': 'Is it on, and is its network? Instances that the pool guards start elsewhere by themselves.',
   'problem.unknown': 'Something needs attention',
   'problem.unknown.line': 'This app is too old to tell what it is.',

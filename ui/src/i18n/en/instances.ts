@@ -102,7 +102,7 @@ export const instances = {
   'first_boot.is.wrong': 'complete, with errors',
   'instance.power_cut': 'It had not shut down after {{duration}}, so its power was cut. Unsaved data may be lost.',
   'instance.group': 'Group',
-  'instance.group.hint': 'Instances of one group reach each other, on one machine and on linked ones. Backups and access for programs can be for a group. Empty for none.',
+  'instance.group.hint': 'Instances of one group reach each other, on one machine and on linked ones. Backups and access for programs can be for a group. Of a–z, digits and hyphens; empty for none.',
   'instance.group.bad': 'Use a–z, 0–9 and -.',
   'instance.port.closed': 'on {{machine}} alone',
   'instance.port.given_up': 'Port {{taken}} was taken on {{machine}}, so it has {{port}} there.',

@@ -59,6 +59,8 @@ export const list = {
   'several.none': 'This can be done to none of them now.',
   'several.progress': '{{done}} of {{count}} done',
   'several.rest': 'Skip the rest',
+  'several.skipped_one': '1 instance was skipped, and stays as it was.',
+  'several.skipped_other': '{{count}} instances were skipped, and stay as they were.',
   'several.failed': 'It did not work for {{count}} of {{total}}',
 
   'several.restart.title_one': 'Restart 1 instance?',

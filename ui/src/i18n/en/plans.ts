@@ -165,7 +165,7 @@ export const plans = {
   'carried.restart': 'Restart {{machine}}…',
   'carried.back.begun_one': '1 instance is on its way back.',
   'carried.back.begun_other': '{{count}} instances are on their way back.',
-  'carried.undone': 'That was taken back since.',
+  'carried.undone': 'The way back was begun since.',
   'carried.forget': 'Close',
   'carried.move.waiting': '{{name}} goes to {{machine}} later.',
   'carried.move.moving': '{{name}} goes to {{machine}} now.',

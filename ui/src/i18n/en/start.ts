@@ -42,6 +42,7 @@ export const start = {
   'start.number.bad': 'Enter a whole number from {{min, number}} to {{max, number}}.',
   'start.size.bad': 'Enter a size from {{min, mib}} to {{max, mib}}, such as 512 or 2 GB.',
   'start.size.is': 'That is {{size, mib}}.',
+  'start.size.about': 'That is about {{size, mib}}.',
   'start.ports': 'Open ports',
   'start.ports.hint': 'Put commas between them: 22, 80. Web pages are at 80 and 443. With 8080:80 the machine’s port 8080 leads to 80.',
   'start.audience': 'Who uses them',

@@ -35,7 +35,7 @@ export const health: InWords<typeof english> = {
   'problem.agent_errors_one': 'host-runner 今天出现 1 个错误',
   'problem.agent_errors_other': 'host-runner 今天出现 {{count}} 个错误',
   'problem.agent_errors.line': '详情见其日志。',
-  'problem.machine_silent': '{{machine}} 没有应答',
+  'problem.machine_silent': '联系不上 {{machine}}',
   'problem.machine_silent.line': '它开机了吗，网络正常吗？由资源池照看的实例会自动在别处启动。',
   'problem.unknown': '有问题需要处理',
   'problem.unknown.line': '本应用版本过旧，无法说明是什么问题。',

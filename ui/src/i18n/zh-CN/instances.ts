@@ -105,7 +105,7 @@ export const instances: InWords<typeof english> = {
   'first_boot.is.wrong': '已完成，但有错误',
   'instance.power_cut': '{{duration}}内未能关机，因此已强制断电。未保存的数据可能已丢失。',
   'instance.group': '分组',
-  'instance.group.hint': '同组的实例在同一台机器或已互联的机器上可以互相访问。备份和程序访问权限也可以按组设置。留空表示没有组。',
+  'instance.group.hint': '同组的实例在同一台机器或已互联的机器上可以互相访问。备份和程序访问权限也可以按组设置。只能用 a–z、数字和连字符；留空表示没有组。',
   'instance.group.bad': '请使用 a–z、0–9 和 -。',
   'instance.port.closed': '只有 {{machine}} 自己能访问',
   'instance.port.given_up': '{{machine}} 上的端口 {{taken}} 已被占用，所以它在那里改用 {{port}}。',

@@ -62,6 +62,8 @@ export const list: InWords<typeof english> = {
   'several.none': '目前无法对其中任何一个执行此操作。',
   'several.progress': '已完成 {{done}} 个，共 {{count}} 个',
   'several.rest': '跳过其余',
+  'several.skipped_one': '已跳过 1 个实例，它保持原样。',
+  'several.skipped_other': '已跳过 {{count}} 个实例，它们保持原样。',
   'several.failed': '{{total}} 个中有 {{count}} 个未成功',
 
   'several.restart.title_one': '重启 1 个实例？',

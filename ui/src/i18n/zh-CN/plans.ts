@@ -168,7 +168,7 @@ export const plans: InWords<typeof english> = {
   'carried.restart': '重启 {{machine}}…',
   'carried.back.begun_one': '1 个实例正在移回。',
   'carried.back.begun_other': '{{count}} 个实例正在移回。',
-  'carried.undone': '此后已撤销。',
+  'carried.undone': '此后已开始移回。',
   'carried.forget': '关闭',
   'carried.move.waiting': '{{name}} 稍后迁移到 {{machine}}。',
   'carried.move.moving': '{{name}} 正在迁移到 {{machine}}。',

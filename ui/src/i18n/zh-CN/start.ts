@@ -45,6 +45,7 @@ export const start: InWords<typeof english> = {
   'start.number.bad': '请输入 {{min, number}} 到 {{max, number}} 之间的整数。',
   'start.size.bad': '请输入 {{min, mib}} 到 {{max, mib}} 之间的大小，例如 512 或 2 GB。',
   'start.size.is': '即 {{size, mib}}。',
+  'start.size.about': '约 {{size, mib}}。',
   'start.ports': '开放端口',
   'start.ports.hint': '多个端口用逗号分隔，例如 22, 80。网页使用 80 和 443；写成 8080:80，则机器的 8080 端口通向实例的 80 端口。',
   'start.audience': '谁可以访问',
