@@ -118,6 +118,7 @@ test: ## All checks and tests, as CI runs them; those of minutes where what they
 test-long: ## What `make test` leaves out as it takes an hour: long matrices, the solver of the best plans, and guests on an emulated computer with KVM
 	tests/setup.sh test
 	$(CARGO) build --locked --workspace --all-targets
+	$(RUN_TESTS) npm --prefix tests/e2e run --silent test-long
 	$(RUN_TESTS) $(NEXTEST) --locked --workspace --profile long
 
 check: ## Formatting, lints and types, without running anything

@@ -49,5 +49,7 @@ export default defineConfig(({ mode }) => ({
     include: ['src/**/*.test.{ts,tsx}'],
     setupFiles: ['src/testing/setup.ts'],
     css: false,
+    // By itself it leaves one core idle, which is half of a small computer.
+    maxWorkers: '100%',
   },
 }));

@@ -3,34 +3,34 @@ import { expect, test } from '@playwright/test';
 import { bringPage, LANGUAGES, openScene, scenesOf } from '../support/views.ts';
 import { unreachable } from './reach.ts';
 
+/** What fits into the smallest mostly fits into all: the others are for `make test-long`. */
 const SIZES = [
-  { name: '1920 × 1080', width: 1920, height: 1080 },
-  { name: '1280 × 800', width: 1280, height: 800 },
-  { name: '1024 × 600', width: 1024, height: 600 },
+  { name: '1920 × 1080', width: 1920, height: 1080, tag: ['@long'] },
+  { name: '1280 × 800', width: 1280, height: 800, tag: ['@long'] },
+  { name: '1024 × 600', width: 1024, height: 600, tag: ['@long'] },
   // A window whose text is twice as large has half as many of the page's pixels each way.
-  { name: '1280 × 800 at 200 %', width: 640, height: 400 },
-] as const;
+  { name: '1280 × 800 at 200 %', width: 640, height: 400, tag: [] },
+];
 
-for (const language of LANGUAGES) {
-  test(`all that can be pressed is within reach, in every view and size: ${language}`, async ({ page, context }) => {
-    // Each view is shown four times.
-    test.setTimeout(600_000);
-    await bringPage(context);
-    const found: string[] = [];
-    for (const { scene, views } of await scenesOf(page)) {
-      await openScene(page, scene);
-      await page.evaluate((chosen) => stage.choose({ language: chosen }), language);
-      for (const { name, width, height } of SIZES) {
-        await page.setViewportSize({ width, height });
+for (const { name, width, height, tag } of SIZES) {
+  for (const language of LANGUAGES) {
+    test(`all that can be pressed is within reach, in every view: ${name}, ${language}`, { tag }, async ({ page, context }) => {
+      test.setTimeout(300_000);
+      await page.setViewportSize({ width, height });
+      await bringPage(context);
+      const found: string[] = [];
+      for (const { scene, views } of await scenesOf(page)) {
+        await openScene(page, scene);
+        await page.evaluate((chosen) => stage.choose({ language: chosen }), language);
         for (const view of views) {
           await page.evaluate((shown) => stage.show(shown), view);
           const controls = await page.evaluate(unreachable);
-          found.push(...controls.map((control) => `${view}, ${name}: ${control}`));
+          found.push(...controls.map((control) => `${view}: ${control}`));
         }
       }
-    }
-    expect(found).toEqual([]);
-  });
+      expect(found).toEqual([]);
+    });
+  }
 }
 
 test('what installs a machine is in view before anybody scrolls', async ({ page, context }) => {
