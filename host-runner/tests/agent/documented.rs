@@ -2,9 +2,10 @@
 
 use std::process::Command;
 
+use api::Image;
 use serde_json::Value;
 
-use crate::support::{Agent, Options};
+use crate::support::{Agent, Options, SOON, eventually};
 
 /// Documents that ask an agent with curl.
 const DOCUMENTS: [&str; 2] = ["../README.md", "docs/CONTRACT.md"];
@@ -41,4 +42,27 @@ async fn every_curl_line_of_the_documents_is_answered() {
         }
     }
     assert!(lines >= 4, "the documents have {lines} such lines");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_loop_of_the_contract_makes_an_image_of_a_file_of_several_pieces() {
+    let agent = Agent::start(Options::default()).await;
+    let mut blocks = include_str!("../../docs/CONTRACT.md").split("```");
+    let script = blocks.find(|block| block.contains("/file?at="));
+    let script = script.and_then(|block| block.strip_prefix("sh")).unwrap();
+    let script = script.replace("/run/host-runner/api.sock", agent.socket().to_str().unwrap());
+    let folder = tempfile::tempdir().unwrap();
+    let mut disk = std::fs::read(crate::boot_loader::disk()).unwrap();
+    disk.resize(17 << 20, 1);
+    std::fs::write(folder.path().join("shop.vmdk"), disk).unwrap();
+
+    let mut shell = Command::new("sh");
+    let output = shell.args(["-c", &script]).current_dir(&folder).output().unwrap();
+
+    assert_eq!(String::from_utf8_lossy(&output.stderr), "");
+    eventually("the image", SOON, async || {
+        let images: Vec<Image> = agent.get("/v1/images").await;
+        images.into_iter().find(|image| image.name == "shop")
+    })
+    .await;
 }
