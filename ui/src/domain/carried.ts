@@ -1,9 +1,9 @@
 import type { CarriedMove, CarriedPlan, Instance, PlanAsk, PoolMachine } from '../api/generated/contract';
 import type { Words } from '../i18n/useWords';
 import type { Message } from './message';
-import { lostOn, machineOfHost, restartReason } from './moves';
+import { isUnderWay, lostOn, machineOfHost, restartReason } from './moves';
 import { namesText } from './naming';
-import { findInstance, type Pool } from './pool';
+import { findInstance, NO_INSTANCES, type Pool } from './pool';
 
 /** A plan, and the machine that carries it out. */
 export interface CarriedBy {
@@ -28,6 +28,55 @@ export function wayBack(pool: Pick<Pool, 'machines'>, plan: CarriedPlan): Carrie
 export function movesIn(plan: CarriedPlan): { readonly moves: readonly CarriedMove[]; readonly done: number } {
   const moves = plan.steps.flatMap((step) => step.moves);
   return { moves, done: moves.filter(({ state }) => state === 'done').length };
+}
+
+/** Whether there is more to begin of a plan. */
+export function isOpen({ progress }: CarriedPlan): boolean {
+  return progress === 'running' || progress === 'paused';
+}
+
+/** A move that is under way, or waits for its turn. */
+export interface PendingMove {
+  /** The machine that it goes to, by its agent's id. */
+  readonly to: string;
+  readonly waits: boolean;
+  /** The plan that it is part of. */
+  readonly plan: CarriedPlan | undefined;
+}
+
+/** The moves that are still to be made, by their instances' ids. */
+export function pendingMoves(pool: Pool): ReadonlyMap<string, PendingMove> {
+  const pending = new Map<string, PendingMove>();
+  for (const { plan } of carriedIn(pool).filter((one) => isOpen(one.plan))) {
+    for (const { instance, from, to, state } of movesIn(plan).moves) {
+      // A plan hears a moment later that an instance has arrived.
+      const isAhead = (state === 'waiting' || state === 'moving') && findInstance(pool, instance)?.machine.host?.id === from;
+      if (isAhead) pending.set(instance, { to, waits: state === 'waiting', plan });
+    }
+  }
+  for (const { id, moving } of [...pool.instances.values()].flat()) {
+    if (isUnderWay(moving)) pending.set(id, { to: moving.machine, waits: false, plan: pending.get(id)?.plan });
+  }
+  return pending;
+}
+
+/** The instance that has taken the place of a move's own since the plan began: what is reset keeps its name, and has another id. */
+export function successorIn(pool: Pool, plan: CarriedPlan, { instance, name, from }: CarriedMove): Instance | undefined {
+  const machine = machineOfHost(pool, from);
+  if (!machine || findInstance(pool, instance)) return undefined;
+  const held = pool.instances.get(machine.id) ?? NO_INSTANCES;
+  return held.find(({ spec, created_at: at }) => spec.name === name && Date.parse(at) >= Date.parse(plan.begun_at));
+}
+
+/** What a plan that has stopped did not do, as far as it can be done still: instances and machines by their ids. */
+export function movesLeft(pool: Pool, plan: CarriedPlan): readonly { readonly instance: string; readonly to: string }[] {
+  if (plan.progress !== 'stopped') return [];
+  return movesIn(plan).moves.flatMap((move) => {
+    const found = findInstance(pool, successorIn(pool, plan, move)?.id ?? move.instance);
+    const to = machineOfHost(pool, move.to);
+    const isLeft = move.state !== 'done' && found?.machine.host?.id === move.from && !isUnderWay(found.instance.moving);
+    return isLeft && to ? [{ instance: found.instance.id, to: to.id }] : [];
+  });
 }
 
 /** How far a plan is, 0..=100, with what has been sent of the moves under way. */

@@ -1,6 +1,6 @@
-import type { CarriedMove, PlanSteering } from '../../api/generated/contract';
+import type { CarriedMove, CarriedPlan, PlanSteering } from '../../api/generated/contract';
 import { errorWords } from '../../domain/errors';
-import { awayFrom, movesIn, percentCarried, restartsBackText, wayBack, type CarriedBy } from '../../domain/carried';
+import { awayFrom, isOpen, movesIn, movesLeft, percentCarried, restartsBackText, successorIn, wayBack, type CarriedBy } from '../../domain/carried';
 import { formatDuration } from '../../domain/format';
 import { canSwitch } from '../../domain/health';
 import { machineOfHost } from '../../domain/moves';
@@ -30,19 +30,24 @@ export function Carried({ carried }: { carried: CarriedBy }) {
     void session.platform
       .call('plan_steer', { machine, plan: plan.id, action })
       .catch((thrown: unknown) => tellRefusal(session.toasts, thrown));
-  const isOpen = plan.progress === 'running' || plan.progress === 'paused';
-  const mayGoBack = !isOpen && done > 0 && plan.purpose !== 'undo' && !isBack;
+  const left = session.pool((state) => movesLeft(state.pool, plan).length);
+  const tryLeft = () => {
+    session.trial.turn(true);
+    for (const { instance, to } of movesLeft(session.pool.getState().pool, plan)) session.trial.place(instance, to);
+  };
+  const goesOn = isOpen(plan);
+  const mayGoBack = !goesOn && done > 0 && plan.purpose !== 'undo' && !isBack;
   return (
     <Section title={words.find(`plan.title.${plan.purpose}`) ?? words.t('plan.region')}>
       <Stack>
         <Progress
           text={words.t(`carried.${plan.progress}`, { done, count: moves.length })}
-          percent={isOpen ? percent : undefined}
+          percent={goesOn ? percent : undefined}
         />
         {plan.by_itself === true && <p>{words.t('carried.by_itself')}</p>}
         <ul className={styles.plain}>
           {moves.map((move) => (
-            <Moved key={move.instance} move={move} />
+            <Moved key={move.instance} plan={plan} move={move} />
           ))}
         </ul>
         {away?.link.state === 'connected' && away.usage && (
@@ -62,15 +67,16 @@ export function Carried({ carried }: { carried: CarriedBy }) {
               {words.t('carried.restart', { machine: machineNamer(words).within(away) })}
             </Button>
           )}
+          {left > 0 && <Button onClick={tryLeft}>{words.t('carried.left', { count: left })}</Button>}
           {mayGoBack && (
             <Button icon="rewind" onClick={() => void takeBack(session, carried)}>
               {words.t(away ? 'carried.back' : 'carried.undo')}
             </Button>
           )}
           {/* The way back of what was only to be away for a while is not to be lost with a click. */}
-          {(isOpen || !away?.draining) && (
+          {(goesOn || !away?.draining) && (
             <Button icon="close" onClick={() => steer('end')}>
-              {words.t(isOpen ? 'carried.cancel' : 'carried.forget')}
+              {words.t(goesOn ? 'carried.cancel' : 'carried.forget')}
             </Button>
           )}
         </Actions>
@@ -81,19 +87,23 @@ export function Carried({ carried }: { carried: CarriedBy }) {
 
 const ICONS: Readonly<Partial<Record<CarriedMove['state'], IconName>>> = { done: 'check', failed: 'warning', moving: 'arrow' };
 
-function Moved({ move }: { move: CarriedMove }) {
+function Moved({ plan, move }: { plan: CarriedPlan; move: CarriedMove }) {
   const session = useSession();
   const words = useWords();
   const to = session.pool((state) => machineOfHost(state.pool, move.to));
-  const name = session.pool((state) => calledNow(state.pool, move.instance, move.name));
-  const icon = ICONS[move.state];
+  const successor = session.pool((state) => successorIn(state.pool, plan, move)?.id);
+  const name = session.pool((state) => calledNow(state.pool, successor ?? move.instance, move.name));
+  const isDropped = move.state === 'waiting' && (successor !== undefined || plan.progress === 'stopped');
+  const standing = isDropped ? 'failed' : move.state;
+  const icon = ICONS[standing];
   const machine = to ? machineNamer(words).within(to) : words.t('moves.machine.unknown');
-  const trouble = move.problem && errorWords(move.problem, words);
+  const trouble = successor === undefined && move.problem && errorWords(move.problem, words);
   const why = move.why && words.find(`carried.why.${move.why}`);
   return (
     <li>
-      {icon && <Icon name={icon} size={13} />} {words.t(`carried.move.${move.state}`, { name, machine })}{' '}
+      {icon && <Icon name={icon} size={13} />} {words.t(`carried.move.${standing}`, { name, machine })}{' '}
       {why !== undefined && <small>{why}</small>}
+      {successor !== undefined && <small>{words.t('carried.replaced')}</small>}
       {trouble && <small>{words.row(trouble.cause, trouble.remedy)}</small>}
     </li>
   );

@@ -2,6 +2,7 @@ import { useRef, useState } from 'react';
 
 import type { Instance, InstanceAction } from '../../api/generated/contract';
 import { blocked } from '../../domain/actions';
+import { pendingMoves } from '../../domain/carried';
 import { diskOf } from '../../domain/limits';
 import type { Message } from '../../domain/message';
 import { machineNamer, namedWithNote } from '../../domain/naming';
@@ -18,6 +19,14 @@ import { Failures, gatherLeftOut, LeftOutLines, namesOf, Progress, type LeftOut 
 
 /** How long the way back is offered; after that it is in the list of what was deleted. */
 const REGRET_MS = 15_000;
+
+/** Long enough for somebody who has looked elsewhere meanwhile. */
+const UNMOVED_MS = 60_000;
+
+/** Whether an action ends an instance: a reset has another one take its place. */
+function ends(action: InstanceAction): boolean {
+  return action === 'delete' || action === 'reset';
+}
 
 type Stage =
   | { readonly at: 'asking' }
@@ -42,10 +51,13 @@ export function ActOn({ action, ids }: { action: InstanceAction; ids: readonly s
     const { signal } = rest.current;
     setAsked(all);
     setStage({ at: 'working', done: 0 });
+    const unmoved: string[] = [];
     const act = async ({ machine: before, instance }: Placed) => {
       // It may have moved while it waited for its turn.
-      const machine = session.pool.getState().pool.places.get(instance.id) ?? before;
+      const { pool } = session.pool.getState();
+      const machine = pool.places.get(instance.id) ?? before;
       const now = await session.platform.call('instance_act', { machine, instance: instance.id, action });
+      if (ends(action) && pendingMoves(pool).has(instance.id)) unmoved.push(namedWithNote(instance.spec));
       const { selection, select } = session.view.getState();
       // What was reset has another id.
       if (now && selection.kind === 'instance' && selection.id === instance.id) select({ ...selection, id: now.id });
@@ -55,6 +67,10 @@ export function ActOn({ action, ids }: { action: InstanceAction; ids: readonly s
       onSkipped: tellSkipped(session.toasts),
       onDone: (done) => setStage((now) => (now.at === 'working' ? { at: 'working', done } : now)),
     });
+    if (unmoved.length > 0) {
+      const values = { count: unmoved.length, names: namesOf(unmoved, words) };
+      session.toasts.getState().show({ kind: 'said', message: { key: 'several.unmoved', values } }, { ms: UNMOVED_MS });
+    }
     if (signal.aborted) return;
     if (notDone.length > 0) {
       setStage({ at: 'ended', notDone });
@@ -146,17 +162,27 @@ function sortOut(pool: Pool, ids: readonly string[], action: InstanceAction): { 
 
 function Question({ action, able, leftOut }: { action: InstanceAction; able: readonly Placed[]; leftOut: readonly LeftOut[] }) {
   const words = useWords();
-  const machines = useSession().pool((state) => state.pool.machines);
+  const pool = useSession().pool((state) => state.pool);
   const names = (some: readonly Placed[]) => namesOf(some.map(({ instance }) => namedWithNote(instance.spec)), words);
   const memory = able.reduce((total, { instance }) => total + instance.spec.memory_mib, 0);
   const diskless = action === 'start' ? [] : able.filter(({ instance }) => diskOf(instance.spec) === 0);
-  const lost = action === 'delete' || action === 'reset' ? able.filter(({ machine }) => !machines.get(machine)?.keeps_deleted) : [];
+  const lost = ends(action) ? able.filter(({ machine }) => !pool.machines.get(machine)?.keeps_deleted) : [];
+  const pending = pendingMoves(pool);
+  const moving = ends(action) ? able.filter(({ instance }) => pending.has(instance.id)) : [];
+  const plans = new Set(moving.map(({ instance }) => pending.get(instance.id)?.plan));
+  // A plan begins nothing after a move that has failed.
+  const stopsOthers = [...pending].some(([id, { plan, waits }]) => waits && plans.has(plan) && !moving.some(({ instance }) => instance.id === id));
   const replaced = action === 'delete' ? able.filter(({ instance }) => instance.spec.placement?.keeps_data === true) : [];
   return (
     <>
       {able.length > lost.length && <p>{words.t(`several.${action}.line`, { count: able.length, memory })}</p>}
       {able.length > 1 && <p className={styles.names}>{names(able)}</p>}
       {lost.length > 0 && <Notice tone="no">{words.t('several.delete.lost', { count: lost.length, names: names(lost) })}</Notice>}
+      {moving.length > 0 && (
+        <Notice tone="warn">
+          {words.row(words.t('several.moving', { count: moving.length, names: names(moving) }), stopsOthers ? words.t('several.moving.plan') : undefined)}
+        </Notice>
+      )}
       {replaced.length > 0 && <Notice tone="warn">{words.t('stacks.keeper.replaced', { count: replaced.length, names: names(replaced) })}</Notice>}
       {diskless.length > 0 && (
         <Notice tone="warn">{words.t('several.diskless', { count: diskless.length, names: names(diskless) })}</Notice>

@@ -82,6 +82,11 @@ export const list = {
   'several.delete.title_named': 'Delete {{name}} on {{machine}}?',
   'several.delete.lost_one': 'host-runner on that machine is too old to keep it. Everything in {{names}} is lost at once.',
   'several.delete.lost_other': 'host-runner on their machines is too old to keep them. Everything in {{names}} is lost at once.',
+  'several.moving_one': '{{names}} is still to move to another machine. That move is not made then.',
+  'several.moving_other': '{{names}} are still to move to other machines. Those moves are not made then.',
+  'several.moving.plan': 'The plan stops at that point, and its later moves are not made either.',
+  'several.unmoved_one': 'The move of {{names}} was not made.',
+  'several.unmoved_other': 'The moves of {{names}} were not made.',
   'several.diskless_one': '{{names}} has no disk. Everything in it is lost.',
   'several.diskless_other': '{{names}} have no disk. Everything in them is lost.',
 

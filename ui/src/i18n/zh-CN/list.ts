@@ -85,6 +85,11 @@ export const list: InWords<typeof english> = {
   'several.delete.title_named': '删除 {{machine}} 上的 {{name}}？',
   'several.delete.lost_one': '那台机器上的 host-runner 版本过旧，无法保留。{{names}} 中的所有内容会立即丢失。',
   'several.delete.lost_other': '那些机器上的 host-runner 版本过旧，无法保留。{{names}} 中的所有内容会立即丢失。',
+  'several.moving_one': '{{names}} 还没有迁移完。继续操作会取消这次迁移。',
+  'several.moving_other': '{{names}} 还没有迁移完。继续操作会取消这些迁移。',
+  'several.moving.plan': '计划会在这一步停止，之后的迁移也不再进行。',
+  'several.unmoved_one': '{{names}} 的迁移没有完成。',
+  'several.unmoved_other': '{{names}} 的迁移没有完成。',
   'several.diskless_one': '{{names}} 没有磁盘，其中的所有内容都会丢失。',
   'several.diskless_other': '{{names}} 没有磁盘，其中的所有内容都会丢失。',
 

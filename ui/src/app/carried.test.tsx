@@ -1,0 +1,61 @@
+import { act, screen, waitFor, within } from '@testing-library/react';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+
+// Read with this file: what waits for it would wait for a busy computer.
+import '../features/failover/Aftermath';
+import '../features/plans/PoolPlans';
+import '../features/several/ActOn';
+import type { CarriedMove, CarriedPlan } from '../api/generated/contract';
+import { startWords } from '../i18n';
+import { idOf, instanceOf, type InstanceSketch, pictureOf } from '../platform/testing/scenes';
+import type { Session } from '../session';
+import { openScene } from '../testing/openScene';
+
+let session: Session;
+
+beforeEach(() => startWords('en'));
+afterEach(() => session.end());
+
+const [ATLAS, BOREA] = [idOf(900_002), idOf(900_003)];
+const WEB: InstanceSketch = { number: 11, machine: 3, name: 'web', mib: 128 };
+const MAIL: InstanceSketch = { number: 12, machine: 3, name: 'mail', mib: 128 };
+const SENT: InstanceSketch = { ...WEB, moving: { machine: ATLAS, step: 'copying', percent: 80 } };
+
+/** A plan moves web and then mail from borea to atlas. */
+async function open(instances: InstanceSketch[], web: CarriedMove['state'], progress: CarriedPlan['progress'] = 'running') {
+  const linkedWith = [{ machine: idOf(70), name: 'other', state: 'up' as const }];
+  const scene = pictureOf(['atlas', 'borea'].map((name, index) => ({ number: 2 + index, name, gib: 8, linkedWith })), instances);
+  const step = (one: InstanceSketch, state: CarriedMove['state']) => ({ moves: [{ instance: instanceOf(one).id, name: one.name, from: BOREA, to: ATLAS, state }] });
+  const plans = [{ id: idOf(80), purpose: 'chosen', begun_at: '2020-01-01T00:00:00Z', progress, steps: [step(WEB, web), step(MAIL, 'waiting')], sleep: [] }];
+  const opened = openScene('two', { picture: { ...scene, machines: scene.machines.map((machine) => (machine.name === 'atlas' ? { ...machine, plans } : machine)) } });
+  session = opened.session;
+  await waitFor(() => expect(session.pool.getState().read).toBe(true));
+  return opened;
+}
+
+it.each([
+  ['reset', 'Reset 1'],
+  ['delete', 'Delete it'],
+] as const)('says before and after a %s that a planned move is not made', async (action, yes) => {
+  const { user } = await open([WEB, MAIL], 'waiting');
+  act(() => session.view.getState().openDialog({ kind: 'act_on', action, ids: [instanceOf(WEB).id] }));
+  const dialog = within(await screen.findByRole('dialog'));
+  expect(dialog.getByText(/^web is still to move to another machine.* The plan stops at that point/)).toBeVisible();
+  await user.click(dialog.getByRole('button', { name: yes }));
+  expect(await screen.findByText('The move of web was not made.')).toBeVisible();
+});
+
+it('says nothing of a move before a stop, which leaves it as it is', async () => {
+  await open([SENT, MAIL], 'moving');
+  act(() => session.view.getState().openDialog({ kind: 'act_on', action: 'stop', ids: [instanceOf(MAIL).id] }));
+  expect(await screen.findByRole('dialog')).not.toHaveTextContent('still to move');
+});
+
+it('offers the moves that a plan has not made, also of an instance that was reset', async () => {
+  const anew = { ...WEB, number: 13 };
+  const { user } = await open([anew, MAIL], 'failed', 'stopped');
+  expect(await screen.findByText(/web did not get to atlas/)).toHaveTextContent('It was reset or made anew before.');
+  expect(screen.getByText(/mail did not get to atlas/)).toBeVisible();
+  await user.click(screen.getByRole('button', { name: 'Plan the 2 remaining moves' }));
+  expect(session.trial.store.getState().moves).toMatchObject([anew, MAIL].map((one) => ({ instance: instanceOf(one).id, to: idOf(2) })));
+});
