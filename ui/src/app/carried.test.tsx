@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 
 // Read with this file: what waits for it would wait for a busy computer.
 import '../features/failover/Aftermath';
+import '../features/list/InstanceList';
 import '../features/plans/PoolPlans';
 import '../features/several/ActOn';
 import type { CarriedMove, CarriedPlan } from '../api/generated/contract';
@@ -58,4 +59,11 @@ it('offers the moves that a plan has not made, also of an instance that was rese
   expect(screen.getByText(/mail did not get to atlas/)).toBeVisible();
   await user.click(screen.getByRole('button', { name: 'Plan the 2 remaining moves' }));
   expect(session.trial.store.getState().moves).toMatchObject([anew, MAIL].map((one) => ({ instance: instanceOf(one).id, to: idOf(2) })));
+});
+
+it('says in the list who moves, now or later, and where to', async () => {
+  const { user } = await open([SENT, MAIL], 'moving');
+  await user.click(await screen.findByRole('button', { name: 'List' }));
+  expect(await screen.findByRole('row', { name: /\bweb\b/ })).toHaveTextContent('movingto atlas');
+  expect(screen.getByRole('row', { name: /\bmail\b/ })).toHaveTextContent('runningto atlas later');
 });

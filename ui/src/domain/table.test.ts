@@ -17,7 +17,7 @@ const pool = poolOf(
     { number: 4, machine: 2, name: 'db', mib: 1024, vcpus: 4, cpu: 100 },
   ]),
 );
-const rows = rowsOf(pool, { place: ({ name }) => name, state: (phase) => phase, unreached: 'away' });
+const rows = rowsOf(pool, { place: ({ name }) => name, state: (phase) => phase, unreached: 'away', moving: 'moving' });
 const by = (column: Column, down = false) => sorted(rows, { by: column, down }, 'en').map(({ name, place }) => `${name} ${place}`);
 
 describe('the table of instances', () => {
@@ -25,7 +25,7 @@ describe('the table of instances', () => {
     const [atlas, ...others] = MACHINES;
     const away = { ...atlas, number: 1, name: 'atlas', gib: 16, link: { state: 'unreachable' as const, since: '2026-01-01T00:00:00Z', retry_at: null, error: { code: 'unreachable' as const, message: '', details: {} } } };
     const seen = poolOf(pictureOf([away, ...others], [{ number: 1, machine: 1, name: 'web-1', mib: 512 }]));
-    expect(rowsOf(seen, { place: ({ name }) => name, state: (phase) => phase, unreached: 'away' }).map(({ state }) => state)).toEqual(['away']);
+    expect(rowsOf(seen, { place: ({ name }) => name, state: (phase) => phase, unreached: 'away', moving: 'moving' }).map(({ state }) => state)).toEqual(['away']);
     expect(totalsOf(seen).running).toBe(0);
   });
 

@@ -1,5 +1,7 @@
 import type { Instance, PoolMachine } from '../api/generated/contract';
+import { pendingMoves } from './carried';
 import { phaseOf, type Phase } from './lifecycle';
+import { machineOfHost } from './moves';
 import { NO_INSTANCES, type Pool } from './pool';
 import { foundAt } from './reached';
 
@@ -29,8 +31,10 @@ export interface Row {
   /** What the machine is called. */
   readonly place: string;
   readonly phase: Phase;
-  /** The phase in the reader's language. */
+  /** The phase in the reader's language, or that it moves. */
   readonly state: string;
+  /** Where it moves to, now or later in a plan; absent where it stays. */
+  readonly bound: { readonly to: PoolMachine | undefined; readonly waits: boolean } | undefined;
   /** Of what its vCPUs could do, 0..=1; 0 for what does not run. */
   readonly cpuShare: number;
   /** What others type to get to it; else its ports on its machine. */
@@ -45,16 +49,21 @@ export interface RowWords {
   readonly state: (phase: Phase) => string;
   /** What an instance is whose machine does not answer. */
   readonly unreached: string;
+  /** What one is that is on its way to another machine. */
+  readonly moving: string;
 }
 
 /** Every instance of the pool, machine by machine. */
 export function rowsOf(pool: Pool, words: RowWords): readonly Row[] {
+  const pending = pendingMoves(pool);
   return pool.order.flatMap((id) => {
     const machine = pool.machines.get(id);
     if (!machine) return [];
     const place = words.place(machine);
     return (pool.instances.get(id) ?? NO_INSTANCES).map((instance): Row => {
       const phase = phaseOf(instance);
+      const isReached = machine.link.state === 'connected';
+      const move = isReached ? pending.get(instance.id) : undefined;
       return {
         id: instance.id,
         instance,
@@ -65,7 +74,8 @@ export function rowsOf(pool: Pool, words: RowWords): readonly Row[] {
         group: instance.spec.placement?.group ?? '',
         place,
         phase,
-        state: machine.link.state === 'connected' ? words.state(phase) : words.unreached,
+        state: !isReached ? words.unreached : move?.waits === false ? words.moving : words.state(phase),
+        bound: move && { to: machineOfHost(pool, move.to), waits: move.waits },
         cpuShare: (instance.usage?.cpu_percent ?? 0) / 100 / Math.max(1, instance.spec.vcpus),
         ports: (isShared(instance) ? foundAt(pool, instance, machine)?.join(', ') : undefined) ?? portsText(instance),
         created: Date.parse(instance.created_at),

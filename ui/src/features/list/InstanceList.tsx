@@ -24,7 +24,13 @@ export function InstanceList({ hidden }: { hidden: boolean }) {
   const [taken, setTaken] = useState(NOTHING_PICKED);
   const [printed, setPrinted] = useState<readonly Row[] | undefined>(undefined);
   const all = useMemo(
-    () => rowsOf(pool, { place: machineNamer(words).title, state: (phase) => words.t(`phase.${phase}`), unreached: words.t('instance.unreached') }),
+    () =>
+      rowsOf(pool, {
+        place: machineNamer(words).title,
+        state: (phase) => words.t(`phase.${phase}`),
+        unreached: words.t('instance.unreached'),
+        moving: words.t('list.moving'),
+      }),
     [pool, words],
   );
   // One that was deleted and comes back was not selected anew.

@@ -3,7 +3,7 @@ import { memo, useId, type KeyboardEvent, type MouseEvent } from 'react';
 import { formatDuration, formatMib, formatShare } from '../../domain/format';
 import { loadOf } from '../../domain/lifecycle';
 import { rowAfter, take, takeAll, takingWith, type Picked } from '../../domain/picked';
-import { namedWithNote, nameParts } from '../../domain/naming';
+import { machineNamer, namedWithNote, nameParts } from '../../domain/naming';
 import { columnsFor, isShared, sortingAfter, type Row, type Sorting } from '../../domain/table';
 import { useWords } from '../../i18n/useWords';
 import { Icon } from '../../primitives/Icon';
@@ -155,7 +155,9 @@ interface LineProps {
 /** Scrolling draws dozens of them in a frame: those that stay are not drawn again. */
 const Line = memo(function Line({ id, row, index, selected, at, now, hasGroups, hasAddresses }: LineProps) {
   const words = useWords();
-  const { instance, cpuShare } = row;
+  const { instance, cpuShare, bound } = row;
+  const machine = bound?.to ? machineNamer(words).within(bound.to) : words.t('moves.machine.unknown');
+  const whither = bound && words.t(bound.waits ? 'list.moving.later' : 'list.moving.to', { machine });
   const ports = <td data-tip={row.ports}>{row.ports}</td>;
   return (
     <tr id={id} data-row={row.id} aria-rowindex={index} aria-selected={selected} data-at={at}>
@@ -171,8 +173,9 @@ const Line = memo(function Line({ id, row, index, selected, at, now, hasGroups, 
       <td data-tip={row.place}>
         <Name parts={nameParts(row.place)} />
       </td>
-      <td className={styles.state} data-phase={row.machine.link.state === 'connected' ? row.phase : 'unknown'}>
+      <td className={styles.state} data-phase={row.machine.link.state === 'connected' ? row.phase : 'unknown'} data-tip={whither}>
         {row.state}
+        {whither !== undefined && <small>{whither}</small>}
       </td>
       <td className={styles.number}>
         {instance.usage && row.machine.link.state === 'connected' && (
