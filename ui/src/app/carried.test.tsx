@@ -67,3 +67,11 @@ it('says in the list who moves, now or later, and where to', async () => {
   expect(await screen.findByRole('row', { name: /\bweb\b/ })).toHaveTextContent('movingto atlas');
   expect(screen.getByRole('row', { name: /\bmail\b/ })).toHaveTextContent('runningto atlas later');
 });
+
+it('shows how far the move back to a machine that was lost is, in words that agree with the bar', async () => {
+  const recovered = { from: ATLAS, at: new Date().toISOString(), copied_at: new Date(0).toISOString() };
+  await open([{ ...SENT, recovered }, { ...MAIL, recovered }], 'moving');
+  const back = within(await screen.findByRole('region', { name: 'atlas is back' }));
+  expect(back.getByRole('progressbar', { name: /0 of 2 moves made, 1 under way: 40\s?% in all$/ })).toHaveAttribute('value', '40');
+  expect(await screen.findByText(/^0 of 2 moves made, 1 under way/)).toBeVisible();
+});

@@ -60,7 +60,7 @@ it('leads back to how it was once a lost machine answers again', async () => {
   await user.click(await screen.findByRole('button', { name: 'Carry it out' }));
   expect(platform.asked).toContainEqual({ name: 'moves_apply', args: { steps: [[{ instance: web, to: idOf(2) }]] } });
 
-  const steps = [{ moves: [{ instance: web ?? '', name: 'web', from: '', to: from, state: 'waiting' as const }] }];
+  const steps = [{ moves: [{ instance: web ?? '', name: 'web', from: idOf(900_003), to: from, state: 'waiting' as const }] }];
   const plans = [{ id: idOf(80), purpose: 'chosen', begun_at: new Date().toISOString(), progress: 'running' as const, steps, sleep: [] }];
   act(() => platform.change({ machines: picture.machines.slice(0, 1).map((machine) => ({ ...machine, plans })) }));
   act(() => session.view.getState().select({ kind: 'pool' }));

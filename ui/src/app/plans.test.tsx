@@ -149,7 +149,8 @@ describe('a plan', () => {
     expect(await within(panel).findByRole('button', { name: 'Take it back' })).toBeVisible();
     const undo = { ...done, id: idOf(5001), purpose: 'undo', begun_at: '2026-01-31T15:00:00Z', steps: [{ moves: [{ ...move, from: move.to, to: move.from }] }] };
     act(() => platform.change({ machines: [{ ...borea, plans: [undo, done] }] }));
-    expect(await within(panel).findByText('The way back was begun since.')).toBeVisible();
+    expect(await within(panel).findByRole('heading', { name: 'The way back' })).toBeVisible();
+    expect(within(panel).getAllByText(/^Done: /)).toHaveLength(1);
     expect(within(panel).getByText('Taking a plan back')).toBeVisible();
     expect(within(panel).queryByRole('button', { name: 'Take it back' })).toBeNull();
   });

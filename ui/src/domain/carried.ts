@@ -1,5 +1,6 @@
 import type { CarriedMove, CarriedPlan, Instance, PlanAsk, PoolMachine } from '../api/generated/contract';
 import type { Words } from '../i18n/useWords';
+import { formatShare } from './format';
 import type { Message } from './message';
 import { isUnderWay, lostOn, machineOfHost, restartReason } from './moves';
 import { namesText } from './naming';
@@ -84,6 +85,16 @@ export function percentCarried(pool: Pool, plan: CarriedPlan): number {
   const { moves, done } = movesIn(plan);
   const sent = moves.filter(({ state }) => state === 'moving').map(({ instance }) => findInstance(pool, instance)?.instance.moving?.percent ?? 0);
   return sent.reduce((sum, percent) => sum + percent, done * 100) / Math.max(1, moves.length);
+}
+
+/** How far a plan is, in words that say what its bar shows. */
+export function carriedText(pool: Pool, plan: CarriedPlan, words: Words): string {
+  const { moves, done } = movesIn(plan);
+  const made = words.t(`carried.${plan.progress}`, { done, count: moves.length });
+  const percent = percentCarried(pool, plan);
+  if (!isOpen(plan) || percent <= (done * 100) / Math.max(1, moves.length)) return made;
+  const count = moves.filter(({ state }) => state === 'moving').length;
+  return words.t('carried.under_way', { made, count, share: formatShare(percent / 100, words.locale) });
 }
 
 /**

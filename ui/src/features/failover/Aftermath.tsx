@@ -1,8 +1,10 @@
 import { type Aftermath as Left, aftermathOf } from '../../domain/aftermath';
+import { carriedText, percentCarried } from '../../domain/carried';
 import { machineNamer } from '../../domain/naming';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
 import { Actions, Section, Stack } from '../../primitives/Panel';
+import { Progress } from '../../primitives/Progress';
 import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
 import styles from './Failover.module.css';
@@ -18,9 +20,10 @@ export function Aftermath() {
   ));
 }
 
-function Returned({ machine, displaced, leftovers }: Left) {
+function Returned({ machine, displaced, plan, leftovers }: Left) {
   const session = useSession();
   const words = useWords();
+  const pool = session.pool((state) => state.pool);
   const tryBack = () => {
     session.trial.turn(true);
     for (const id of displaced) session.trial.place(id, machine.id);
@@ -28,6 +31,7 @@ function Returned({ machine, displaced, leftovers }: Left) {
   return (
     <Section title={words.t('failover.back.title', { machine: machineNamer(words).title(machine) })}>
       <Stack>
+        {plan && <Progress text={words.t('failover.back.moving', { progress: carriedText(pool, plan, words) })} percent={percentCarried(pool, plan)} />}
         {leftovers.length > 0 && (
           <>
             <p>{words.t('failover.back.leftovers', { count: leftovers.length })}</p>

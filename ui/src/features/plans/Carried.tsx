@@ -1,6 +1,6 @@
 import type { CarriedMove, CarriedPlan, PlanSteering } from '../../api/generated/contract';
 import { errorWords } from '../../domain/errors';
-import { awayFrom, isOpen, movesIn, movesLeft, percentCarried, restartsBackText, successorIn, wayBack, type CarriedBy } from '../../domain/carried';
+import { awayFrom, carriedText, isOpen, movesIn, movesLeft, percentCarried, restartsBackText, successorIn, type CarriedBy } from '../../domain/carried';
 import { formatDuration } from '../../domain/format';
 import { canSwitch } from '../../domain/health';
 import { machineOfHost } from '../../domain/moves';
@@ -22,7 +22,7 @@ export function Carried({ carried }: { carried: CarriedBy }) {
   const session = useSession();
   const words = useWords();
   const away = session.pool((state) => awayFrom(state.pool, plan)?.machine);
-  const isBack = session.pool((state) => wayBack(state.pool, plan) !== undefined);
+  const text = session.pool((state) => carriedText(state.pool, plan, words));
   const percent = session.pool((state) => percentCarried(state.pool, plan));
   const restarts = session.pool((state) => restartsBackText(state.pool, plan, words));
   const { moves, done } = movesIn(plan);
@@ -36,14 +36,11 @@ export function Carried({ carried }: { carried: CarriedBy }) {
     for (const { instance, to } of movesLeft(session.pool.getState().pool, plan)) session.trial.place(instance, to);
   };
   const goesOn = isOpen(plan);
-  const mayGoBack = !goesOn && done > 0 && plan.purpose !== 'undo' && !isBack;
+  const mayGoBack = !goesOn && done > 0 && plan.purpose !== 'undo';
   return (
     <Section title={words.find(`plan.title.${plan.purpose}`) ?? words.t('plan.region')}>
       <Stack>
-        <Progress
-          text={words.t(`carried.${plan.progress}`, { done, count: moves.length })}
-          percent={goesOn ? percent : undefined}
-        />
+        <Progress text={text} percent={goesOn ? percent : undefined} />
         {plan.by_itself === true && <p>{words.t('carried.by_itself')}</p>}
         <ul className={styles.plain}>
           {moves.map((move) => (
@@ -53,7 +50,6 @@ export function Carried({ carried }: { carried: CarriedBy }) {
         {away?.link.state === 'connected' && away.usage && (
           <p>{words.t('carried.up', { machine: machineNamer(words).title(away), duration: formatDuration(away.usage.uptime_s * 1000, words.locale) })}</p>
         )}
-        {isBack && <p>{words.t('carried.undone')}</p>}
         {mayGoBack && restarts !== undefined && <p>{restarts}</p>}
         <Actions>
           {plan.progress === 'running' && <Button onClick={() => steer('pause')}>{words.t('carried.pause')}</Button>}
@@ -62,7 +58,7 @@ export function Carried({ carried }: { carried: CarriedBy }) {
               {words.t('carried.resume')}
             </Button>
           )}
-          {plan.progress === 'done' && !isBack && away && canSwitch(away) && (
+          {plan.progress === 'done' && away && canSwitch(away) && (
             <Button icon="again" onClick={() => session.view.getState().openDialog({ kind: 'power', machine: away.id, action: 'restart' })}>
               {words.t('carried.restart', { machine: machineNamer(words).within(away) })}
             </Button>

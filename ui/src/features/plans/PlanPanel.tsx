@@ -42,16 +42,17 @@ export function PlanPanel() {
   const words = useWords();
   const { ask, asking, made, refused } = session.plans.store();
   const pool = session.pool((state) => state.pool);
-  const isBegun = carriedIn(pool).some(({ plan }) => plan.id === made?.id);
+  const begun = carriedIn(pool).find(({ plan }) => plan.id === made?.id);
   const nameOf = useNameOf();
   const close = () => session.view.getState().select({ kind: 'pool' });
   if (!ask) return null;
   const isLost = ask.ask === 'failure' && isAway(pool, ask.machine);
+  const kind = begun && wayBack(pool, begun.plan) ? 'back' : undefined;
   return (
     <Panel
       region={words.t('plan.region')}
-      title={'machine' in ask ? words.t(isLost ? 'plan.title.lost.of' : `plan.title.${ask.ask}.of`, { machine: nameOf(ask.machine) }) : words.t(`plan.title.${ask.ask}`)}
-      line={words.t(asking ? 'plan.asking' : isBegun ? 'plan.line.begun' : isLost ? 'plan.line.lost' : ask.ask === 'failure' ? 'plan.line.failure' : 'plan.line')}
+      title={'machine' in ask ? words.t(isLost ? 'plan.title.lost.of' : `plan.title.${kind ?? ask.ask}.of`, { machine: nameOf(ask.machine) }) : words.t(`plan.title.${kind ?? ask.ask}`)}
+      line={words.t(asking ? 'plan.asking' : begun ? 'plan.line.begun' : isLost ? 'plan.line.lost' : ask.ask === 'failure' ? 'plan.line.failure' : 'plan.line')}
       closeLabel={words.t('instance.close')}
       onClose={close}
     >
@@ -99,15 +100,7 @@ function Made({ ask, made: { id, report, added } }: { ask: PlanAsk; made: MadePl
   const moves = movesOf(report).length;
   const pool = session.pool((state) => state.pool);
   const carried = carriedIn(pool).find(({ plan }) => plan.id === id);
-  if (carried) {
-    const back = wayBack(pool, carried.plan);
-    return (
-      <>
-        {back && <Carried carried={back} />}
-        <Carried carried={carried} />
-      </>
-    );
-  }
+  if (carried) return <Carried carried={wayBack(pool, carried.plan) ?? carried} />;
   const fates = ask.ask === 'failure' ? fatesOf(pool, ask.machine) : [];
   // Room elsewhere is of no use to what is lost with its disk.
   const isAllLost = fates.length > 0 && fates.every(({ comes }) => comes === 'not');

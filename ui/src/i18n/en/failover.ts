@@ -59,6 +59,7 @@ export const failover = {
   'failover.back.displaced_other': '{{count}} of its instances were started on other machines, and stay there.',
   'failover.back.move_one': 'Plan to move it back',
   'failover.back.move_other': 'Plan to move them back',
+  'failover.back.moving': 'Moving its instances back. {{progress}}',
   'failover.left.title': 'Left over from {{name}}',
   'failover.left.delete': 'Delete this leftover…',
 } as const;

@@ -62,6 +62,7 @@ export const failover: InWords<typeof english> = {
   'failover.back.displaced_other': '它的 {{count}} 个实例已在其他机器上启动，不会自动移回。',
   'failover.back.move_one': '计划把它移回',
   'failover.back.move_other': '计划把它们移回',
+  'failover.back.moving': '正在移回它的实例。{{progress}}',
   'failover.left.title': '{{name}} 的遗留内容',
   'failover.left.delete': '删除遗留内容…',
 };
