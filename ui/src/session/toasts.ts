@@ -34,6 +34,12 @@ const TOASTS_MAX = 4;
 const SAID_MS = 5_000;
 const TROUBLE_MS = 12_000;
 
+/** Whether news says that what a notice has foretold has happened. */
+function outdates(news: ToastBody, before: ToastBody): boolean {
+  if (news.kind !== 'said' || before.kind !== 'said') return false;
+  return before.message.key === 'failover.coming' && news.message.key.startsWith('failover.recovered.');
+}
+
 /** The window's notices. */
 export function toastStore(): ToastStore {
   let last = 0;
@@ -47,7 +53,7 @@ export function toastStore(): ToastStore {
         ms: ms ?? (body.kind === 'said' ? SAID_MS : TROUBLE_MS),
         ...(act ? { act } : {}),
       };
-      set(({ toasts }) => ({ toasts: [...toasts, toast].slice(-TOASTS_MAX) }));
+      set(({ toasts }) => ({ toasts: [...toasts.filter((before) => !outdates(body, before.body)), toast].slice(-TOASTS_MAX) }));
       return toast.id;
     },
     dismiss: (id) => set(({ toasts }) => ({ toasts: toasts.filter((toast) => toast.id !== id) })),
