@@ -118,12 +118,13 @@ it('those that stay for the same reason stand together', () => {
     reason: { reason: 'gain_too_small', gain, needed: 0.004 } as const,
   });
   const left_out = [left(idOf(1), 'web-1', -0.02), left(idOf(2), 'wiki', 0.002), left(idOf(3), 'web-2', -0.03)];
-  expect(leftOutGroups({ left_out }, nameOf)).toEqual([
-    { names: ['web-1', 'web-2'], reasons: [{ key: 'plan.left.gain_none' }] },
+  const called = (id: string, name: string) => (id === idOf(3) ? 'Ada' : name);
+  expect(leftOutGroups({ left_out }, nameOf, called)).toEqual([
+    { names: ['web-1', 'Ada'], reasons: [{ key: 'plan.left.gain_none' }] },
     { names: ['wiki'], reasons: [{ key: 'plan.left.gain_too_small', values: { gain: 0.2, needed: 0.4 } }] },
   ]);
   const whole = { instance: null, name: null, reason: { reason: 'balanced_enough', imbalance: 0.03, threshold: 0.05 } as const };
-  expect(leftOutGroups({ left_out: [whole] }, nameOf).map(({ names }) => names)).toEqual([[]]);
+  expect(leftOutGroups({ left_out: [whole] }, nameOf, called).map(({ names }) => names)).toEqual([[]]);
 });
 
 it('what stays has a reason with its numbers', () => {

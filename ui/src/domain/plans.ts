@@ -162,14 +162,14 @@ export interface LeftOutGroup {
   readonly reasons: readonly Message[];
 }
 
-/** What a plan leaves where it is, the first reason first. */
-export function leftOutGroups(plan: Pick<PlanReport, 'left_out'>, nameOf: NameOf): readonly LeftOutGroup[] {
+/** What a plan leaves where it is, the first reason first. `called` says what people know an instance by. */
+export function leftOutGroups(plan: Pick<PlanReport, 'left_out'>, nameOf: NameOf, called: (id: string, name: string) => string): readonly LeftOutGroup[] {
   const groups = new Map<string, { names: string[]; reasons: readonly Message[] }>();
   for (const left of plan.left_out) {
     const reasons = leftOutText(left.reason, nameOf);
     const key = JSON.stringify(reasons);
     const group = groups.get(key) ?? { names: [], reasons };
-    if (left.name !== null) group.names.push(left.name);
+    if (left.name !== null) group.names.push(left.instance === null ? left.name : called(left.instance, left.name));
     groups.set(key, group);
   }
   return [...groups.values()];

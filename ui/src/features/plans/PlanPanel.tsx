@@ -419,7 +419,8 @@ const LEFT_OUT_MAX = 12;
 
 function LeftOutList({ plan, nameOf }: { plan: PlanReport; nameOf: NameOf }) {
   const words = useWords();
-  const groups = leftOutGroups(plan, nameOf);
+  const pool = useSession().pool((state) => state.pool);
+  const groups = leftOutGroups(plan, nameOf, (id, name) => calledNow(pool, id, name));
   if (groups.length === 0) return null;
   const hidden = groups.slice(LEFT_OUT_MAX).reduce((sum, { names }) => sum + Math.max(1, names.length), 0);
   return (

@@ -3,7 +3,7 @@ import { useCallback } from 'react';
 import type { MadePlan } from '../../api/generated/contract';
 import { machineNamer } from '../../domain/naming';
 import type { NameOf } from '../../domain/plans';
-import { findInstance } from '../../domain/pool';
+import { calledNow } from '../../domain/pool';
 import { useWords } from '../../i18n/useWords';
 import { useSession } from '../../session';
 
@@ -22,7 +22,7 @@ export function useNameOf(added = NONE): NameOf {
       const { pool } = session.pool.getState();
       const machine = pool.machines.get(id);
       if (machine) return machineNamer(words).within(machine);
-      return added.find((one) => one.id === id)?.name ?? findInstance(pool, id)?.instance.spec.name ?? id;
+      return added.find((one) => one.id === id)?.name ?? calledNow(pool, id, id);
     },
     [session, words, added],
   );
