@@ -42,6 +42,14 @@ it('shows where second copies will go, and spreads those alone that are chosen',
   expect(dialog.getByLabelText('Where')).toHaveAccessibleDescription('pc1: 1 · pc2: 1');
 });
 
+it('marks who has a second copy, and chooses the others', async () => {
+  const copy = { machine: idOf(900_001), every_minutes: 15, taken_at: new Date().toISOString() };
+  await open(pictureOf(LINKED, [{ ...tiny(1, 3), copy }, tiny(2, 3)]));
+  const dialog = await askForAll();
+  expect(dialog.getByLabelText(/^tiny-1\s*has one on pc1$/)).not.toBeChecked();
+  expect(dialog.getByLabelText('tiny-2')).toBeChecked();
+});
+
 it('lists the instances that start elsewhere as the picture calls them, and in order', async () => {
   const failover: HostFailover = { state: 'ready', machines: PCS.map(({ number }) => idOf(900_000 + number)) };
   const copy = { machine: idOf(900_001), every_minutes: 15, failover: true, is_guarded: true };

@@ -1,7 +1,8 @@
 import { useRef, useState } from 'react';
 
+import type { Instance } from '../../api/generated/contract';
 import { FAILOVER_HINTS, failoverWay } from '../../domain/failover';
-import { COPY_MINUTES, COPY_MINUTES_USUAL, copyPlaces, everyText } from '../../domain/moves';
+import { COPY_MINUTES, COPY_MINUTES_USUAL, copyPlaces, everyText, machineOfHost } from '../../domain/moves';
 import { machineNamer, namedWithNote } from '../../domain/naming';
 import { findInstance, type Pool } from '../../domain/pool';
 import { reachedAt } from '../../domain/reached';
@@ -27,13 +28,21 @@ function usualOf(pool: Pool, ids: readonly string[]): number {
   return now.size === 1 && minutes !== undefined ? minutes : COPY_MINUTES_USUAL;
 }
 
+/** Those that have all that the dialog would give them, where others have not: it is opened for these then. */
+function servedOf(pool: Pool, ids: readonly string[]): ReadonlySet<string> {
+  const { places } = copyPlaces(pool, ids);
+  const mayFailOver = failoverWay(pool) === 'ready';
+  const served = places.filter(({ instance: { copy } }) => copy !== undefined && (!mayFailOver || copy.failover === true));
+  return new Set(served.length < places.length ? served.map(({ instance }) => instance.id) : []);
+}
+
 /** Second copies of several instances at once: nobody wants to answer the same question thirty times. */
 export function KeepCopies({ ids }: { ids: readonly string[] }) {
   const session = useSession();
   const words = useWords();
   const pool = session.pool((state) => state.pool);
   const [wanted, setWanted] = useState('');
-  const [spared, setSpared] = useState<ReadonlySet<string>>(new Set());
+  const [spared, setSpared] = useState(() => servedOf(session.pool.getState().pool, ids));
   const [minutes, setMinutes] = useState<number>(() => usualOf(session.pool.getState().pool, ids));
   const way = failoverWay(pool);
   const [failsOver, setFailsOver] = useState(way === 'ready');
@@ -52,6 +61,12 @@ export function KeepCopies({ ids }: { ids: readonly string[] }) {
     const machine = pool.machines.get(to);
     return machine !== undefined && reachedAt(pool, instance, machine, words).length > 0;
   });
+  const heldText = ({ copy }: Instance) => {
+    if (!copy) return undefined;
+    const holder = machineOfHost(pool, copy.machine);
+    const machine = holder ? namer.within(holder) : words.t('moves.machine.unknown');
+    return words.t(copy.taken_at === undefined ? 'moves.copies.gets' : 'moves.copies.has', { machine });
+  };
   const choose = (id: string, isChosen: boolean) =>
     setSpared((now) => new Set(isChosen ? [...now].filter((one) => one !== id) : [...now, id]));
   const close = () => {
@@ -90,9 +105,14 @@ export function KeepCopies({ ids }: { ids: readonly string[] }) {
           <>
             {all.length > 0 && (
               <ul className={styles.choice} aria-label={words.t('machine.instances')}>
-                {all.map(({ instance: { id, spec } }) => (
-                  <li key={id}>
-                    <Check label={namedWithNote(spec)} checked={!spared.has(id)} onCheck={(isChosen) => choose(id, isChosen)} />
+                {all.map(({ instance }) => (
+                  <li key={instance.id}>
+                    <Check
+                      label={namedWithNote(instance.spec)}
+                      hint={heldText(instance)}
+                      checked={!spared.has(instance.id)}
+                      onCheck={(isChosen) => choose(instance.id, isChosen)}
+                    />
                   </li>
                 ))}
               </ul>

@@ -29,6 +29,8 @@ export const moves = {
   'moves.copies.to': 'Where',
   'moves.copies.best': 'Spread by free memory, this computer last',
   'moves.copies.share': '{{machine}}: {{count}}',
+  'moves.copies.has': 'has one on {{machine}}',
+  'moves.copies.gets': 'gets one on {{machine}}',
   'moves.copies.there': 'It is on that machine itself.',
   'moves.copies.diskless': 'There is no disk to copy.',
   'moves.copies.member': 'A service replaces its members, which keep nothing of their own.',

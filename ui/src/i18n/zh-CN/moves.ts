@@ -32,6 +32,8 @@ export const moves: InWords<typeof english> = {
   'moves.copies.to': '存放位置',
   'moves.copies.best': '按空闲内存分散存放，最后才选本机',
   'moves.copies.share': '{{machine}}：{{count}} 份',
+  'moves.copies.has': '已有副本，在 {{machine}}',
+  'moves.copies.gets': '正在复制到 {{machine}}',
   'moves.copies.there': '它就在那台机器上。',
   'moves.copies.diskless': '没有可以复制的磁盘。',
   'moves.copies.member': '服务会替换自己的成员，它们不保存自己的内容。',
