@@ -20,6 +20,13 @@ export function Aftermath() {
   ));
 }
 
+/** The same for one machine, within its own panel. */
+export function MachineAftermath({ machine }: { machine: string }) {
+  const pool = useSession().pool((state) => state.pool);
+  const left = aftermathOf(pool, useNow(60_000)).find((one) => one.machine.id === machine);
+  return left && <Returned {...left} />;
+}
+
 function Returned({ machine, displaced, plan, leftovers }: Left) {
   const session = useSession();
   const words = useWords();

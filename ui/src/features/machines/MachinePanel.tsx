@@ -43,10 +43,12 @@ interface MachinePanelProps {
   shell: (machine: PoolMachine) => ReactNode;
   /** What it is as a door to the Internet, drawn by the same. */
   door: (machine: PoolMachine, name: string) => ReactNode;
+  /** What is not as it was before it was lost, drawn by the same. */
+  aftermath?: ReactNode;
 }
 
 /** Everything about one machine. */
-export function MachinePanel({ id, tab, shell, door }: MachinePanelProps) {
+export function MachinePanel({ id, tab, shell, door, aftermath }: MachinePanelProps) {
   const session = useSession();
   const words = useWords();
   const machine = session.pool((state) => state.pool.machines.get(id));
@@ -69,13 +71,14 @@ export function MachinePanel({ id, tab, shell, door }: MachinePanelProps) {
     ...(machine.host?.health ? [{ id: 'log' as const, label: words.t('machine.tab.log') }] : []),
   ];
   const chosen = tabs.find((one) => one.id === tab)?.id ?? 'overview';
+  const overview = <Overview machine={machine} name={name} door={door(machine, name)} aftermath={aftermath} />;
   return (
     <Panel {...chrome} fill={chosen !== 'overview'} title={name} line={<LinkLine machine={machine} />}>
       {tabs.length === 1 ? (
-        <Overview machine={machine} name={name} door={door(machine, name)} />
+        overview
       ) : (
         <Tabs label={words.t('machine.panel')} chosen={chosen} onChoose={choose} tabs={tabs}>
-          {chosen === 'overview' && <Overview machine={machine} name={name} door={door(machine, name)} />}
+          {chosen === 'overview' && overview}
           {chosen === 'shell' && shell(machine)}
           {chosen === 'log' && (
             <MachineLog machine={id} since={machine.link.state === 'connected' ? machine.link.since : undefined} />
@@ -86,7 +89,7 @@ export function MachinePanel({ id, tab, shell, door }: MachinePanelProps) {
   );
 }
 
-function Overview({ machine, name, door }: { machine: PoolMachine; name: string; door: ReactNode }) {
+function Overview({ machine, name, door, aftermath }: { machine: PoolMachine; name: string; door: ReactNode; aftermath: ReactNode }) {
   const session = useSession();
   const words = useWords();
   const isDoor = machine.host?.door !== undefined;
@@ -97,6 +100,7 @@ function Overview({ machine, name, door }: { machine: PoolMachine; name: string;
       {!orderedAway(machine) && <Trouble machine={machine} />}
       {isGone && <Power machine={machine} name={name} />}
       <Lost machine={machine} />
+      {aftermath}
       <Troubles machine={machine} />
       {isDoor && door}
       {machine.host && <Gauges machine={machine} />}
