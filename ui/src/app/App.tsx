@@ -71,6 +71,7 @@ const MakeService = onDemand(async () => (await import('../features/services/Mak
 const PoolServices = onDemand(async () => (await import('../features/services/PoolServices')).PoolServices);
 const PoolFailover = onDemand(async () => (await import('../features/failover/PoolFailover')).PoolFailover);
 const Aftermath = onDemand(async () => (await import('../features/failover/Aftermath')).Aftermath);
+const MachineAftermath = onDemand(async () => (await import('../features/failover/Aftermath')).MachineAftermath);
 const PoolLinks = onDemand(async () => (await import('../features/links/PoolLinks')).PoolLinks);
 const TrialPanel = onDemand(async () => (await import('../features/plans/TrialPanel')).TrialPanel);
 const TryMove = onDemand(async () => (await import('../features/plans/TryMove')).TryMove);
@@ -170,6 +171,7 @@ function SidePanel() {
             id={selection.id}
             tab={selection.tab}
             shell={(machine) => <Shell machine={machine} />}
+            aftermath={<MachineAftermath machine={selection.id} />}
             door={(machine, name) => <MachineDoor machine={machine} name={name} />}
           />
         )}

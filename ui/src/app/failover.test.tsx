@@ -67,3 +67,17 @@ it('leads back to how it was once a lost machine answers again', async () => {
   await screen.findByRole('button', { name: 'Delete the leftover…' });
   await waitFor(() => expect(screen.queryByRole('button', { name: 'Plan to move it back' })).toBeNull());
 });
+
+it('leads to the panel of a lost machine once it is back, which has the way to how it was', async () => {
+  const { user, platform } = await guarded();
+  const { machines } = session.pool.getState().pool;
+  const [atlas, borea] = [machines.get(idOf(2)), machines.get(idOf(3))];
+  if (!atlas || !borea) throw new Error('the scene has changed');
+  expect(screen.queryByText(/^atlas is back/)).toBeNull();
+  act(() => platform.change({ machines: [{ ...atlas, link: borea.link }] }));
+  await screen.findByText(/^atlas is back\. /);
+  await user.click(screen.getByRole('button', { name: 'Show' }));
+  expect(session.view.getState().selection).toEqual({ kind: 'machine', id: atlas.id });
+  const back = within(await screen.findByRole('region', { name: 'atlas is back' }));
+  expect(back.getByRole('button', { name: 'Plan to move it back' })).toBeVisible();
+});

@@ -16,6 +16,7 @@ import { planKeeper, type Plans } from './plans';
 import { byFrame, poolFeed, type PoolStore } from './pool';
 import { recoveryWatch, type RecoveryStore } from './recovery';
 import { restartWatch } from './restarts';
+import { returnWatch } from './returns';
 import { instanceAt, sendingKeeper, type Sendings } from './sendings';
 import { serviceKeeper, type Services } from './services';
 import { settingsKeeper, type SettingsKeeper } from './settings';
@@ -98,6 +99,7 @@ export function startSession(platform: Platform, settings: Settings, first?: Ope
   const recovery = recoveryWatch(platform, feed.store);
   const alerts = alertWatch({ platform, pool: feed.store, nameOf });
   const restarts = restartWatch({ pool: feed.store, toasts, nameOf, words: () => ({ t: (key, values) => i18next.t(key, { ...values }), locale: i18next.language }) });
+  const returns = returnWatch({ pool: feed.store, toasts, view, nameOf });
   const sendings = sendingKeeper({ platform, pool: feed.store, toasts });
   const installing = create<{ readonly now: Installing | undefined }>(() => ({ now: undefined }));
   const takeFile = (path: string, onto: string | undefined) => {
@@ -164,6 +166,7 @@ export function startSession(platform: Platform, settings: Settings, first?: Ope
       recovery.end();
       alerts.end();
       restarts.end();
+      returns.end();
       services.end();
       restores.end();
     },

@@ -44,7 +44,7 @@ interface MachinePanelProps {
   /** What it is as a door to the Internet, drawn by the same. */
   door: (machine: PoolMachine, name: string) => ReactNode;
   /** What is not as it was before it was lost, drawn by the same. */
-  aftermath?: ReactNode;
+  aftermath: ReactNode;
 }
 
 /** Everything about one machine. */
