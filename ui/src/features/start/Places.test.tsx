@@ -1,4 +1,5 @@
 import { act, screen, within } from '@testing-library/react';
+import { userEvent } from '@testing-library/user-event';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import type { PoolMachine } from '../../api/generated/contract';
@@ -46,4 +47,11 @@ it('a machine that gets none because it refuses says why', async () => {
 it('a single one is not put on this computer, which a drag prefers, without the reason', async () => {
   const dialog = await form(1, () => []);
   expect((await dialog.findByText('The best machine: atlas')).parentElement).toHaveTextContent('this computer comes last');
+});
+
+it('asks for no ports to open where all are open', async () => {
+  const dialog = await form(1, () => []);
+  await userEvent.selectOptions(dialog.getByLabelText('Who uses them'), 'lan');
+  expect(dialog.queryByLabelText('Open ports')).toBeNull();
+  expect(dialog.getByLabelText('Ports shown in its panel')).toHaveAccessibleDescription(/^You need not add any: at its LAN address all ports are open/);
 });
