@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { instanceOf, machineOf } from '../platform/testing/scenes';
-import { letsAppIn, sshCommand } from './login';
+import { lanSshCommand, letsAppIn, sshCommand } from './login';
 
 const machine = machineOf({ number: 1, name: 'atlas', gib: 8 });
 const instance = instanceOf({ number: 1, machine: 1, name: 'web-1', mib: 512 });
@@ -27,6 +27,14 @@ describe('the way to a shell', () => {
     expect(sshCommand(here, { ...own, started_at: null })).toBeUndefined();
     expect(letsAppIn(own)).toBe(false);
     expect(letsAppIn(ready)).toBe(true);
+  });
+
+  it('leads straight to its LAN address, but not from its own machine', () => {
+    const inLan = { ...ready, lan_address: '192.168.1.115' };
+    const there = { ...machine, address: { kind: 'ssh', user: 'bob', host: 'atlas', port: null, identity_file: null } as const };
+    expect(lanSshCommand(there, inLan)).toBe(`ssh -o HostKeyAlias=${instance.id} ada@192.168.1.115`);
+    expect(lanSshCommand(there, ready)).toBeUndefined();
+    expect(lanSshCommand({ ...machine, address: { kind: 'local' } }, inLan)).toBeUndefined();
   });
 
   it('is not there without a user, or where nothing leads to SSH', () => {

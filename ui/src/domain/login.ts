@@ -18,6 +18,15 @@ export function sshCommand({ address: machine }: PoolMachine, instance: Instance
   return `ssh${through} -o HostKeyAlias=${id} ${to}`;
 }
 
+/**
+ * What to type in an instance's local network, where it has an address there. Undefined on this computer: a machine does not reach its own
+ * instances at that address, unless its way out is a bridge.
+ */
+export function lanSshCommand({ address: machine }: PoolMachine, { id, spec, lan_address: address }: Instance): string | undefined {
+  const user = spec.first_boot?.user;
+  return machine.kind === 'ssh' && user !== undefined && address !== undefined ? `ssh -o HostKeyAlias=${id} ${user}@${address}` : undefined;
+}
+
 /** The user that an instance was told to make, while nothing shows that it has the cloud-init to do so. The catalogue's systems all have it. */
 export function unprovenUser({ spec, first_boot: told }: Instance, templates: readonly Template[]): string | undefined {
   // A first boot that has not ended is only one that the agent waits for.

@@ -1,10 +1,10 @@
 import type { Instance, PoolMachine } from '../../api/generated/contract';
-import { hasItsName, letsAppIn, sshCommand } from '../../domain/login';
+import { hasItsName, lanSshCommand, letsAppIn, sshCommand } from '../../domain/login';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
 import { Commands } from '../../primitives/Commands';
 import { Check } from '../../primitives/Field';
-import { Section, Stack } from '../../primitives/Panel';
+import { Disclosure, Section, Stack } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
 import { ConsolePassword } from './ConsolePassword';
@@ -24,8 +24,7 @@ export function Login({ machine, instance }: { machine: PoolMachine; instance: I
           <p>{words.t(instance.state === 'running' ? 'login.no_port' : 'login.off')}</p>
         ) : (
           <>
-            <Commands label={words.t('login.ssh')} text={command} copy={[words.t('login.copy'), words.t('login.copied')]} />
-            {machine.address.kind === 'ssh' && <p>{words.t('login.through', { machine: machine.name })}</p>}
+            <Ssh machine={machine} command={command} inLan={lanSshCommand(machine, instance)} />
             <ByName instance={instance} />
             {letsAppIn(instance) && (
               <Button onClick={() => session.view.getState().openDialog({ kind: 'send_file', id: instance.id })}>
@@ -37,6 +36,27 @@ export function Login({ machine, instance }: { machine: PoolMachine; instance: I
         <ConsolePassword machine={machine} instance={instance} />
       </Stack>
     </Section>
+  );
+}
+
+/** The direct way first, where there is one. Whether this computer is in that network is not known, so the one through the machine stays at hand. */
+function Ssh({ machine, command, inLan }: { machine: PoolMachine; command: string; inLan: string | undefined }) {
+  const words = useWords();
+  const copy = [words.t('login.copy'), words.t('login.copied')] as const;
+  const usual = (
+    <>
+      <Commands label={words.t('login.ssh')} text={command} copy={copy} />
+      {machine.address.kind === 'ssh' && <p>{words.t('login.through', { machine: machine.name })}</p>}
+    </>
+  );
+  if (inLan === undefined) return usual;
+  return (
+    <>
+      <Commands label={words.t('login.ssh.lan')} text={inLan} copy={copy} />
+      <Disclosure title={words.t('login.outside')}>
+        <Stack>{usual}</Stack>
+      </Disclosure>
+    </>
   );
 }
 

@@ -203,6 +203,8 @@ export const instances = {
   'login.title': 'Log in',
   'login.unproven': 'The user {{user}} exists only if this system has cloud-init, which is not known. Without it, log in as one of the image’s own users.',
   'login.ssh': 'Command for a terminal',
+  'login.ssh.lan': 'Command for a terminal in its local network',
+  'login.outside': 'From outside its local network',
   'login.copy': 'Copy',
   'login.copied': 'Copied',
   'login.through': 'SSH goes through {{machine}}, and may first ask for that machine’s password.',

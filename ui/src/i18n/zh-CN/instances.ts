@@ -206,6 +206,8 @@ export const instances: InWords<typeof english> = {
   'login.title': '登录',
   'login.unproven': '只有系统带有 cloud-init 时，用户 {{user}} 才存在，目前还不知道它是否带有。如果没有，请用镜像自带的用户登录。',
   'login.ssh': '终端命令',
+  'login.ssh.lan': '在它的本地网络中使用的终端命令',
+  'login.outside': '从它的本地网络之外登录',
   'login.copy': '复制',
   'login.copied': '已复制',
   'login.through': 'SSH 经由 {{machine}} 连接，可能会先询问那台机器的密码。',
