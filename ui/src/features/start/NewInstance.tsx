@@ -54,8 +54,8 @@ export function NewInstance({ template, firstImage }: { template: Template | und
   const listed = useMemo(() => (list === undefined ? undefined : namesIn(list, prefix, taken)), [list, prefix, taken]);
   const asked = listed?.length ?? numberOf('count', form) ?? 1;
   const tooMany = asked > BATCH_MAX;
-  const count = request && !tooMany ? asked : 1;
-  const several = count > 1 || listed !== undefined;
+  const count = tooMany ? 1 : asked;
+  const several = asked > 1 || listed !== undefined;
   const names = useMemo(
     () => listed?.map(({ name }) => name) ?? (count > 1 ? numbered(prefix, count, taken) : []),
     [listed, count, prefix, taken],
@@ -108,9 +108,9 @@ export function NewInstance({ template, firstImage }: { template: Template | und
       closeLabel={words.t('dialog.close')}
       cancel={words.t('dialog.cancel')}
       submit={{
-        label: several || asked > 1 ? words.t('start.several.submit', { count: asked }) : words.t('start.submit'),
+        label: several ? words.t('start.several.submit', { count: asked }) : words.t('start.submit'),
         icon: 'play',
-        why: ready ? undefined : !request ? words.t('start.template.not_yet') : words.t(count === 0 ? 'start.names.none' : several ? 'start.several.none' : 'map.water.none', { count }),
+        why: ready ? undefined : !request || tooMany ? words.t('start.template.not_yet') : words.t(count === 0 ? 'start.names.none' : several ? 'start.several.none' : 'map.water.none', { count }),
       }}
       onClose={close}
       onSubmit={() => void submit()}
@@ -227,8 +227,8 @@ export function NewInstance({ template, firstImage }: { template: Template | und
       </div>
       <Check label={words.t(form.group === '' ? 'start.apart' : 'start.apart.group')} checked={apart} disabled={!several} onCheck={setApart} />
       <SaveTemplate request={request} title={template?.title ?? ''} />
-      {batch ? (
-        <Places batch={batch} places={places} preview={preview} starting={starting} />
+      {several ? (
+        batch && <Places batch={batch} places={places} preview={preview} starting={starting} />
       ) : (
         <Machines machines={machines} preview={preview} best={best} request={request} chosen={machine} onChoose={setMachine} />
       )}

@@ -55,3 +55,14 @@ it('asks for no ports to open where all are open', async () => {
   expect(dialog.queryByLabelText('Open ports')).toBeNull();
   expect(dialog.getByLabelText('Ports shown in its panel')).toHaveAccessibleDescription(/^You need not add any: at its LAN address all ports are open/);
 });
+
+it('offers no single machine for several while something in the form is wrong', async () => {
+  const dialog = await form(2, () => []);
+  await dialog.findByText('2 on atlas');
+  await userEvent.type(dialog.getByLabelText('Group'), '一班');
+  expect(dialog.queryByRole('radio')).toBeNull();
+  expect(dialog.queryByText('2 on atlas')).toBeNull();
+  expect(dialog.getByLabelText('Name')).toHaveAccessibleDescription(/^They will be called/);
+  await userEvent.clear(dialog.getByLabelText('Group'));
+  expect(await dialog.findByText('2 on atlas')).toBeVisible();
+});
