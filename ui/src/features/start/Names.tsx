@@ -2,9 +2,10 @@ import { useEffect, useRef } from 'react';
 
 import { BATCH_MAX } from '../../domain/batch';
 import type { Listed } from '../../domain/called';
+import { namesText } from '../../domain/naming';
 import { useWords, type Words } from '../../i18n/useWords';
 import { Lines } from '../../primitives/Field';
-import { Disclosure } from '../../primitives/Panel';
+import { Disclosure, Notice } from '../../primitives/Panel';
 import { nameOf, type StartForm } from './form';
 import styles from './NewInstance.module.css';
 
@@ -45,6 +46,16 @@ export function NameList({ text, listed, onText }: { text: string; listed: reado
       )}
     </div>
   );
+}
+
+/** The names of a list that clash. Each may be a mistake, and the list is often out of sight when the button is pressed. */
+export function Clashes({ listed }: { listed: readonly Listed[] }) {
+  const words = useWords();
+  const [twice, taken] = (['twice', 'taken'] as const).map((clash) => {
+    const names = [...new Set(listed.filter(({ why }) => why === clash).map(({ typed }) => typed))];
+    return names.length === 0 ? undefined : words.t(`start.names.${clash}.note`, { names: namesText(names, words) });
+  });
+  return twice === undefined && taken === undefined ? null : <Notice tone="warn">{words.row(twice, taken)}</Notice>;
 }
 
 function Changed({ names }: { names: readonly Listed[] }) {

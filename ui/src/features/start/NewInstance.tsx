@@ -19,7 +19,7 @@ import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
 import { FetchImage } from './FetchImage';
 import { asksWhoIsLetIn, imagesOf, initialForm, nameOf, numberOf, prefixOf, problemOf, requestFrom, withImage, type StartForm } from './form';
-import { NameList, nameHint } from './Names';
+import { Clashes, NameList, nameHint } from './Names';
 import styles from './NewInstance.module.css';
 import { Places, useBatchPreview } from './Places';
 import { PortFields } from './PortFields';
@@ -112,6 +112,7 @@ export function NewInstance({ template, firstImage }: { template: Template | und
         icon: 'play',
         why: ready ? undefined : !request || tooMany ? words.t('start.template.not_yet') : words.t(count === 0 ? 'start.names.none' : several ? 'start.several.none' : 'map.water.none', { count }),
       }}
+      note={listed && <Clashes listed={listed} />}
       onClose={close}
       onSubmit={() => void submit()}
     >

@@ -66,3 +66,11 @@ it('offers no single machine for several while something in the form is wrong', 
   await userEvent.clear(dialog.getByLabelText('Group'));
   expect(await dialog.findByText('2 on atlas')).toBeVisible();
 });
+
+it('says at the button which name is twice in the list', async () => {
+  const dialog = await form(1, () => []);
+  await userEvent.click(dialog.getByRole('button', { name: 'Several, called after a list…' }));
+  await userEvent.type(dialog.getByLabelText('Names'), '张敏、王伟、张敏');
+  await dialog.findByText('3 on atlas');
+  expect(dialog.getByRole('button', { name: 'Start 3' })).toHaveAccessibleDescription('In the list more than once: 张敏. Each entry gets an instance.');
+});

@@ -22,6 +22,8 @@ export const start = {
   'start.names.as': '{{typed}} → {{name}}',
   'start.names.twice': '{{typed}} is in the list more than once → {{name}}',
   'start.names.taken': '{{typed}} already exists → {{name}}',
+  'start.names.twice.note': 'In the list more than once: {{names}}. Each entry gets an instance.',
+  'start.names.taken.note': 'Already in use: {{names}}. A number is added.',
   'start.vcpus': 'vCPUs',
   'start.memory': 'Memory, MiB',
   'start.disk': 'Disk, MiB',

@@ -25,6 +25,8 @@ export const start: InWords<typeof english> = {
   'start.names.as': '{{typed}} → {{name}}',
   'start.names.twice': '{{typed}} → {{name}}（名单中有重名）',
   'start.names.taken': '{{typed}} → {{name}}（已有同名实例）',
+  'start.names.twice.note': '名单中有重名：{{names}}。每一项都会创建一个实例。',
+  'start.names.taken.note': '已有同名实例：{{names}}。新实例的名称会加上编号。',
   'start.vcpus': 'vCPU 数',
   'start.memory': '内存（MiB）',
   'start.disk': '磁盘（MiB）',
