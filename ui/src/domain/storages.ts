@@ -10,6 +10,15 @@ export function storageNames(machines: Iterable<Pick<PoolMachine, 'usage'>>): re
   return [...new Set([...machines].flatMap((machine) => storagesOf(machine).map(({ name }) => name)))].sort();
 }
 
+/** What instances' disks are promised of each such place that has any, by its name. Each machine tells its own part. */
+export function promisedOnStorages(machines: Iterable<Pick<PoolMachine, 'usage'>>): ReadonlyMap<string, number> {
+  const sums = new Map<string, number>();
+  for (const { name, promised_mib: promised } of [...machines].flatMap(storagesOf)) {
+    if (promised > 0) sums.set(name, (sums.get(name) ?? 0) + promised);
+  }
+  return sums;
+}
+
 /** The other machines that can be asked to use a folder along with one. Its disks are for one user alone: root's agents share it with no others. */
 export function couldShareWith(machine: PoolMachine, machines: Iterable<PoolMachine>): readonly PoolMachine[] {
   return [...machines].filter(({ id, link, host }) => id !== machine.id && link.state === 'connected' && host?.privileged === machine.host?.privileged);

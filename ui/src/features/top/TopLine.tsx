@@ -1,11 +1,11 @@
 import { useState } from 'react';
 
 import type { PolicyName, ServiceState, Settings, ThemeChoice } from '../../api/generated/contract';
-import { formatPart, formatShare } from '../../domain/format';
+import { formatList, formatPart, formatShare } from '../../domain/format';
 import { isMissed, pressing, pressingOf, troublesOf } from '../../domain/health';
 import { ailingServices, isAnyUnanswering } from '../../domain/members';
 import { failedOf, totalsOf, type Pool as PoolPicture } from '../../domain/pool';
-import { storagesOf } from '../../domain/storages';
+import { promisedOnStorages, storagesOf } from '../../domain/storages';
 import { healthOf } from '../../domain/verdict';
 import { LANGUAGES } from '../../i18n';
 import { useWords } from '../../i18n/useWords';
@@ -13,6 +13,7 @@ import { IconButton } from '../../primitives/Button';
 import { Gauge } from '../../primitives/Gauge';
 import { Icon } from '../../primitives/Icon';
 import { Menu } from '../../primitives/Menu';
+import { tip } from '../../primitives/Tips';
 import { useNow } from '../../primitives/useNow';
 import { useNewer } from './newer';
 import { Safety } from './Safety';
@@ -92,6 +93,7 @@ function Gauges() {
   if (totals.memoryOffered === 0) return null;
   const memory = formatPart(totals.memoryPromised, totals.memoryOffered, words.locale);
   const disk = formatPart(totals.diskPromised, totals.diskOffered, words.locale);
+  const elsewhere = [...promisedOnStorages(pool.machines.values())].map(([name, size]) => words.t('top.disk.on', { name, size }));
   return (
     <div className={styles.gauges} role="group" aria-label={words.t('top.gauges')}>
       <Gauge
@@ -104,11 +106,13 @@ function Gauges() {
         value={words.t('map.quantity', memory)}
         share={totals.memoryPromised / totals.memoryOffered}
       />
-      <Gauge
-        label={words.t('top.disk')}
-        value={words.t('map.quantity', disk)}
-        share={totals.diskOffered > 0 ? totals.diskPromised / totals.diskOffered : 0}
-      />
+      <div {...(elsewhere.length > 0 && tip(words.t('top.disk.without', { storages: formatList(elsewhere, words.locale) })))}>
+        <Gauge
+          label={words.t(elsewhere.length > 0 ? 'top.disk.own' : 'top.disk')}
+          value={words.t('map.quantity', disk)}
+          share={totals.diskOffered > 0 ? totals.diskPromised / totals.diskOffered : 0}
+        />
+      </div>
     </div>
   );
 }

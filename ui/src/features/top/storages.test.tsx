@@ -1,0 +1,41 @@
+import { screen } from '@testing-library/react';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+
+import { startWords } from '../../i18n';
+import { idOf, pictureOf, storageOf } from '../../platform/testing/scenes';
+import type { Session } from '../../session';
+import { openScene } from '../../testing/openScene';
+
+let session: Session;
+
+beforeEach(() => startWords('en'));
+afterEach(() => session.end());
+
+/** Two linked machines that have promised so much of a NAS each. tiny-1 has its disk there, tiny-2 on its machine. */
+function open(promised: number) {
+  const linkedWith = [{ machine: idOf(900_001), name: 'pc1', state: 'up' } as const];
+  const picture = pictureOf(
+    [1, 2].map((number) => ({ number, name: `pc${String(number)}`, gib: 16, linkedWith })),
+    [1, 2].map((number) => ({ number, machine: 2, name: `tiny-${String(number)}`, mib: 512, snapshots: [] })),
+  );
+  const storages = [{ ...storageOf('nas', '/mnt/nas'), promised_mib: promised }];
+  const machines = picture.machines.map((machine) => ({ ...machine, usage: machine.usage && { ...machine.usage, storages } }));
+  const instances = picture.instances.map(({ machine, instance }) => ({
+    machine,
+    instance: instance.spec.name === 'tiny-1' ? { ...instance, spec: { ...instance.spec, disks: [{ size_mib: 1024, storage: 'nas' }] } } : instance,
+  }));
+  const opened = openScene('one', { picture: { ...picture, machines, instances } });
+  session = opened.session;
+  return opened;
+}
+
+it('says what the figure of the disks leaves out', async () => {
+  open(2048);
+  const gauge = await screen.findByRole('meter', { name: 'Own disks' });
+  expect(gauge.parentElement).toHaveAttribute('data-tip', expect.stringMatching(/Not counted: 4\sGiB on nas\.$/));
+});
+
+it('does not speak of a storage without disks', async () => {
+  open(0);
+  expect((await screen.findByRole('meter', { name: 'Disk' })).parentElement).not.toHaveAttribute('data-tip');
+});
