@@ -5,6 +5,7 @@ import { unlinkedText } from '../../domain/links';
 import { waysFrom } from '../../domain/moves';
 import { knownAs, namesText } from '../../domain/naming';
 import { findInstance, type Pool, sharedNotes, uncopiedIn } from '../../domain/pool';
+import { sharedBetween } from '../../domain/storages';
 import { useWords } from '../../i18n/useWords';
 import { tip } from '../../primitives/Tips';
 import { useSession } from '../../session';
@@ -44,9 +45,17 @@ function useBackupsOf(machines: readonly string[]): ReadonlyMap<string, Backups 
   return told;
 }
 
-/** The instances without a second copy, each with its machine and with whether that is linked with one that could hold a copy. */
+/**
+ * The instances without a second copy, each with its machine, with whether that is linked with one that could hold a copy, and with whether
+ * such a one has the storage of its disks, too.
+ */
 function placedIn(pool: Pool) {
-  return uncopiedIn(pool).flatMap(({ id }) => findInstance(pool, id) ?? []).map((found) => ({ ...found, hasWay: waysFrom(pool, found.machine).length > 0 }));
+  return uncopiedIn(pool)
+    .flatMap(({ id }) => findInstance(pool, id) ?? [])
+    .map(({ instance, machine }) => {
+      const ways = waysFrom(pool, machine);
+      return { instance, machine, hasWay: ways.length > 0, isShared: ways.some((other) => sharedBetween(instance, machine, other) !== undefined) };
+    });
 }
 
 /** How many instances have no second copy, and whether backups stand in. Pressed, it says which, and leads to what can be done. */
@@ -75,11 +84,13 @@ export function Uncopied() {
     const { pool } = session.pool.getState();
     const { show, dismiss } = session.toasts.getState();
     const all = placedIn(pool);
-    const about = (key: 'recovery.disks' | `moves.uncopied.note.${'backed' | 'unknown'}`, those: readonly { readonly instance: Instance }[]) => {
+    const about = (key: 'recovery.disks' | `moves.uncopied.note.${'backed' | 'unknown'}` | 'top.uncopied.shared', those: readonly { readonly instance: Instance }[]) => {
       const names = namesText(those.map(({ instance }) => knownAs(instance, sharedNotes(pool))), words);
       return those.length === 0 ? undefined : words.t(key, { names, count: those.length });
     };
-    const unbacked = all.filter(({ instance }) => !backed.has(instance.id));
+    // Disks on a shared storage are not lost with their machine.
+    const atStake = all.filter(({ isShared }) => !isShared);
+    const unbacked = atStake.filter(({ instance }) => !backed.has(instance.id));
     const bare = unbacked.filter(({ machine }) => told.get(machine.id) !== undefined);
     const copyable = all.filter(({ hasWay }) => hasWay).map(({ instance }) => instance.id);
     const why = copyable.length === 0 && all[0] ? unlinkedText(pool.machines.values(), all[0].machine) : undefined;
@@ -87,7 +98,8 @@ export function Uncopied() {
       about('recovery.disks', bare),
       bare.length > 0 ? words.t('moves.uncopied.note.bare') : undefined,
       about('moves.uncopied.note.unknown', unbacked.filter(({ machine }) => told.get(machine.id) === undefined)),
-      about('moves.uncopied.note.backed', all.filter(({ instance }) => backed.has(instance.id))),
+      about('moves.uncopied.note.backed', atStake.filter(({ instance }) => backed.has(instance.id))),
+      about('top.uncopied.shared', all.filter(({ isShared }) => isShared)),
       why && words.t('moves.uncopied.note.no_way', { why: words.say(why) }),
     );
     const { openDialog } = session.view.getState();

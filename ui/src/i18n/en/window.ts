@@ -12,6 +12,7 @@ export const window = {
   'top.disk.without': 'The machines’ own disks. Not counted: {{storages}}.',
   'top.disk.on': '{{size, mib}} on {{name}}',
   'top.gauges': 'How much of the pool is used',
+  'top.uncopied.shared': 'The disks of {{names}} are on a shared storage, and are not lost with a machine. To start on another machine still takes a second copy, which needs no room where that one has the storage, too.',
   'top.search': 'Search or do anything',
   'top.theme': 'Theme',
   'top.theme.system': 'As the system',

@@ -15,6 +15,7 @@ export const window: InWords<typeof english> = {
   'top.disk.without': '只统计各机器自带的磁盘，不含：{{storages}}。',
   'top.disk.on': '{{name}} 上的 {{size, mib}}',
   'top.gauges': '资源池的使用情况',
+  'top.uncopied.shared': '{{names}} 的磁盘在共享存储上，不会随机器丢失。但要在其他机器上启动，仍需要第二份副本；如果那台机器也使用该存储，副本不占空间。',
   'top.search': '搜索或执行操作',
   'top.theme': '外观',
   'top.theme.system': '跟随系统',
