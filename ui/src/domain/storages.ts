@@ -51,3 +51,14 @@ export function isOnOwnDisk({ state, total_mib: total, available_mib: available 
 export function storagesForBackups(machine: Pick<PoolMachine, 'usage'>): readonly Storage[] {
   return storagesOf(machine).filter((storage) => storage.state === 'ready' && !isOnOwnDisk(storage, machine.usage));
 }
+
+/**
+ * The folders of storages that two other machines share and one does not use, each with a machine that has it there. They are in the network,
+ * so it may have mounted them, too; the storage of a single machine may be a disk inside it.
+ */
+export function sharesOfOthers(machine: PoolMachine, machines: Iterable<PoolMachine>): ReadonlyMap<string, PoolMachine> {
+  const own = new Set(storagesOf(machine).map(({ id }) => id));
+  const found = [...machines].flatMap((other) => storagesForBackups(other).flatMap(({ id, path }) => (own.has(id) ? [] : [{ id, path, other }])));
+  const shared = found.filter(({ id, other }) => found.some((one) => one.id === id && one.other !== other));
+  return new Map(shared.map(({ path, other }) => [path, other]));
+}

@@ -2,22 +2,25 @@ import type { ComponentProps } from 'react';
 
 import type { PoolMachine } from '../../api/generated/contract';
 import { machineNamer } from '../../domain/naming';
-import { storagesForBackups } from '../../domain/storages';
+import { sharesOfOthers, storagesForBackups } from '../../domain/storages';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
 import { Field } from '../../primitives/Field';
 import { Actions } from '../../primitives/Panel';
+import { useSession } from '../../session';
 import { useOthersFolders } from './useOthersFolders';
 
 interface FolderFieldProps extends Pick<ComponentProps<typeof Field>, 'value' | 'onValue' | 'hint' | 'onKeyDown'> {
   machine: PoolMachine;
 }
 
-/** The folder that backups are in: typed, or with a click one of the machine's storages, or that of another machine's backups. */
+/** The folder that backups are in: typed, or with a click one of the machine's storages, one that others share, or that of another machine's backups. */
 export function FolderField({ machine, ...field }: FolderFieldProps) {
   const words = useWords();
   const storages = storagesForBackups(machine);
-  const others = [...useOthersFolders(machine.id)].filter(([folder]) => !storages.some(({ path }) => path === folder));
+  const machines = useSession().pool((state) => state.pool.machines);
+  const folders = new Map([...sharesOfOthers(machine, machines.values()), ...useOthersFolders(machine.id)]);
+  const others = [...folders].filter(([folder]) => !storages.some(({ path }) => path === folder));
   return (
     <>
       <Field {...field} label={words.t('backups.folder')} placeholder="/mnt/backups" />

@@ -1,0 +1,28 @@
+import { act, screen } from '@testing-library/react';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+
+// Read with this file: what waits for it would wait for a busy computer.
+import './Backups';
+import { startWords } from '../../i18n';
+import { idOf, pictureOf, storageOf } from '../../platform/testing/scenes';
+import type { Session } from '../../session';
+import { openScene } from '../../testing/openScene';
+
+let session: Session;
+
+beforeEach(() => startWords('en'));
+afterEach(() => session.end());
+
+it('offers a storage that other machines share, and not the disk of one of them', async () => {
+  const picture = pictureOf([2, 3, 4].map((number) => ({ number, name: `pc${String(number)}`, gib: 16 })), []);
+  const nas = storageOf('nas', '/mnt/share');
+  const storages = [[nas, storageOf('bulk', '/mnt/bulk')], [], [nas]];
+  const machines = picture.machines.map((machine, at) => ({ ...machine, usage: machine.usage && { ...machine.usage, storages: storages[at] ?? [] } }));
+  const { user, ...opened } = openScene('one', { picture: { ...picture, machines } });
+  session = opened.session;
+  await screen.findByRole('button', { name: /^pc2: / });
+  act(() => session.view.getState().openDialog({ kind: 'backups', machine: idOf(3) }));
+  await user.click(await screen.findByRole('button', { name: /^\/mnt\/share, as on / }));
+  expect(screen.getByLabelText('Folder')).toHaveValue('/mnt/share');
+  expect(screen.queryByRole('button', { name: /bulk/ })).toBeNull();
+});
