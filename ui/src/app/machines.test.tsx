@@ -189,6 +189,8 @@ it.each([
 
 it.each([
   ['restart mini', 'Restart mini?'],
+  ['update', 'Restart mini?'],
+  ['maintenance', 'Restart mini?'],
   ['sleep mini', 'Send mini to sleep?'],
   ['switch off mini', 'Switch mini off?'],
 ])('finds “%s” in the palette, and asks before it does so', async (typed, question) => {

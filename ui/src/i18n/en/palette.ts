@@ -9,7 +9,7 @@ export const palette = {
   'palette.backups': 'Backups of {{machine}}…',
   'palette.also.instance': 'server vm address port web page site network office colleagues share',
   'palette.also.machine': 'computer host remove throw out storage power log',
-  'palette.also.restart': 'power reboot update',
+  'palette.also.restart': 'power reboot updates upgrades maintenance',
   'palette.also.sleep': 'power suspend',
   'palette.also.off': 'power shut down shutdown turn',
   'palette.also.new': 'server vm create add',

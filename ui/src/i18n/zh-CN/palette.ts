@@ -12,7 +12,7 @@ export const palette: InWords<typeof english> = {
   'palette.backups': '{{machine}} 的备份…',
   'palette.also.instance': '服务器 虚拟机 地址 端口 网页 网络 办公室 同事 共享',
   'palette.also.machine': '电脑 主机 移除 存储 电源 日志',
-  'palette.also.restart': '电源 重新启动 更新',
+  'palette.also.restart': '电源 重新启动 更新 升级 维护',
   'palette.also.sleep': '电源 休眠 挂起',
   'palette.also.off': '电源 关闭',
   'palette.also.new': '服务器 虚拟机 创建 添加',
