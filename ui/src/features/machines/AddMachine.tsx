@@ -61,7 +61,11 @@ export function AddMachine({ again, upgrade }: { again: MachineAddress | undefin
   const [usesKey, setUsesKey] = useState(false);
   const suggestions = useSuggestions();
   const body = useRef<HTMLDivElement>(null);
-  // The answers so far; secrets live here and nowhere else, and are gone with the dialog.
+  // The login whose password was given last.
+  const asked = useRef('');
+  // The password that the machine before has accepted. It goes to the next only where somebody presses its button.
+  const [accepted, setAccepted] = useState<{ readonly login: string; readonly password: string } | undefined>(undefined);
+  // The answers so far. Secrets live in this dialog and nowhere else, and are gone with it.
   const request = useRef<Request | undefined>(undefined);
   const close = () => {
     // Nobody will say yes any more; what is being installed goes on by itself.
@@ -74,6 +78,8 @@ export function AddMachine({ again, upgrade }: { again: MachineAddress | undefin
       const heard = await outcome;
       const given = request.current?.answers;
       if (heard) setStage(stageAfter(heard, given));
+      const password = given?.secrets[asked.current];
+      if (heard?.outcome === 'added' && password !== undefined) setAccepted({ login: asked.current, password });
       if (heard?.outcome === 'added' && usesKey && Object.keys(given?.secrets ?? {}).length > 0) void authorizeKey(session, heard.machine.id);
     } catch (thrown) {
       if (!(thrown instanceof CommandRefused)) throw thrown;
@@ -97,6 +103,10 @@ export function AddMachine({ again, upgrade }: { again: MachineAddress | undefin
   };
   const answer = (more: (answers: LoginAnswers) => LoginAnswers, after: AddStep) => {
     if (request.current) void attempt({ ...request.current, answers: more(request.current.answers) }, after);
+  };
+  const logIn = (login: string, password: string) => {
+    asked.current = login;
+    answer((answers) => withSecret(answers, login, password), 'login');
   };
   const install = async (question: InstallQuestion, plan: number, password: string | null) => {
     setStage({ at: 'installing', question });
@@ -177,9 +187,14 @@ export function AddMachine({ again, upgrade }: { again: MachineAddress | undefin
             label={words.t('add.password.field')}
             problem={stage.refused ? words.t('add.password.refused') : undefined}
             onBack={back}
-            onSubmit={(password) => answer((answers) => withSecret(answers, stage.login, password), 'login')}
+            onSubmit={(password) => logIn(stage.login, password)}
           >
             <UseKey checked={usesKey} onCheck={setUsesKey} />
+            {accepted && !stage.refused && (
+              <Button icon="key" onClick={() => logIn(stage.login, accepted.password)}>
+                {words.t('add.password.same', { user: shortLogin(accepted.login) })}
+              </Button>
+            )}
           </SecretStep>
         )}
         {stage.at === 'questions' && (

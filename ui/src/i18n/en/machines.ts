@@ -189,6 +189,7 @@ export const machines = {
   'add.password.line': 'You have no key that it accepts.',
   'add.password.refused': 'This password was refused.',
   'add.password.field': 'Password',
+  'add.password.same': 'Try the same password as for {{user}}',
   'add.password.left': 'Keys that could not be tried',
   'add.questions.title': '{{login}} asks',
   'add.questions.line': 'The SSH server waits two minutes for your answer.',

@@ -191,6 +191,7 @@ export const machines: InWords<typeof english> = {
   'add.password.line': '你没有它能接受的密钥。',
   'add.password.refused': '该密码被拒绝。',
   'add.password.field': '密码',
+  'add.password.same': '试用与 {{user}} 相同的密码',
   'add.password.left': '未能尝试的密钥',
   'add.questions.title': '{{login}} 需要你回答',
   'add.questions.line': '请在两分钟内回答，SSH 服务器正在等待。',

@@ -1,0 +1,36 @@
+import { screen } from '@testing-library/react';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+
+// Read with this file: what waits for it would wait for a busy computer.
+import './AddMachine';
+import type { AddMachineOutcome } from '../../api/generated/contract';
+import { startWords } from '../../i18n';
+import { machineOf } from '../../platform/testing/scenes';
+import type { Session } from '../../session';
+import { openScene } from '../../testing/openScene';
+
+let session: Session;
+
+beforeEach(() => startWords('en'));
+afterEach(() => session.end());
+
+const asks = (host: string, refused = false): AddMachineOutcome => ({ outcome: 'password_needed', login: `ada@${host}:22`, refused, left: [] });
+
+it('sends the password of one machine to the next only on a press, and offers it no more once it is refused', async () => {
+  const added = { outcome: 'added', machine: machineOf({ number: 2, name: 'pc1', gib: 8 }) } as const;
+  const { platform, user, ...opened } = openScene('one', { adding: [asks('pc1'), added, asks('pc2'), asks('pc2', true)] });
+  session = opened.session;
+  const sent = () => platform.asked.flatMap((one) => (one.name === 'machine_add' ? [one.args.request.answers.secrets] : []));
+  await user.click(await screen.findByRole('button', { name: /^Add a machine/ }));
+  await user.click(await screen.findByLabelText('Host'));
+  await user.paste('pc1, pc2');
+  await user.keyboard('{Enter}');
+  await user.type(await screen.findByLabelText('Password'), 'secret{Enter}');
+  await user.click(await screen.findByRole('button', { name: 'Next: pc2' }));
+  const same = await screen.findByRole('button', { name: 'Try the same password as for ada@pc1' });
+  expect(sent()).toEqual([{}, { 'ada@pc1:22': 'secret' }, {}]);
+  await user.click(same);
+  await screen.findByText('This password was refused.');
+  expect(sent().at(-1)).toEqual({ 'ada@pc2:22': 'secret' });
+  expect(screen.queryByRole('button', { name: /^Try the same/ })).toBeNull();
+});
