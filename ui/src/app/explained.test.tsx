@@ -82,17 +82,21 @@ describe('an even load', () => {
     { name: 'headroom', value: 0, weight: 0.2 },
   ];
 
-  it('is told by its sum, and by the load that is expected, not that of the moment', async () => {
+  it('is told against the average without a sum, and by the load that is expected, not that of the moment', async () => {
     const why = await explained(terms(0.383, 0, 0.84));
     expect(why.getByRole('row', { name: /Spreads the load evenly/ })).toHaveTextContent(
-      /50 − 23\.4 ÷ 2: .* above the pool’s mean.*expected CPU 100% or more and memory 16% · rated 38\.3/,
+      /evenlyWith this instance, more is in use here than on the average machine now\. Afterwards: expected CPU 100% or more and memory 16% · rated 38\.3/,
     );
-    expect(why.getByRole('row', { name: /Room for busy hours/ })).toHaveTextContent(/80%.*expected CPU 100% or more ·/);
+  });
+
+  it('comes right after the total, as it weighs most', async () => {
+    const why = await explained(terms(0.5, 0, 0.84));
+    expect(why.getByRole('table')).toHaveTextContent(/Score out of 10039\.2Spreads the load evenlyAbout as much .*Room for busy hours.*CPU free/);
   });
 
   it('is rated above 50 below the mean, and names no load that is not known', async () => {
     const why = await explained([{ name: 'evenness', value: 0.588, weight: 1 }]);
-    expect(why.getByRole('row', { name: /Spreads the load evenly/ })).toHaveTextContent(/50 \+ 17\.6 ÷ 2: .* below .* to each · rated 58\.8/);
+    expect(why.getByRole('row', { name: /Spreads the load evenly/ })).toHaveTextContent(/Less is in use here than on the average machine · rated 58\.8/);
   });
 
   it('speaks for a machine by the loads that are lower on it', async () => {
@@ -113,7 +117,7 @@ it('what rounding takes from the points has a row of its own', async () => {
     { name: 'cpu_left', value: 0.334, weight: 0.6 },
     { name: 'disk_left', value: 0.251, weight: 0.4 },
   ]);
-  expect(why.getByRole('table')).toHaveTextContent(/20\.0.*10\.0Rounding\+0\.1Score out of 10030\.1$/);
+  expect(why.getByRole('table')).toHaveTextContent(/Score out of 10030\.1.*20\.0.*10\.0Rounding\+0\.1$/);
 });
 
 it('a weight is shown in tenths of a per cent', async () => {

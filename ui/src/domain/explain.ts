@@ -105,9 +105,13 @@ export function loadsOf({ terms }: Verdict): readonly Load[] {
   );
 }
 
-/** How far a machine's load is above the pool's mean, by its rating for an even load: the planner takes half of that from one half. */
-export function aboveMean(evenness: number): number {
-  return shown(1 - 2 * evenness);
+/**
+ * How a machine's load stands to the pool's mean, by its rating for an even load. The planner counts half of the instance: what is above the
+ * mean by that is so with all of it, and what is below is so without it.
+ */
+export function againstMean(evenness: number): 'above' | 'level' | 'below' {
+  const rating = shown(evenness);
+  return rating < 0.5 ? 'above' : rating > 0.5 ? 'below' : 'level';
 }
 
 /** The parts of a whole in steps: rounded down, and the steps that it then lacks given to those with the largest remainders. */

@@ -1,5 +1,5 @@
 import type { PoolMachine, Preview, Term, TermName, Verdict } from '../../api/generated/contract';
-import { aboveMean, compare, loadsOf, roundingOf, shown, shownTerms, type Load } from '../../domain/explain';
+import { againstMean, compare, loadsOf, roundingOf, shown, shownTerms, type Load } from '../../domain/explain';
 import { formatList, formatMib, formatPart, formatScore, formatShare, formatSigned, formatWeight } from '../../domain/format';
 import { machineNamer, titleOfTemplate } from '../../domain/naming';
 import { enginesMib } from '../../domain/room';
@@ -194,6 +194,8 @@ function Terms({ preview, machine, verdict, needed }: TermsProps) {
   const rounding = roundingOf(verdict);
   const other = preview.verdicts.find((one) => compared && 'differences' in compared && one.machine === compared.other);
   const roundingAgainst = other ? rounding - roundingOf(other) : 0;
+  // Nobody scrolls with a card in the hand: the total comes first, then what weighs most.
+  const terms = [...shownTerms(verdict)].sort((a, b) => b.weight - a.weight);
   return (
     <table className={styles.terms}>
       <thead className="visually-hidden">
@@ -203,7 +205,11 @@ function Terms({ preview, machine, verdict, needed }: TermsProps) {
         </tr>
       </thead>
       <tbody>
-        {shownTerms(verdict).map((term) => (
+        <tr className={styles.total}>
+          <th scope="row">{words.t('why.total')}</th>
+          <td>{formatScore(shown(verdict.score), words.locale)}</td>
+        </tr>
+        {terms.map((term) => (
           <tr key={term.name}>
             <th scope="row">
               {words.t(`why.term.${term.name}`)}
@@ -230,12 +236,6 @@ function Terms({ preview, machine, verdict, needed }: TermsProps) {
           </tr>
         )}
       </tbody>
-      <tfoot>
-        <tr>
-          <th scope="row">{words.t('why.total')}</th>
-          <td>{formatScore(shown(verdict.score), words.locale)}</td>
-        </tr>
-      </tfoot>
     </table>
   );
 }
@@ -256,12 +256,10 @@ function TermDetail({ term, verdict, machine, needed }: { term: Term; verdict: V
       const instances = (machine.usage?.memory_promised_mib ?? 0) + needed;
       return words.t(engines > 0 ? 'why.term.memory_left.engines' : 'why.term.memory_left.detail', { left: part, whole, engines, instances });
     }
-    case 'evenness':
-    case 'headroom': {
-      const above = aboveMean(term.value);
-      const gap = formatScore(Math.abs(above), words.locale);
-      const detail = words.t(term.name === 'evenness' && above > 0 ? 'why.term.evenness.above' : `why.term.${term.name}.detail`, { gap });
-      const loads = loadsIn(term.name, loadsOf(verdict));
+    case 'evenness': {
+      const stands = againstMean(term.value);
+      const detail = words.t(`why.term.evenness.${stands === 'below' ? 'detail' : stands}`);
+      const loads = loadsOf(verdict);
       return loads.length > 0 ? words.t('why.term.loaded', { detail, loads: loadsText(loads, words) }) : detail;
     }
     default:
