@@ -1,9 +1,10 @@
-import { act, screen, within } from '@testing-library/react';
+import { act, screen, waitFor, within } from '@testing-library/react';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
 import type { ActivityEntry, Term } from '../api/generated/contract';
 import { speak, startWords } from '../i18n';
 import { en } from '../i18n/en';
+import { idOf, pictureOf } from '../platform/testing/scenes';
 import type { Session } from '../session';
 import { openScene } from '../testing/openScene';
 
@@ -110,6 +111,23 @@ describe('an even load', () => {
     act(() => session.drag.setState({ preview: { ...preview, verdicts } }));
     expect(why.getByText(/points ahead of/)).toHaveTextContent(/more evenly \([^:]+: memory 10%; [^:]+: memory 70%\)/);
   });
+});
+
+it.each([
+  ['is said to be by itself beside linked ones', true, 'cygnus', true],
+  ['is not spoken of over a linked one', true, 'atlas', false],
+  ['is nothing special where none is linked', false, 'cygnus', false],
+])('a machine without links %s', async (_, hasLinks, over, isSaid) => {
+  const links = hasLinks ? { linkedWith: [{ machine: idOf(70), name: 'other', state: 'up' as const }] } : {};
+  const picture = pictureOf([{ number: 2, name: 'atlas', gib: 8, ...links }, { number: 3, name: 'cygnus', gib: 8 }], []);
+  const opened = openScene('two', { picture });
+  session = opened.session;
+  const why = await lift(opened.user);
+  await why.findByRole('table');
+  act(() => session.dragging.aim({ kind: 'machine', id: idOf(over === 'atlas' ? 2 : 3) }));
+  expect(why.queryByText(en['why.apart']) !== null).toBe(isSaid);
+  const spoken = () => screen.getAllByRole('status').find(({ textContent }) => textContent.startsWith(`${over}: `))?.textContent;
+  await waitFor(() => expect(spoken()?.includes(en['why.apart'])).toBe(isSaid));
 });
 
 it('what rounding takes from the points has a row of its own', async () => {

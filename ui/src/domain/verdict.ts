@@ -1,5 +1,6 @@
 import type { ErrorCode, Link, Mib, PoolMachine, Preview, Refusal, Verdict } from '../api/generated/contract';
 import type { MessageKey } from '../i18n/en';
+import { linkingOf } from './links';
 import type { Message } from './message';
 
 /** A refusal in words, with its numbers: "needs 8 GiB, castor has 2.5 GiB free". */
@@ -88,6 +89,12 @@ export function usualPlace({ verdicts, best }: Preview, machines: ReadonlyMap<st
   if (best === null || !isOwn(best)) return best;
   const others = verdicts.filter(({ machine, refusals }) => refusals.length === 0 && !isOwn(machine));
   return others.sort((one, other) => other.score - one.score)[0]?.machine ?? best;
+}
+
+/** Whether a machine stands outside the links that others have: what starts there is by itself. */
+export function isApart(id: string, machines: ReadonlyMap<string, PoolMachine>): boolean {
+  const machine = machines.get(id);
+  return machine !== undefined && linkingOf(machine) !== 'linked' && [...machines.values()].some((other) => linkingOf(other) === 'linked');
 }
 
 /** How a machine stands to what is being dragged. */

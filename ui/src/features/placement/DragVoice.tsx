@@ -3,10 +3,10 @@ import { useEffect } from 'react';
 import { formatScore } from '../../domain/format';
 import { machineNamer, titleOfTemplate } from '../../domain/naming';
 import { prospectText, titleOfStack } from '../../domain/stacks';
-import { verdictText } from '../../domain/verdict';
+import { isApart, verdictText } from '../../domain/verdict';
 import { useWords, type Words } from '../../i18n/useWords';
 import { useSession, type Session } from '../../session';
-import { type DragState, meantProspect, memoryInHand } from '../../session/drag';
+import { type DragState, meantMachine, meantProspect, memoryInHand } from '../../session/drag';
 
 /** Says what was lifted and how, then every machine's verdict as the arrow keys reach it. */
 export function DragVoice() {
@@ -26,7 +26,8 @@ export function DragVoice() {
         }
         if (state.preview === undefined) return;
         if (state.target === before.target && state.preview === before.preview) return;
-        const said = sentence(state, session, words);
+        const verdict = sentence(state, session, words);
+        const said = startsApart(state, session) ? words.row(verdict, words.t('why.apart')) : verdict;
         const first = state.preview !== before.preview;
         const lifted = words.t('drag.lifted', { template: titleOfTemplate(state.lifted.template, words) });
         session.view.getState().announce(first ? `${lifted} ${said}` : said);
@@ -34,6 +35,13 @@ export function DragVoice() {
     [session, words],
   );
   return null;
+}
+
+/** Whether letting go would start an instance outside the links that other machines have. */
+function startsApart(state: DragState, session: Session): boolean {
+  const meant = meantMachine(state);
+  if (meant === undefined || state.lifted?.carried || state.verdicts.get(meant)?.refusals.length !== 0) return false;
+  return isApart(meant, session.pool.getState().pool.machines);
 }
 
 /** What letting go of a stack there would do; undefined until that is known. */

@@ -3,7 +3,7 @@ import { againstMean, compare, loadsOf, roundingOf, shown, shownTerms, type Load
 import { formatList, formatMib, formatPart, formatScore, formatShare, formatSigned, formatWeight } from '../../domain/format';
 import { machineNamer, titleOfTemplate } from '../../domain/naming';
 import { enginesMib } from '../../domain/room';
-import { refusalText, verdictText } from '../../domain/verdict';
+import { isApart, refusalText, verdictText } from '../../domain/verdict';
 import { useWords, type Words } from '../../i18n/useWords';
 import { Icon } from '../../primitives/Icon';
 import { Notice } from '../../primitives/Panel';
@@ -45,6 +45,7 @@ export function WhyPanel() {
           ) : (
             <>
               <Sentence preview={preview} machine={machine.id} needed={lifted.request.spec.memory_mib} />
+              {!lifted.carried && <Apart machine={machine.id} />}
               <Reserve machine={machine.id} />
               <Terms preview={preview} machine={machine} verdict={verdict} needed={lifted.request.spec.memory_mib} />
             </>
@@ -165,6 +166,18 @@ function memoryAfter({ usage }: PoolMachine, needed: number): number {
   return Math.max(0, (usage?.memory_free_mib ?? 0) - needed);
 }
 
+/** A warning where a new instance would be cut off from those on the linked machines: the score does not count that. */
+function Apart({ machine }: { machine: string }) {
+  const session = useSession();
+  const words = useWords();
+  if (!session.pool((state) => isApart(machine, state.pool.machines))) return null;
+  return (
+    <div className={styles.warning}>
+      <Notice tone="warn">{words.t('why.apart')}</Notice>
+    </div>
+  );
+}
+
 /** A warning where the instance would use up room that is kept for a failure. */
 function Reserve({ machine }: { machine: string }) {
   const session = useSession();
@@ -174,7 +187,7 @@ function Reserve({ machine }: { machine: string }) {
   const failing = session.pool.getState().pool.machines.get(lost.failure);
   const name = failing ? machineNamer(words).within(failing) : lost.failure;
   return (
-    <div className={styles.reserve}>
+    <div className={styles.warning}>
       <Notice tone="warn">{words.t('why.reserve', { machine: name, count: lost.stranded })}</Notice>
     </div>
   );

@@ -94,6 +94,7 @@ export const placement = {
   'why.term.stationary': 'No laptop',
   'why.term.stationary.detail': 'somebody may carry a laptop away',
   'why.only': 'No other machine fits.',
+  'why.apart': 'Not linked with the others: an instance here cannot reach theirs, move there, or have a second copy there.',
   'why.reserve_one': 'It takes room that is kept free: if {{machine}} failed then, 1 instance would find no room.',
   'why.reserve_other': 'It takes room that is kept free: if {{machine}} failed then, {{count}} instances would find no room.',
   'why.equal': 'As good as {{machine}}; it comes first in the pool.',

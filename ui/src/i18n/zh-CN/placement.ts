@@ -97,6 +97,7 @@ export const placement: InWords<typeof english> = {
   'why.term.stationary': '不是笔记本电脑',
   'why.term.stationary.detail': '笔记本电脑可能被带走',
   'why.only': '没有其他机器合适。',
+  'why.apart': '它未与其他机器互联：这里的实例连不上其余机器上的实例，不能迁移，也没有第二份副本。',
   'why.reserve_one': '它会占用预留的空间：之后如果 {{machine}} 出故障，1 个实例将没有空间重启。',
   'why.reserve_other': '它会占用预留的空间：之后如果 {{machine}} 出故障，{{count}} 个实例将没有空间重启。',
   'why.equal': '与 {{machine}} 同样合适；它在资源池中排在前面。',
