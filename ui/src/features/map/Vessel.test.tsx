@@ -28,3 +28,12 @@ it('a machine that is out of reach holds no water for an instance that was start
   expect(vessel).toHaveTextContent(/0 of [\d.]+ GiB/);
   expect(vessel?.querySelector('[data-dry]')).toHaveAttribute('data-dry', 'true');
 });
+
+it('the bar under a machine is called its score during a drag', async () => {
+  const { user, ...opened } = openScene('one_running');
+  session = opened.session;
+  (await screen.findByRole('button', { name: 'Tiny Linux' })).focus();
+  await user.keyboard('{Enter}');
+  const total = await screen.findByRole('row', { name: /^Score out of 100/ });
+  expect(screen.getByRole('button', { name: /^This computer: / }).closest('li')).toHaveTextContent(`score ${total.lastChild?.textContent ?? '?'}`);
+});

@@ -1,7 +1,8 @@
 import { memo, useMemo } from 'react';
 
 import type { PoolMachine } from '../../api/generated/contract';
-import { formatChange, formatMib, formatPart } from '../../domain/format';
+import { shown } from '../../domain/explain';
+import { formatChange, formatMib, formatPart, formatScore } from '../../domain/format';
 import { orderedAway, pressing, standingText, troublesOf } from '../../domain/health';
 import { machineNamer, nameParts, titleOfTemplate } from '../../domain/naming';
 import { NO_INSTANCES } from '../../domain/pool';
@@ -206,11 +207,15 @@ function Caption({ machine, name, promised, scale }: { machine: PoolMachine; nam
   const added = more === 0 || (verdict && verdict.refusals.length > 0) ? undefined : more;
   // Where the whole is shown, what is taken and what is left must come to it.
   const engines = scale.name === 'hero' && verdict?.refusals.length === 0 ? enginesMib(machine) : 0;
+  const score = verdict?.refusals.length === 0 ? shown(verdict.score) : undefined;
   const said = verdict && words.say(verdictText(verdict, best, machineNamer(words).within(machine), Math.max(0, free - needed)));
   return (
     <div className={styles.caption}>
-      <div className={styles.score} data-shown={verdict !== undefined} aria-hidden="true">
-        <i style={{ transform: `scaleX(${String(verdict?.score ?? 0)})` }} />
+      <div className={styles.score} data-shown={score !== undefined} aria-hidden="true">
+        {score !== undefined && words.t('verdict.score', { score: formatScore(score, words.locale) })}
+        <span>
+          <i style={{ transform: `scaleX(${String(score ?? 0)})` }} />
+        </span>
       </div>
       {/* The tank is the same button for keyboards and screen readers. */}
       <button

@@ -18,6 +18,7 @@ export const placement = {
   'verdict.engines': '{{verdict}} · engines take {{engines, mib}}',
   'verdict.unlinked': 'not linked with the instance’s machine',
   'verdict.home': 'where it is now',
+  'verdict.score': 'score {{score}}',
   'verdict.fits': 'fits · {{left, mib}} left after',
 
   'refusal.unreachable': '{{machine}} cannot be reached',

@@ -21,6 +21,7 @@ export const placement: InWords<typeof english> = {
   'verdict.engines': '{{verdict}} · 引擎另占 {{engines, mib}}',
   'verdict.unlinked': '未与实例所在的机器互联',
   'verdict.home': '当前所在',
+  'verdict.score': '得分 {{score}}',
   'verdict.fits': '可以 · 之后剩余 {{left, mib}}',
 
   'refusal.unreachable': '无法连接 {{machine}}',
