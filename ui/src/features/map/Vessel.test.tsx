@@ -2,6 +2,7 @@ import { act, screen } from '@testing-library/react';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import { startWords } from '../../i18n';
+import { pictureOf } from '../../platform/testing/scenes';
 import type { Session } from '../../session';
 import { openScene } from '../../testing/openScene';
 
@@ -36,4 +37,10 @@ it('the bar under a machine is called its score during a drag', async () => {
   await user.keyboard('{Enter}');
   const total = await screen.findByRole('row', { name: /^Score out of 100/ });
   expect(screen.getByRole('button', { name: /^This computer: / }).closest('li')).toHaveTextContent(`score ${total.lastChild?.textContent ?? '?'}`);
+});
+
+it('a machine that misses another one is said to be online itself', async () => {
+  const picture = pictureOf([{ number: 3, name: 'borea', gib: 8, problems: [{ kind: 'machine_silent', machine: 'atlas' }] }], []);
+  ({ session } = openScene('two', { picture }));
+  expect((await screen.findByRole('button', { name: /^borea: / })).closest('li')).toHaveTextContent('Online, but cannot reach atlas');
 });
