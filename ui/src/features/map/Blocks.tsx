@@ -6,9 +6,8 @@ import { ACTIONS, blocked } from '../../domain/actions';
 import { holdsMemory, isMoving, loadOf, phaseOf } from '../../domain/lifecycle';
 import { diskOf } from '../../domain/limits';
 import { isUnderWay } from '../../domain/moves';
-import { knownAs, namedWithNote } from '../../domain/naming';
+import { namedWithNote } from '../../domain/naming';
 import { findInstance, sharedNotes } from '../../domain/pool';
-import { blockName } from '../../domain/stacks';
 import { layBlocks, layGhosts, type Floating, type PlacedBlock, type Scale } from '../../domain/vessel';
 import { useWords, type Words } from '../../i18n/useWords';
 import { Icon } from '../../primitives/Icon';
@@ -18,6 +17,7 @@ import { tip } from '../../primitives/Tips';
 import { useSession } from '../../session';
 import styles from './Blocks.module.css';
 import { carry } from './carry';
+import { labelOf, type Label } from './label';
 import { useHeldStack } from './useHeldStack';
 import { usePlanned } from './usePlanned';
 
@@ -37,6 +37,10 @@ const INSET_PX = { hero: 12, roomy: 7, cosy: 7, snug: 5, dense: 4 } as const;
 /** A machine's instances, floating in its water. */
 export const Blocks = memo(function Blocks(props: BlocksProps) {
   const { instances, machine, machineName, offered, height, scale } = props;
+  const session = useSession();
+  const words = useWords();
+  const shared = session.pool(useShallow((state) => sharedNotes(state.pool)));
+  const labelled = useMemo(() => instances.map((instance) => ({ instance, label: labelOf(instance, shared, words) })), [instances, shared, words]);
   const inset = INSET_PX[scale.name];
   const room = useMemo(
     // The rim and the glass are not room; nor is the margin where the marks stand.
@@ -45,11 +49,14 @@ export const Blocks = memo(function Blocks(props: BlocksProps) {
   );
   const { arriving: moving, departing, stranded, tried } = usePlanned(machine);
   const { members } = useHeldStack(machine);
-  const arriving = useMemo(
+  const arriving = useMemo(() => {
     // Among moves that are tried each outline is a button, and a stack does not start then.
-    () => (tried ? moving : [...moving, ...members.map(({ name, memory_mib: memoryMib }) => ({ id: name, name, memoryMib, afloat: true }))]),
-    [moving, members, tried],
-  );
+    const all = tried ? moving : [...moving, ...members.map(({ name, memory_mib: memoryMib }) => ({ id: name, name, memoryMib, afloat: true }))];
+    return all.map((one) => {
+      const found = findInstance(session.pool.getState().pool, one.id);
+      return { ...one, label: found ? labelOf(found.instance, shared, words) : { beginning: one.name, ending: '', isNamesake: false } };
+    });
+  }, [moving, members, tried, session, shared, words]);
   const [placed, ghosts] = useMemo(() => {
     const floating = instances.map((instance) => ({
       id: instance.id,
@@ -66,21 +73,18 @@ export const Blocks = memo(function Blocks(props: BlocksProps) {
     return [new Map((together ?? blocks).map((block) => [block.id, block])), together?.filter(isArriving) ?? above] as const;
   }, [instances, arriving, departing, tried, room, offered, scale]);
 
-  const session = useSession();
-  const words = useWords();
-  const shared = session.pool(useShallow((state) => sharedNotes(state.pool)));
   const selected = session.view(({ selection }) => (selection.kind === 'instance' ? selection.id : undefined));
   const [menu, setMenu] = useState<OpenMenu | undefined>(undefined);
 
   return (
     <div className={styles.blocks} data-scale={scale.name} style={{ inset }}>
-      {instances.map((instance) => {
+      {labelled.map(({ instance, label }) => {
         const place = placed.get(instance.id);
         return (
           place && (
             <Block
               key={instance.id}
-              known={knownAs(instance, shared)}
+              {...label}
               instance={instance}
               machine={machine}
               machineName={machineName}
@@ -98,8 +102,8 @@ export const Blocks = memo(function Blocks(props: BlocksProps) {
         );
       })}
       {ghosts.map((place) => {
-        const name = arriving.find(({ id }) => id === place.id)?.name ?? '';
-        return <Ghost key={place.id} place={place} name={name} machine={machine} machineName={machineName} tried={tried} />;
+        const one = arriving.find(({ id }) => id === place.id);
+        return one && <Ghost key={place.id} place={place} name={one.name} label={one.label} machine={machine} machineName={machineName} tried={tried} />;
       })}
       {menu && (
         <BlockMenu machine={machine} instance={menu.instance} at={menu.at} onClose={() => setMenu(undefined)} />
@@ -111,21 +115,22 @@ export const Blocks = memo(function Blocks(props: BlocksProps) {
 interface GhostProps {
   place: PlacedBlock;
   name: string;
+  label: Label;
   machine: string;
   machineName: string;
   tried: boolean;
 }
 
 /** An instance where it would be. */
-function Ghost({ place: { id, left, bottom, width, height }, name, machine, machineName, tried }: GhostProps) {
+function Ghost({ place: { id, left, bottom, width, height }, name, label, machine, machineName, tried }: GhostProps) {
   const session = useSession();
   const words = useWords();
   const style = { left, bottom, width, height };
-  const shown = width >= WORDS_PX_MIN.width && height >= WORDS_PX_MIN.height && name;
+  const shown = width >= WORDS_PX_MIN.width && height >= WORDS_PX_MIN.height && <Written {...label} height={height} />;
   // The panel lists every move of a plan; here it is only seen.
   if (!tried) {
     return (
-      <span className={styles.ghost} style={style} aria-hidden="true">
+      <span className={styles.ghost} style={style} data-namesake={label.isNamesake} aria-hidden="true">
         {shown}
       </span>
     );
@@ -137,6 +142,7 @@ function Ghost({ place: { id, left, bottom, width, height }, name, machine, mach
       style={style}
       tabIndex={-1}
       data-tried="true"
+      data-namesake={label.isNamesake}
       aria-label={words.t('trial.ghost', { name, machine: machineName })}
       {...tip()}
       onClick={() => session.view.getState().select({ kind: 'instance', id, tab: 'overview' })}
@@ -155,13 +161,11 @@ interface OpenMenu {
   readonly at: { readonly x: number; readonly y: number };
 }
 
-interface BlockProps extends Omit<PlacedBlock, 'id'> {
+interface BlockProps extends Omit<PlacedBlock, 'id'>, Label {
   instance: Instance;
   machine: string;
   machineName: string;
   selected: boolean;
-  /** What people know it by. */
-  known: string;
   /** The plan that is looked at moves it away. */
   departing: boolean;
   /** It finds no place in the plan that is looked at. */
@@ -180,7 +184,7 @@ const SECOND_LINE_PX_MIN = { width: 84, height: 44 } as const;
 
 const Block = memo(function Block(props: BlockProps) {
   const session = useSession();
-  const { instance, known, machine, machineName, left, bottom, width, height, selected, departing, stranded, words, onMenu } = props;
+  const { instance, beginning, ending, isNamesake, machine, machineName, left, bottom, width, height, selected, departing, stranded, words, onMenu } = props;
   const phase = phaseOf(instance);
   const load =
     phase === 'ready' && instance.usage ? loadOf(instance.usage.cpu_percent, instance.spec.vcpus) : undefined;
@@ -216,6 +220,7 @@ const Block = memo(function Block(props: BlockProps) {
       data-moving={isMoving(phase) || isUnderWay(instance.moving)}
       data-load={load}
       data-narrow={roomForWords && width < MARGINS_PX_MIN}
+      data-namesake={isNamesake}
       data-selected={selected}
       data-departing={departing || isUnderWay(instance.moving)}
       data-stranded={stranded}
@@ -229,7 +234,7 @@ const Block = memo(function Block(props: BlockProps) {
       {roomForWords && (
         <span className={styles.words}>
           <b>
-            <Name parts={instance.left_of === undefined ? blockName(instance.spec, known) : [words.t('map.leftover', { name: instance.spec.note ?? instance.left_of }), '']} />
+            <Written beginning={beginning} ending={ending} isNamesake={isNamesake} height={height} />
           </b>
           {roomForTwo && <small>{words.t(`phase.${phase}`)}</small>}
         </span>
@@ -239,6 +244,14 @@ const Block = memo(function Block(props: BlockProps) {
     </button>
   );
 });
+
+/** From this height on, a label can have its ending below it. */
+const WRAP_PX_MIN = 25;
+
+/** A label on a block or an outline of that height: a person's name stays whole where it can. */
+function Written({ beginning, ending, isNamesake, height }: Label & { height: number }) {
+  return <Name parts={[beginning, ending]} wraps={isNamesake && height >= WRAP_PX_MIN} />;
+}
 
 const BARS = { calm: 1, busy: 2, hot: 3 } as const;
 

@@ -1,0 +1,40 @@
+import { act, screen, waitFor } from '@testing-library/react';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+
+import { startWords } from '../../i18n';
+import { idOf, pictureOf } from '../../platform/testing/scenes';
+import type { Session } from '../../session';
+import { openScene } from '../../testing/openScene';
+
+let session: Session;
+
+beforeEach(() => startWords('en'));
+afterEach(() => session.end());
+
+/** Two machines with these instances, of which those whose names begin with `tiny` are noted as 张敏; gives the blocks of the first. */
+async function open(instances: Parameters<typeof pictureOf>[1]) {
+  const linkedWith = [{ machine: idOf(70), name: 'other', state: 'up' as const }];
+  const plain = pictureOf(['atlas', 'borea'].map((name, index) => ({ number: 2 + index, name, gib: 8, linkedWith })), instances);
+  const noted = plain.instances.map(({ machine, instance }) => ({
+    machine,
+    instance: instance.spec.name.startsWith('tiny') ? { ...instance, spec: { ...instance.spec, note: '张敏' } } : instance,
+  }));
+  ({ session } = openScene('two', { picture: { ...plain, instances: noted } }));
+  await screen.findAllByRole('button', { name: /, on atlas/ });
+  return [...document.querySelectorAll<HTMLElement>(`[data-machine-id="${idOf(2)}"] [data-map-stop="block"]`)];
+}
+
+const NAMESAKES = ['tiny-03', 'tiny-30'].map((name, number) => ({ number, machine: 2, name, mib: 128 }));
+
+it('two of one name are told apart in one way, and so is what was left of them', async () => {
+  const left = NAMESAKES.map(({ number, name, ...rest }) => ({ ...rest, number: number + 2, name: `${name}-before`, left_of: name }));
+  const names = (await open([...NAMESAKES, ...left])).map((block) => block.querySelector('[data-wraps="true"]')?.textContent);
+  expect(names.sort()).toEqual(['old 张敏-03', 'old 张敏-30', '张敏-03', '张敏-30']);
+});
+
+it('an outline is labelled as its block is', async () => {
+  const [block] = await open(NAMESAKES);
+  act(() => session.trial.turn(true));
+  act(() => session.trial.place(block?.dataset['instanceId'] ?? '', idOf(3)));
+  await waitFor(() => expect(document.querySelector('[data-tried="true"]')).toHaveTextContent(/^张敏-03$/));
+});
