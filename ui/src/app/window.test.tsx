@@ -344,7 +344,7 @@ describe('the window', () => {
     await user.keyboard('{ArrowRight}');
     expect(screen.getByRole('button', { name: /^atlas: / })).toHaveFocus();
     await user.keyboard('{ArrowDown}');
-    expect(document.activeElement).toHaveAttribute('data-instance-name', 'files');
+    expect(document.activeElement).toHaveAttribute('data-instance-name', 'build-1');
     await user.keyboard('{Escape}');
     expect(screen.getByRole('button', { name: /^atlas: / })).toHaveFocus();
     const map = screen.getByRole('main');

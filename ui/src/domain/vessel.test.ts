@@ -10,6 +10,7 @@ const LEAST = { width: 60, height: 26 };
 function blocks(count: number, memoryMib: number): Floating[] {
   return Array.from({ length: count }, (_, index) => ({
     id: `i${String(index).padStart(3, '0')}`,
+    rank: index,
     memoryMib,
     afloat: true,
   }));
@@ -87,8 +88,8 @@ describe('blocks', () => {
   it('have areas in proportion to their memory where they are larger than the least', () => {
     const [large, small] = layBlocks(
       [
-        { id: 'a', memoryMib: 16_384, afloat: true },
-        { id: 'b', memoryMib: 8192, afloat: true },
+        { id: 'a', rank: 0, memoryMib: 16_384, afloat: true },
+        { id: 'b', rank: 1, memoryMib: 8192, afloat: true },
       ],
       ROOM,
       32_768,
@@ -131,8 +132,8 @@ describe('blocks', () => {
   it('that are stopped lie on top of those that hold memory', () => {
     const placed = layBlocks(
       [
-        { id: 'stopped', memoryMib: 8192, afloat: false },
-        { id: 'running', memoryMib: 1024, afloat: true },
+        { id: 'stopped', rank: 0, memoryMib: 8192, afloat: false },
+        { id: 'running', rank: 1, memoryMib: 1024, afloat: true },
       ],
       ROOM,
       32_768,

@@ -163,6 +163,8 @@ export function marks(offered: Mib): readonly { readonly mib: Mib; readonly leve
 /** What a block needs to be placed. */
 export interface Floating {
   readonly id: string;
+  /** Its turn among those of one size. */
+  readonly rank: number;
   readonly memoryMib: Mib;
   /** Blocks that hold no memory lie on top of those that do. */
   readonly afloat: boolean;
@@ -185,8 +187,8 @@ const NAME_WIDTH = 150;
 
 /**
  * Packs blocks in rows from the bottom, areas in proportion to memory, none below the least size, and as wide as their names where there is
- * room. What would stand above the rim is drawn smaller until it fits. Pure and stable: large first, then older first, so that a block
- * moves only when it must.
+ * room. What would stand above the rim is drawn smaller until it fits. Pure and stable: large first, then by
+ * rank.
  */
 export function layBlocks(
   blocks: readonly Floating[],
@@ -198,7 +200,7 @@ export function layBlocks(
     (a, b) =>
       Number(b.afloat) - Number(a.afloat) ||
       b.memoryMib - a.memoryMib ||
-      (a.id < b.id ? -1 : Number(a.id > b.id)),
+      a.rank - b.rank,
   );
   const areaPerMib = offered > 0 ? (room.width * room.height) / offered : 0;
   for (const width of nameWidths(room.width, least.width)) {

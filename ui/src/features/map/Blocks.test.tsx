@@ -38,3 +38,10 @@ it('an outline is labelled as its block is', async () => {
   act(() => session.trial.place(block?.dataset['instanceId'] ?? '', idOf(3)));
   await waitFor(() => expect(document.querySelector('[data-tried="true"]')).toHaveTextContent(/^张敏-03$/));
 });
+
+it('blocks of one size lie in the order of their names, and the arrow keys follow it', async () => {
+  const blocks = await open(['web-3', 'web-12', 'web-9'].map((name, number) => ({ number, machine: 2, name, mib: 128 })));
+  const at = ({ style }: HTMLElement) => parseFloat(style.bottom) * 1000 + parseFloat(style.left);
+  expect(blocks.map(({ dataset }) => dataset['instanceName'])).toEqual(['web-3', 'web-9', 'web-12']);
+  expect(blocks.map(at)).toEqual(blocks.map(at).sort((a, b) => a - b));
+});

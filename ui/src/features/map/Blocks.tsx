@@ -17,7 +17,7 @@ import { tip } from '../../primitives/Tips';
 import { useSession } from '../../session';
 import styles from './Blocks.module.css';
 import { carry } from './carry';
-import { labelOf, type Label } from './label';
+import { byLabel, labelOf, type Label } from './label';
 import { useHeldStack } from './useHeldStack';
 import { usePlanned } from './usePlanned';
 
@@ -40,7 +40,10 @@ export const Blocks = memo(function Blocks(props: BlocksProps) {
   const session = useSession();
   const words = useWords();
   const shared = session.pool(useShallow((state) => sharedNotes(state.pool)));
-  const labelled = useMemo(() => instances.map((instance) => ({ instance, label: labelOf(instance, shared, words) })), [instances, shared, words]);
+  const labelled = useMemo(
+    () => byLabel(instances.map((instance) => ({ instance, label: labelOf(instance, shared, words) })), words.locale),
+    [instances, shared, words],
+  );
   const inset = INSET_PX[scale.name];
   const room = useMemo(
     // The rim and the glass are not room; nor is the margin where the marks stand.
@@ -52,14 +55,16 @@ export const Blocks = memo(function Blocks(props: BlocksProps) {
   const arriving = useMemo(() => {
     // Among moves that are tried each outline is a button, and a stack does not start then.
     const all = tried ? moving : [...moving, ...members.map(({ name, memory_mib: memoryMib }) => ({ id: name, name, memoryMib, afloat: true }))];
-    return all.map((one) => {
+    const named = all.map((one) => {
       const found = findInstance(session.pool.getState().pool, one.id);
       return { ...one, label: found ? labelOf(found.instance, shared, words) : { beginning: one.name, ending: '', isNamesake: false } };
     });
-  }, [moving, members, tried, session, shared, words]);
+    return byLabel(named, words.locale).map((one, index) => ({ ...one, rank: labelled.length + index }));
+  }, [moving, members, tried, session, shared, words, labelled.length]);
   const [placed, ghosts] = useMemo(() => {
-    const floating = instances.map((instance) => ({
+    const floating = labelled.map(({ instance }, rank) => ({
       id: instance.id,
+      rank,
       memoryMib: instance.spec.memory_mib,
       afloat: holdsMemory(phaseOf(instance)),
     }));
@@ -71,7 +76,7 @@ export const Blocks = memo(function Blocks(props: BlocksProps) {
     const together = tried && above.length < arriving.length ? lay([...floating.map(leaving), ...arriving]) : undefined;
     const isArriving = ({ id }: PlacedBlock) => arriving.some((one) => one.id === id);
     return [new Map((together ?? blocks).map((block) => [block.id, block])), together?.filter(isArriving) ?? above] as const;
-  }, [instances, arriving, departing, tried, room, offered, scale]);
+  }, [labelled, arriving, departing, tried, room, offered, scale]);
 
   const selected = session.view(({ selection }) => (selection.kind === 'instance' ? selection.id : undefined));
   const [menu, setMenu] = useState<OpenMenu | undefined>(undefined);

@@ -22,3 +22,13 @@ export function labelOf({ spec: own, left_of: leftOf }: Instance, shared: readon
     isNamesake: spec.note !== undefined && shared.includes(spec.note),
   };
 }
+
+const COLLATORS = new Map<string, Intl.Collator>();
+
+/** In the order of their labels as the language has it, numbers by their value. */
+export function byLabel<One extends { readonly label: Label }>(all: readonly One[], locale: string): readonly One[] {
+  const collator = COLLATORS.get(locale) ?? new Intl.Collator(locale, { numeric: true });
+  COLLATORS.set(locale, collator);
+  const text = ({ label }: One) => label.beginning + label.ending;
+  return [...all].sort((a, b) => collator.compare(text(a), text(b)));
+}

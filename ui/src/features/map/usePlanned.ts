@@ -11,7 +11,7 @@ import { useSession } from '../../session';
 
 /** What the plan that is looked at would bring to a machine, and take away. */
 export interface Planned {
-  readonly arriving: readonly (Floating & { readonly name: string })[];
+  readonly arriving: readonly (Omit<Floating, 'rank'> & { readonly name: string })[];
   readonly departing: ReadonlySet<string>;
   /** What finds no place, by its id, wherever it is. */
   readonly stranded: ReadonlySet<string>;
