@@ -24,6 +24,11 @@ export function audienceHint(audience: (typeof AUDIENCES)[number], poolAddress: 
   return poolAddress === undefined ? { key: 'instance.audience.machine' } : { key: 'instance.audience.pool', values: { address: poolAddress } };
 }
 
+/** What the list of ports is called. At an address of its own all are open, so the list opens none. */
+export function portsLabel(audience: (typeof AUDIENCES)[number]): 'start.ports' | 'start.ports.lan' {
+  return audience === 'lan' ? 'start.ports.lan' : 'start.ports';
+}
+
 /** Ports as their audience needs them; those that were there `before` for the same one stay as open as they were. */
 export function portsFor(audience: string, ports: readonly PortRequest[], before?: Pick<InstanceSpec, 'ports' | 'networks'>): PortRequest[] {
   const known = before && audienceOf(before) === audience ? before.ports : [];

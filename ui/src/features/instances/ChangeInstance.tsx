@@ -3,7 +3,7 @@ import { useState } from 'react';
 import type { Instance, PoolMachine } from '../../api/generated/contract';
 import { lacksAddress, poolAddressOf } from '../../domain/address';
 import { findInstance, groupsOf } from '../../domain/pool';
-import { audienceOf } from '../../domain/ports';
+import { audienceHint, audienceOf, AUDIENCES, portsLabel } from '../../domain/ports';
 import { storagesOf } from '../../domain/storages';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
@@ -12,7 +12,6 @@ import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
 import { useDetour } from '../../session/useDetour';
-import { PortFields } from '../start/PortFields';
 import { changeFrom, changeProblem, diskProblem, enginesFor, formOf, needsStart, withMoreDisks, type ChangeForm } from './change';
 
 /** A form with what can still be changed of an instance; `share` asks only who reaches its ports. */
@@ -53,6 +52,7 @@ function Form({ machine, instance, share }: { machine: PoolMachine; instance: In
   const restarts = runs && (!change || needsStart(change, { spec: before.spec, takes_disks: instance.takes_disks ?? false }));
   const more = withMoreDisks(form);
   const storages = storagesOf(machine);
+  const audience = AUDIENCES.find((one) => one === form.audience) ?? 'me';
   const isLinked = machine.host?.links !== undefined;
   const poolAddress = session.pool(({ pool }) => (isLinked ? poolAddressOf(pool) : undefined));
   const offersAddress = session.pool(({ pool }) => isLinked && lacksAddress(pool));
@@ -126,8 +126,15 @@ function Form({ machine, instance, share }: { machine: PoolMachine; instance: In
           )}
         </>
       )}
-      <PortFields form={form} set={set} problem={problem('ports')} poolAddress={poolAddress} />
-      {offersAddress && (form.audience === 'network' || form.audience === 'network_ssh') && (
+      <Field label={words.t(portsLabel(audience))} value={form.ports} onValue={set('ports')} problem={problem('ports')} hint={words.t(`${portsLabel(audience)}.hint`)} />
+      <Choice
+        label={words.t('start.audience')}
+        value={form.audience}
+        onValue={set('audience')}
+        options={AUDIENCES.map((audience) => ({ value: audience, label: words.t(`start.audience.${audience}`) }))}
+        hint={words.say(audienceHint(audience, poolAddress))}
+      />
+      {offersAddress && (audience === 'network' || audience === 'network_ssh') && (
         <Button onClick={() => leave({ kind: 'pool_address' }, { before, form })}>{words.t('address.port.keep')}</Button>
       )}
     </FormDialog>

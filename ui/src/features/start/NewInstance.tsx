@@ -8,6 +8,7 @@ import { ENGINES } from '../../domain/engines';
 import { compare } from '../../domain/explain';
 import { machineNamer } from '../../domain/naming';
 import { groupsOf, namesTaken } from '../../domain/pool';
+import { audienceHint, AUDIENCES, portsLabel } from '../../domain/ports';
 import { storageNames } from '../../domain/storages';
 import { uuidV7 } from '../../domain/uuid';
 import { standingOf, usualPlace, verdictText } from '../../domain/verdict';
@@ -22,7 +23,6 @@ import { asksWhoIsLetIn, imagesOf, initialForm, nameOf, numberOf, prefixOf, prob
 import { Clashes, NameList, nameHint } from './Names';
 import styles from './NewInstance.module.css';
 import { Places, useBatchPreview } from './Places';
-import { PortFields } from './PortFields';
 import { SaveTemplate } from './SaveTemplate';
 import { useAnswer } from './useAnswer';
 import { installsOn } from './userData';
@@ -101,6 +101,7 @@ export function NewInstance({ template, firstImage }: { template: Template | und
     // Where the app would choose the same, it may choose again if somebody else is faster.
     if (await session.instances.create(request, machine ?? (best === preview?.best ? null : best))) close();
   };
+  const audience = AUDIENCES.find((one) => one === form.audience) ?? 'me';
   return (
     <FormDialog
       title={words.t('start.title')}
@@ -133,7 +134,14 @@ export function NewInstance({ template, firstImage }: { template: Template | und
         />
       )}
       {/* Above all that grows long, such as a list of names: nobody starts without having seen who is let in. */}
-      <PortFields form={form} set={set} problem={problem('ports')} poolAddress={poolAddress} />
+      <Field label={words.t(portsLabel(audience))} value={form.ports} onValue={set('ports')} problem={problem('ports')} hint={words.t(`${portsLabel(audience)}.hint`)} />
+      <Choice
+        label={words.t('start.audience')}
+        value={form.audience}
+        onValue={set('audience')}
+        options={AUDIENCES.map((audience) => ({ value: audience, label: words.t(`start.audience.${audience}`) }))}
+        hint={words.say(audienceHint(audience, poolAddress))}
+      />
       {listed === undefined ? (
         <Field label={words.t('start.name')} value={form.name} onValue={set('name')} hint={nameHint(form, prefix, names, words)} />
       ) : (
