@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use write_deadline::WriteDeadline;
 
-/// How long a request's headers may take, on a new connection and on a kept one.
+/// How long a request's headers may take, on a new connection and on a kept one. The app's client counts on it: it keeps none for half as long.
 const HEADER_DEADLINE: Duration = Duration::from_secs(10);
 /// How long a peer may read nothing of an answer that waits for it.
 const WRITE_DEADLINE: Duration = Duration::from_secs(30);

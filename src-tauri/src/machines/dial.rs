@@ -132,7 +132,6 @@ impl LinkError {
         match self {
             Self::Local(err) => err.to_api(),
             Self::Ssh(err) => err.to_api(),
-            Self::Client(err @ ClientError::Broken { .. }) => err.to_api().with("why", "broken"),
             Self::Client(err) => err.to_api(),
             Self::SameMachine(same) => {
                 ApiError::new(ErrorCode::MachineKnown, self.to_string()).with("name", same.name.as_str())

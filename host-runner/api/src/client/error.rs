@@ -167,7 +167,7 @@ impl ClientError {
                 ApiError::new(ErrorCode::Unreachable, message).with("port", u32::from(*port))
             }
             Self::Ssh(error) => error.to_api(),
-            Self::Broken { .. } => ApiError::new(ErrorCode::Unreachable, message),
+            Self::Broken { .. } => ApiError::new(ErrorCode::Unreachable, message).with("why", "broken"),
             Self::DeadlineExceeded { deadline, .. } => ApiError::new(ErrorCode::TimedOut, message).with(
                 "deadline_ms",
                 u32::try_from(deadline.as_millis()).unwrap_or(u32::MAX),

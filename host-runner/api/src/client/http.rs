@@ -18,6 +18,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::error::presentable;
@@ -29,6 +30,8 @@ use crate::{ApiError, CONTRACT, CONTRACT_HEADER, REQUEST_ID_HEADER};
 const CALLS_MAX: usize = 4;
 /// How many connections are kept for the next call. Over SSH each is a channel, and may be one of the server's `MaxSessions`.
 const IDLE_MAX: usize = 2;
+/// How long a connection is kept for the next call. The agent closes one that is silent for 10 s, and a request that crosses this on its way is lost.
+const KEPT_FOR: Duration = Duration::from_secs(4);
 /// How long a published port may take to answer.
 const PORT_DEADLINE: Duration = Duration::from_secs(10);
 /// How much of a refusal is read, in bytes.
@@ -53,7 +56,8 @@ pub(super) struct Call {
 #[derive(Debug)]
 pub(super) struct Http {
     connector: Arc<dyn Connector>,
-    idle: Mutex<Vec<Connection>>,
+    /// Each with since when it is.
+    idle: Mutex<Vec<(Connection, Instant)>>,
     calls: Semaphore,
     /// The newest contract that the agent said it knows; 0 before its first answer.
     contract: AtomicU32,
@@ -252,7 +256,8 @@ impl Http {
 
     fn take(&self) -> Option<Connection> {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        idle.pop()
+        idle.retain(|(_, since)| since.elapsed() < KEPT_FOR);
+        idle.pop().map(|(connection, _)| connection)
     }
 
     fn put_back(&self, connection: Connection) {
@@ -261,7 +266,7 @@ impl Http {
         }
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         if idle.len() < IDLE_MAX {
-            idle.push(connection);
+            idle.push((connection, Instant::now()));
         }
     }
 }

@@ -136,6 +136,15 @@ async fn a_connection_that_the_agent_closed_meanwhile_is_replaced() {
     assert_eq!(bench.opened(), 2);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_connection_that_the_agent_may_be_closing_carries_no_call() {
+    let bench = bench(&[&[&ok("[]"), "never sent"], &[&ok("[]")]]);
+    bench.client.instances(&bench.context).await.expect("an answer");
+    tokio::time::advance(Duration::from_secs(9)).await;
+    bench.client.instances(&bench.context).await.expect("an answer");
+    assert_eq!(bench.opened(), 2);
+}
+
 #[tokio::test]
 async fn bodies_are_sent_as_json() {
     let bench = bench(&[&[&answer("204 No Content", "")]]);
@@ -246,6 +255,7 @@ async fn a_connection_that_breaks_or_cannot_be_opened_is_a_broken_link() {
         let error = bench.client.images(&bench.context).await.expect_err("broken");
         assert!(error.is_link(), "{error}");
         assert_eq!(code(&error), ErrorCode::Unreachable);
+        assert_eq!(error.to_api().details.get("why"), Some(&"broken".into()));
     }
     let closed = bench(&[]);
     let error = closed.client.images(&closed.context).await.expect_err("closed");
