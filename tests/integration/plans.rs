@@ -6,11 +6,12 @@ use std::process::{Command, Stdio};
 use api::CarryOut;
 use planner::inventory::Inventory;
 use serde_json::json;
+use support::wait_until_async;
 use uuid::Uuid;
 
 use crate::linked::link;
 use crate::moves::two_machines_and_a_server;
-use crate::pool_scene::Scene;
+use crate::pool_scene::{SOON, Scene};
 
 fn host_runner(scene: &Scene) -> Command {
     let mut command = Command::new(support::host_runner().expect("a built program"));
@@ -62,6 +63,19 @@ async fn a_plan_that_would_wait_for_ever_is_refused() {
             }
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_asks_another_machine_to_sleep_which_stays_awake_for_what_runs_there() {
+    let (atlas, borea, _, _) = two_machines_and_a_server().await;
+    let order = json!({"purpose": "consolidate", "steps": [], "sleep": [atlas.facts().await.id]});
+    let order: CarryOut = serde_json::from_value(order).expect("an order");
+    let begun = borea.client.carry_out(&borea.context, Uuid::now_v7(), &order);
+    begun.await.expect("it is taken");
+
+    let ended = async || Some(borea.agent.log()).filter(|log| log.contains("a machine stays awake"));
+    let log = wait_until_async("an answer", SOON, ended).await.expect("in time");
+    assert!(log.contains("web-1 runs on this machine"), "{log}");
 }
 
 mod long {

@@ -107,8 +107,8 @@ impl Machine {
         match self {
             Self::Here(copies) => Ok(copies.facts().now().wakes_on.clone()),
             Self::There(client) => {
-                let facts = client.host(&RequestContext::generate()).await;
-                facts.map(|facts| facts.wakes_on).map_err(Into::into)
+                let said = client.snapshot(&RequestContext::generate()).await;
+                said.map(|said| said.host.wakes_on).map_err(Into::into)
             }
             Self::Nowhere(error) => Err(error.clone()),
         }
