@@ -206,7 +206,14 @@ impl<'a> Placer<'a> {
         match choose(&Subject::new(&self.pool, &asked), &Policy::default()) {
             Ok(choice) => Ok(self.pool.machine(choice.machine).id),
             Err(none) => {
-                let message = format!("no machine can take {what}: {none}");
+                // One of these may be the only one that has what is needed.
+                let draining = self.snapshots.iter().map(|said| &said.host);
+                let draining =
+                    draining.filter(|host| host.draining == Some(true) && Some(host.id) != none.nearest);
+                let message = draining
+                    .fold(format!("no machine can take {what}: {none}"), |message, host| {
+                        format!("{message}; {} takes no new instances", host.id)
+                    });
                 let message = self.snapshots.iter().fold(message, |message, said| {
                     message.replace(&said.host.id.to_string(), &said.host.hostname)
                 });

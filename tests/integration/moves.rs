@@ -63,6 +63,23 @@ async fn neither_a_move_nor_a_copy_goes_to_the_instances_own_machine_and_no_link
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_moves_to_a_machine_that_takes_no_new_instances_until_it_takes_them_again() {
+    let (atlas, borea, server, _) = two_machines_and_a_server().await;
+    let order = MoveInstance {
+        machine: borea.facts().await.id,
+    };
+    let moved_while = async |draining| {
+        let set = borea.client.set_draining(&borea.context, draining).await;
+        set.expect("it is changed");
+        atlas.client.move_instance(&atlas.context, server, &order).await
+    };
+
+    let said = moved_while(true).await.expect_err("it is refused").to_api();
+    assert!(said.message.ends_with("takes no new instances"), "{said}");
+    assert!(moved_while(false).await.expect("it begins").moving.is_some());
+}
+
 /// Has a second copy kept on the other machine, and waits until there is one.
 async fn keep_copy(from: &Scene, to: &Scene, server: Uuid) {
     let keep = KeepCopy {

@@ -20,6 +20,12 @@ pub enum CopyError {
     /// The other machine is this one.
     #[error("that is the machine which has the instance; name another one")]
     SameMachine,
+    /// The other machine is kept free.
+    #[error("{machine} takes no new instances")]
+    Draining {
+        /// What people call it.
+        machine: String,
+    },
     /// It is to be linked, and there is no way to it yet.
     #[error("{machine} is not found yet")]
     NotFound {
@@ -145,6 +151,9 @@ impl CopyError {
             Self::NoCopy { id } => {
                 ApiError::new(ErrorCode::InstanceNotFound, message).with("id", id.to_string())
             }
+            Self::Draining { machine } => ApiError::new(ErrorCode::PlacementRule, message)
+                .with("why", "draining")
+                .with("machine", machine.as_str()),
             Self::Unfinished(_) => ApiError::new(ErrorCode::Internal, message),
             Self::NotLinked { .. } => {
                 let remedy = "link the machines first: Link machines… in the pool's panel";

@@ -13,6 +13,8 @@ use crate::ledger::{Moving, Record};
 
 /// A copy that took longer than this leaves much to do while the instance is off: there is another one before that.
 const LONG: Duration = Duration::from_secs(10);
+/// How long who orders a move waits for a word of the other machine. Of one that is silent the move itself tells.
+const ANSWERS_WITHIN: Duration = Duration::from_secs(3);
 /// How often it is looked whether the instance has shut down.
 const LOOK: Duration = Duration::from_millis(200);
 
@@ -34,9 +36,15 @@ impl Copies {
     /// Begins to move an instance.
     ///
     /// # Errors
-    /// There is no such instance, it has no disk, or the machine is not linked with this one.
+    /// There is no such instance, it has no disk, or the machine is not linked with this one or takes no new instances.
     pub async fn begin_move(&self, id: Uuid, order: MoveInstance) -> Result<Instance, CopyError> {
         self.may_send_to(order.machine)?;
+        let record = self.instances.registry.get(id).await;
+        let is_new = record.is_some_and(|record| record.moves_to().is_none_or(|now| now.to != order.machine));
+        if is_new && self.is_draining(order.machine).await {
+            let machine = self.name_of(order.machine);
+            return Err(CopyError::Draining { machine });
+        }
         let begun = self.instances.intend(id, |held, _| {
             if held.moves_to().is_some_and(|moving| moving.to == order.machine) {
                 // Somebody has not heard the answer.
@@ -57,6 +65,16 @@ impl Copies {
         let begun = begun.await?;
         self.wake.notify_one();
         Ok(begun)
+    }
+
+    /// Whether another machine says that it takes no new instances. It is asked now: the way back of a plan begins the moment that it takes them again.
+    async fn is_draining(&self, machine: Uuid) -> bool {
+        let Some(client) = self.links.client(machine) else {
+            return false;
+        };
+        let context = RequestContext::generate();
+        let said = tokio::time::timeout(ANSWERS_WITHIN, client.snapshot(&context)).await;
+        matches!(said, Ok(Ok(said)) if said.host.draining == Some(true))
     }
 
     /// Calls a move off, or forgets how it failed. An instance that was shut down for it is started again.

@@ -39,6 +39,7 @@ export const errors = {
   'error.too_many_vcpus.remedy': 'Ask for fewer.',
   'error.no_engine': 'Nothing on that machine can run it.',
   'error.placement_rule': 'A placement rule keeps it off that machine.',
+  'error.placement_rule.draining': 'That machine takes no new instances.',
   'error.engine_failed': 'The program that runs the instance did not start, or stopped.',
   'error.engine_failed.remedy': 'Its log is in the instance’s panel.',
   'error.port_taken': 'Port {{port}} is already in use on that machine.',

@@ -42,6 +42,7 @@ export const errors: InWords<typeof english> = {
   'error.too_many_vcpus.remedy': '请减少 vCPU 数。',
   'error.no_engine': '那台机器无法运行它。',
   'error.placement_rule': '有放置规则不允许它在那台机器上运行。',
+  'error.placement_rule.draining': '那台机器不接收新实例。',
   'error.engine_failed': '运行该实例的程序未能启动，或已退出。',
   'error.engine_failed.remedy': '其日志在实例面板中。',
   'error.port_taken': '那台机器的 {{port}} 端口已被占用。',
