@@ -7,6 +7,7 @@ import '../features/list/InstanceList';
 import '../features/plans/PoolPlans';
 import '../features/several/ActOn';
 import type { CarriedMove, CarriedPlan } from '../api/generated/contract';
+import { carriedIn, percentCarried } from '../domain/carried';
 import { startWords } from '../i18n';
 import { idOf, instanceOf, type InstanceSketch, pictureOf } from '../platform/testing/scenes';
 import type { Session } from '../session';
@@ -66,6 +67,16 @@ it('says in the list who moves, now or later, and where to', async () => {
   await user.click(await screen.findByRole('button', { name: 'List' }));
   expect(await screen.findByRole('row', { name: /\bweb\b/ })).toHaveTextContent('movingto atlas');
   expect(screen.getByRole('row', { name: /\bmail\b/ })).toHaveTextContent('runningto atlas later');
+});
+
+it('calls no plan complete whose last instance is sent and not handed over', async () => {
+  const moving = { machine: ATLAS, step: 'copying', percent: 100 } as const;
+  await open([{ ...WEB, moving }, { ...MAIL, moving }], 'moving');
+  const { pool } = session.pool.getState();
+  const plan = carriedIn(pool)[0]?.plan;
+  if (!plan) throw new Error('the scene has changed');
+  const steps = plan.steps.map((step) => ({ ...step, moves: step.moves.map((move) => ({ ...move, state: 'moving' as const })) }));
+  expect(percentCarried(pool, { ...plan, steps })).toBe(99);
 });
 
 it('shows how far the move back to a machine that was lost is, in words that agree with the bar', async () => {

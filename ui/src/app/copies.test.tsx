@@ -106,7 +106,7 @@ it('tells those that have backups from those that have nothing', async () => {
 });
 
 it('leads to backups where no second copy can be made', async () => {
-  const { user, note } = await noteOf(pictureOf(PCS, [tiny(2, 2)]), '1 instance has no backup', /No second copy can be made now\./);
+  const { user, note } = await noteOf(pictureOf(PCS, [tiny(2, 2)]), '1 instance has no copy or backup', /No second copy can be made now\./);
   await user.click(note.getByRole('button', { name: 'Backups…' }));
   expect(session.view.getState().dialog).toEqual({ kind: 'backups', machine: idOf(2) });
 });

@@ -84,7 +84,9 @@ export function movesLeft(pool: Pool, plan: CarriedPlan): readonly { readonly in
 export function percentCarried(pool: Pool, plan: CarriedPlan): number {
   const { moves, done } = movesIn(plan);
   const sent = moves.filter(({ state }) => state === 'moving').map(({ instance }) => findInstance(pool, instance)?.instance.moving?.percent ?? 0);
-  return sent.reduce((sum, percent) => sum + percent, done * 100) / Math.max(1, moves.length);
+  const all = sent.reduce((sum, percent) => sum + percent, done * 100) / Math.max(1, moves.length);
+  // What has been sent whole has yet to be handed over.
+  return done < moves.length ? Math.min(all, 99) : all;
 }
 
 /** How far a plan is, in words that say what its bar shows. */

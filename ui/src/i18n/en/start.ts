@@ -56,7 +56,7 @@ export const start = {
   'start.audience.network_ssh': 'Everybody in the machine’s network, also by SSH',
   'start.audience.network_ssh.hint': 'At the machine’s address, SSH at a port of its own. Do not open that to the Internet where passwords are easy to guess.',
   'start.audience.lan': 'Everybody in the machine’s network, at its own LAN address',
-  'start.audience.lan.hint': 'The router of the local network (LAN) gives it an address, where the machine has a cable. If none appears, switch on DHCP for the second network adapter in its system.',
+  'start.audience.lan.hint': 'The router of the local network (LAN) gives it an address, where the machine has a cable. It then restarts whenever it moves. If none appears, switch on DHCP for the second network adapter in its system.',
   'start.ports.bad': 'Enter up to {{max}} ports, each once, such as 80 or 8080:80.',
   'start.machine': 'Machine',
   'start.best': 'The best machine',

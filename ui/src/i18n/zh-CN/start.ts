@@ -59,7 +59,7 @@ export const start: InWords<typeof english> = {
   'start.audience.network_ssh': '机器所在网络中的所有人，还可以用 SSH 登录',
   'start.audience.network_ssh.hint': '使用机器的地址，SSH 有单独的端口。如果密码容易猜到，请不要向互联网开放。',
   'start.audience.lan': '机器所在网络中的所有人，使用独立的局域网地址',
-  'start.audience.lan.hint': '机器用网线接入时，由局域网（LAN）的路由器为它分配地址。如果没有出现地址，请在它的系统中为第二块网卡启用 DHCP。',
+  'start.audience.lan.hint': '机器用网线接入时，由局域网（LAN）的路由器为它分配地址。此后它每次迁移都会重启。如果没有出现地址，请在它的系统中为第二块网卡启用 DHCP。',
   'start.ports.bad': '最多输入 {{max}} 个端口，不可重复，例如 80 或 8080:80。',
   'start.machine': '机器',
   'start.best': '最合适的机器',
