@@ -26,7 +26,7 @@ pub(crate) async fn switch(
         app.pool()
             .change(|picture| picture.note_switched(machine, switched));
     };
-    // First: its link may go down before its answer is here.
+    // First: its link may go down before its answer is here. An older agent does not tell of it among its events.
     note(Some((action, clock::now())));
     match client.switch(context, action).await {
         Ok(())

@@ -1,6 +1,6 @@
 //! Switching the machine itself.
 
-use api::{ApiError, SwitchHost};
+use api::{ApiError, EventBody, SwitchHost};
 use axum::http::StatusCode;
 
 use super::Api;
@@ -32,8 +32,12 @@ pub async fn set_power(
 ) -> Result<StatusCode, Failure> {
     // They are to stand still with it, and not to start elsewhere. Where it is switched off the agent sees to that.
     api.failover.release().await;
-    switch(asked.action)
-        .await
-        .map_err(|error| Failure::from(error.to_api()))?;
+    let tell = |action| api.events.publish(&EventBody::HostSwitching { action });
+    // First: connections may end before systemd has answered.
+    tell(Some(asked.action));
+    if let Err(error) = switch(asked.action).await {
+        tell(None);
+        return Err(error.to_api().into());
+    }
     Ok(StatusCode::ACCEPTED)
 }

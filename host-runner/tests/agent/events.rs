@@ -9,13 +9,13 @@ use hyper::{Method, Request, StatusCode};
 use crate::support::{Agent, Options, SOON, eventually};
 
 /// A reader of server-sent events.
-struct Stream {
+pub struct Stream {
     body: Incoming,
     text: String,
 }
 
 impl Stream {
-    async fn open(agent: &Agent, after: Option<EventCursor>) -> Self {
+    pub async fn open(agent: &Agent, after: Option<EventCursor>) -> Self {
         let mut request = Request::get("/v1/events").header("host", "x");
         if let Some(after) = after {
             request = request.header("last-event-id", after.to_string());
@@ -51,7 +51,7 @@ impl Stream {
         }
     }
 
-    async fn until(&mut self, mut wanted: impl FnMut(&EventBody) -> bool) -> (EventCursor, EventBody) {
+    pub async fn until(&mut self, mut wanted: impl FnMut(&EventBody) -> bool) -> (EventCursor, EventBody) {
         loop {
             let (cursor, body) = self.next().await;
             if wanted(&body) {

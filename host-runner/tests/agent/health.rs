@@ -1,12 +1,13 @@
 //! How the machine is: what it shows, whom it tells, and its power.
 
-use api::{ErrorCode, HostFacts, LogLine, NotificationTarget, Problem, RunState};
+use api::{ErrorCode, EventBody, HostFacts, LogLine, NotificationTarget, PowerAction, Problem, RunState};
 use hyper::{Method, StatusCode};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use uuid::Uuid;
 
+use crate::events::Stream;
 use crate::support::{Agent, Options, SOON, tiny};
 
 /// The next message that somebody posts there, which is taken with thanks.
@@ -89,7 +90,7 @@ async fn who_is_to_hear_of_problems_hears_of_those_that_are_there_and_nobody_see
 }
 
 #[tokio::test]
-async fn systemd_is_asked_to_switch_the_machine_and_its_no_is_told() {
+async fn systemd_is_asked_to_switch_the_machine_and_everybody_hears_of_it_and_of_its_no() {
     let agent = Agent::start(Options {
         systemctl: Some(
             "#!/bin/sh\ncase $* in *reboot) echo \"$*\" > \"$0.asked\" ;; *poweroff) echo 'Interactive authentication required.' >&2; exit 1 ;; esac\n",
@@ -109,6 +110,7 @@ async fn systemd_is_asked_to_switch_the_machine_and_its_no_is_told() {
         let body = format!("{{\"action\":\"{action}\"}}");
         agent.call(Method::POST, "/v1/host/power", body).await
     };
+    let mut events = Stream::open(&agent, None).await;
     assert_eq!(switch("restart").await.status, StatusCode::ACCEPTED);
     let asked = folder.join("systemctl.asked");
     let asked = std::fs::read_to_string(asked).expect("it was asked");
@@ -119,6 +121,12 @@ async fn systemd_is_asked_to_switch_the_machine_and_its_no_is_told() {
         error.message.contains("Interactive authentication required"),
         "{error}"
     );
+    for action in [Some(PowerAction::Restart), Some(PowerAction::Off), None] {
+        let (_, told) = events
+            .until(|body| matches!(body, EventBody::HostSwitching { .. }))
+            .await;
+        assert_eq!(told, EventBody::HostSwitching { action });
+    }
 }
 
 #[tokio::test]

@@ -616,6 +616,10 @@ impl LivePicture {
                 Vec::new()
             }
             EventBody::HostChanged { host } => self.put_host(id, host),
+            EventBody::HostSwitching { action } => {
+                self.note_switched(id, action.map(|action| (action, at)));
+                Vec::new()
+            }
             EventBody::ImagesChanged { images } => {
                 if let Some(seen) = self.seen_mut(id) {
                     seen.machine.images = images;

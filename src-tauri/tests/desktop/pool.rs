@@ -467,6 +467,33 @@ fn a_machine_that_restarts_for_longer_than_that_takes_is_missed() {
 }
 
 #[test]
+fn a_machine_that_somebody_else_has_switched_is_not_missed_unless_it_has_refused() {
+    use PowerAction::{Off, Restart, Sleep};
+    let id = Uuid::from_u128(1);
+    for (told, restarts, asleep) in [
+        (vec![Some(Restart)], true, false),
+        (vec![Some(Sleep)], false, true),
+        (vec![Some(Off)], false, true),
+        (vec![Some(Restart), None], false, false),
+    ] {
+        let mut picture = LivePicture::default();
+        picture.add_machine(machine(1));
+        picture.set_link(id, connected());
+        for &action in &told {
+            picture.apply_event(id, event(EventBody::HostSwitching { action }), now());
+        }
+        let link = Link::Unreachable {
+            since: now(),
+            error: ApiError::new(ErrorCode::Unreachable, "nobody answers"),
+            retry_at: now(),
+        };
+        picture.set_link(id, link);
+        let shown = picture.machine(id).expect("a machine");
+        assert_eq!((shown.restarts, shown.asleep), (restarts, asleep), "{told:?}");
+    }
+}
+
+#[test]
 fn a_machine_that_returns_tells_whether_it_has_booted_meanwhile_and_when() {
     const DAY_S: i64 = 86_400;
     let id = Uuid::from_u128(1);

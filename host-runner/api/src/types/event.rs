@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::{
     CarriedPlan, CatalogueImage, HostFacts, HostUsage, Image, ImageDownload, Instance, InstanceUsage,
+    PowerAction,
 };
 
 /// A place in a host's event stream: which run of the agent, and how many events of it have passed.
@@ -102,6 +103,11 @@ pub enum EventBody {
     HostChanged {
         /// What it is now.
         host: HostFacts,
+    },
+    /// Somebody has told the machine to switch itself: that it stops answering soon is no fault.
+    HostSwitching {
+        /// What is to become of it; `null` where it has refused, and stays as it is.
+        action: Option<PowerAction>,
     },
     /// The images changed.
     ImagesChanged {
