@@ -1,6 +1,7 @@
 //! Consoles, screens and shells: raw bytes between a machine and whichever front shows them, with bounded buffers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::client::ssh::{Shell, TerminalSize};
 use api::client::{BoxedStream, ClientError, GuestStream, RequestContext};
@@ -8,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use serde::Deserialize;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::{mpsc, watch};
-use tokio_util::sync::DropGuard;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use uuid::Uuid;
 
 use crate::app::App;
@@ -20,6 +21,9 @@ pub const PIECE_BYTES_MAX: usize = 16 * 1024;
 
 /// How many pieces wait each way. A front that does not read makes the guest wait, not the memory grow.
 const PIECES_WAITING_MAX: usize = 16;
+
+/// How long a guest may take to read what was typed before its stream was closed.
+const LAST_PIECES_WITHIN: Duration = Duration::from_secs(5);
 
 /// What of a machine is shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -113,13 +117,7 @@ pub async fn open(
     let (printed, output) = mpsc::channel(PIECES_WAITING_MAX);
     let (input, typed) = mpsc::channel(PIECES_WAITING_MAX);
     let close = app.stopping().child_token();
-    let closed = close.clone();
-    app.spawn(async move {
-        tokio::select! {
-            () = closed.cancelled() => {}
-            () = join(stream, printed, typed) => {}
-        }
-    });
+    app.spawn(join(stream, printed, typed, close.clone()));
     Ok(Stream {
         output: Output {
             pieces: output,
@@ -129,8 +127,13 @@ pub async fn open(
     })
 }
 
-/// Carries bytes both ways until either end is gone.
-async fn join(stream: BoxedStream, printed: mpsc::Sender<Bytes>, mut typed: mpsc::Receiver<Bytes>) {
+/// Carries bytes both ways until either end is gone. What was typed before it is `closed` still goes to the guest.
+async fn join(
+    stream: BoxedStream,
+    printed: mpsc::Sender<Bytes>,
+    mut typed: mpsc::Receiver<Bytes>,
+    closed: CancellationToken,
+) {
     let (mut from_guest, mut to_guest) = tokio::io::split(stream);
     let reading = async {
         loop {
@@ -139,13 +142,17 @@ async fn join(stream: BoxedStream, printed: mpsc::Sender<Bytes>, mut typed: mpsc
                 Ok(0) | Err(_) => return,
                 Ok(_) => {}
             }
-            if printed.send(piece.freeze()).await.is_err() {
-                return;
-            }
+            // Where nobody reads any more it is closed, and ends with the last that was typed.
+            let _ = printed.send(piece.freeze()).await;
         }
     };
     let writing = async {
-        while let Some(piece) = typed.recv().await {
+        loop {
+            let piece = tokio::select! {
+                piece = typed.recv() => piece,
+                () = closed.cancelled() => typed.try_recv().ok(),
+            };
+            let Some(piece) = piece else { return };
             let written = async {
                 to_guest.write_all(&piece).await?;
                 to_guest.flush().await
@@ -155,8 +162,52 @@ async fn join(stream: BoxedStream, printed: mpsc::Sender<Bytes>, mut typed: mpsc
             }
         }
     };
+    let overdue = async {
+        closed.cancelled().await;
+        tokio::time::sleep(LAST_PIECES_WITHIN).await;
+    };
     tokio::select! {
         () = reading => {}
         () = writing => {}
+        () = overdue => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::DuplexStream;
+
+    use super::*;
+
+    const LINE: &str = "echo done > /data/homework\n";
+
+    /// A console with room for four bytes that is closed with a line still to go, and the guest's end of it.
+    fn closed_after_a_line() -> (impl Future<Output = ()>, DuplexStream) {
+        let (stream, guest) = tokio::io::duplex(4);
+        let (printed, _) = mpsc::channel(PIECES_WAITING_MAX);
+        let (input, typed) = mpsc::channel(PIECES_WAITING_MAX);
+        for word in LINE.split_inclusive(' ') {
+            input.try_send(Bytes::from(word)).unwrap();
+        }
+        let closed = CancellationToken::new();
+        closed.cancel();
+        (join(Box::new(stream), printed, typed, closed), guest)
+    }
+
+    #[tokio::test]
+    async fn what_was_typed_before_a_console_is_closed_reaches_the_guest() {
+        let (carrying, mut guest) = closed_after_a_line();
+        guest.write_all(b"# ").await.unwrap();
+        let mut read = String::new();
+        let ((), ended) = tokio::join!(carrying, guest.read_to_string(&mut read));
+        ended.unwrap();
+        assert_eq!(read, LINE);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_guest_that_does_not_read_keeps_no_closed_console_open() {
+        let (carrying, _guest) = closed_after_a_line();
+        let ended = tokio::time::timeout(LAST_PIECES_WITHIN * 2, carrying).await;
+        assert!(ended.is_ok());
     }
 }

@@ -52,6 +52,9 @@ function subscribe(listener: EventListener): () => void {
   };
 }
 
+/** How long a stream that is closed waits for what was typed before: its guest may read nothing. */
+const LAST_KEYS_WITHIN_MS = 10_000;
+
 function openStream(shown: Shown, machine: string, listener: StreamListener): GuestStream {
   const requestId = crypto.randomUUID();
   let closed = false;
@@ -70,21 +73,27 @@ function openStream(shown: Shown, machine: string, listener: StreamListener): Gu
   const opened = invoke<number>('stream_open', { shown, machine, requestId, channel });
   opened.catch((thrown: unknown) => end(refusalFrom(thrown, requestId)));
   // Keys go through one chain: two invokes may overtake each other.
-  let sent: Promise<unknown> = opened;
+  let sent: Promise<unknown> = opened.catch(() => undefined);
+  // Those that wait go together: on a busy computer an invoke takes longer than a key.
+  const waiting: Uint8Array[] = [];
+  const send = async () => {
+    const stream = await opened;
+    return invoke('stream_write', { stream, data: waiting.splice(0).flatMap((bytes) => Array.from(bytes)) });
+  };
   return {
     write: (bytes) => {
-      const data = Array.from(bytes);
-      sent = sent.then(async () => invoke('stream_write', { stream: await opened, data })).catch(() => end());
+      // A copy: whoever writes may use its buffer again.
+      if (waiting.push(bytes.slice()) === 1) sent = sent.then(send).catch(() => end());
     },
     resize: ({ cols, rows }) => {
       void opened.then((stream) => invoke('stream_resize', { stream, size: { cols, rows } })).catch(() => undefined);
     },
     close: () => {
       closed = true;
-      void opened.then(
-        (stream) => invoke('stream_close', { stream }),
-        () => undefined,
-      );
+      const overdue = new Promise((resolve) => setTimeout(resolve, LAST_KEYS_WITHIN_MS));
+      void Promise.race([sent, overdue])
+        .then(async () => invoke('stream_close', { stream: await opened }))
+        .catch(() => undefined);
     },
   };
 }

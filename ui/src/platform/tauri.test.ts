@@ -1,0 +1,45 @@
+import { clearMocks, mockIPC } from '@tauri-apps/api/mocks';
+import { afterEach, expect, test, vi } from 'vitest';
+
+import { tauriPlatform } from './tauri';
+
+afterEach(() => {
+  clearMocks();
+  vi.useRealTimers();
+});
+
+/** A console of an app that takes no keys until `resume`, and what has reached the app. */
+function stalledConsole() {
+  const reached: string[] = [];
+  let resume = (): void => undefined;
+  const resumed = new Promise<void>((resolve) => (resume = resolve));
+  mockIPC((command, args) => {
+    if (command === 'stream_open') return 1;
+    if (command === 'stream_close') reached.push('closed');
+    if (command !== 'stream_write') return undefined;
+    reached.push(String.fromCharCode(...(args as { data: number[] }).data));
+    return resumed;
+  });
+  const stream = tauriPlatform().openStream({ kind: 'console', instance: 'web-1' }, 'atlas', { onData: vi.fn(), onClose: vi.fn() });
+  const type = (text: string) => new TextEncoder().encode(text).forEach((key) => stream.write(Uint8Array.of(key)));
+  return { stream, type, resume, reached };
+}
+
+test('keys that wait go together, and before the console is closed', async () => {
+  const { stream, type, resume, reached } = stalledConsole();
+  type('s');
+  await vi.waitFor(() => expect(reached).toEqual(['s']));
+  type('ync\r');
+  stream.close();
+  resume();
+  await vi.waitFor(() => expect(reached).toEqual(['s', 'ync\r', 'closed']));
+});
+
+test('a console is closed though its guest reads nothing', async () => {
+  vi.useFakeTimers();
+  const { stream, type, reached } = stalledConsole();
+  type('sync\r');
+  stream.close();
+  await vi.runAllTimersAsync();
+  expect(reached).toEqual(['sync\r', 'closed']);
+});
