@@ -7,6 +7,7 @@ import '../features/several/KeepCopies';
 import type { HostFailover, PoolPicture } from '../api/generated/contract';
 import { poolOf } from '../domain/pool';
 import { startWords } from '../i18n';
+import { refusalFrom } from '../platform/platform';
 import { idOf, instanceOf, type InstanceSketch, pictureOf } from '../platform/testing/scenes';
 import type { Session } from '../session';
 import { openScene } from '../testing/openScene';
@@ -121,19 +122,21 @@ it('claims no second copies where only a leftover has a disk', async () => {
   expect(screen.queryByText(/^Disks have second copies/)).toBeNull();
 });
 
-it('says how many were skipped where the dialog is closed at work', async () => {
+it('says how many were skipped, and who was refused, where the dialog is closed at work', async () => {
   const { platform, user } = await open(pictureOf(LINKED, [1, 2, 3, 4, 5, 6].map((number) => tiny(number, 2))));
   const dialog = await askForAll();
   const answers: (() => void)[] = [];
   const call = platform.call.bind(platform);
   vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
     if (name === 'instance_travel') await new Promise<void>((answer) => answers.push(answer));
+    if ('instance' in args && args.instance === instanceOf(tiny(2, 2)).id) throw refusalFrom('it is gone', 'a request');
     return call(name, args);
   });
   await user.click(dialog.getByRole('button', { name: 'Keep copies' }));
   await user.click(await dialog.findByRole('button', { name: 'Skip the rest' }));
   for (const answer of answers) answer();
   expect(await screen.findByText('2 instances were skipped, and stay as they were.')).toBeVisible();
+  expect(screen.getByText('It did not work for tiny-2')).toBeVisible();
 });
 
 it('acts on an instance where it is by then, though it has moved since it was chosen', async () => {

@@ -237,7 +237,7 @@ it('names the machines that lack an image, and how it gets there', async () => {
   const { user, platform, ...opened } = openScene('linked', { picture: { ...scene, machines } });
   session = opened.session;
   await user.click(await screen.findByRole('button', { name: 'Images…' }));
-  expect(await screen.findByText('Not on loft. To have it there, add its file below under the name old.')).toBeVisible();
+  expect(await screen.findByText('Not on loft. For new instances there, add its file below under the name old.')).toBeVisible();
   await user.click(screen.getByRole('button', { name: 'Fetch it from images.example' }));
   expect(platform.asked.filter(({ name }) => name === 'image_download').map(({ args }) => args)).toEqual([
     { machine: machines.at(-1)?.id, image: 'shop', order: { ...origin, title: 'Shop' } },

@@ -340,6 +340,28 @@ describe('several at once', () => {
     expect(asked?.args.batch.names).toHaveLength(30);
   });
 
+  it('say on their button how far they are, and close no dialog that was opened meanwhile', async () => {
+    const { user, platform } = open('two');
+    let answer = (): void => undefined;
+    const call = platform.call.bind(platform);
+    vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
+      if (name === 'batch_create') await new Promise<void>((resolve) => (answer = resolve));
+      return call(name, args);
+    });
+    await user.click(await screen.findByRole('button', { name: 'New instance…' }));
+    const dialog = within(await screen.findByRole('dialog'));
+    await user.clear(dialog.getByLabelText('How many'));
+    await user.type(dialog.getByLabelText('How many'), '3');
+    await waitFor(() => expect(dialog.getByRole('button', { name: 'Start 3' })).not.toHaveAttribute('aria-disabled', 'true'));
+    await user.click(dialog.getByRole('button', { name: 'Start 3' }));
+    expect(dialog.getByRole('button', { name: '0 of 3 started' })).not.toHaveAccessibleDescription(/no room/);
+
+    act(() => session.view.getState().openDialog({ kind: 'images', source: '' }));
+    answer();
+    await screen.findByText('3 instances are starting.');
+    expect(session.view.getState().dialog).toEqual({ kind: 'images', source: '' });
+  });
+
   it('are called after a pasted list, which says what is called otherwise', async () => {
     const { user, platform } = open('two');
     await user.click(await screen.findByRole('button', { name: 'New instance…' }));

@@ -38,7 +38,9 @@ export function Dialog({ title, line, closeLabel, onClose, children, alarm = fal
     if (element && !element.open) {
       element.showModal();
       // By itself it would be the first button, the one that closes.
-      element.querySelector<HTMLElement>(stays ? 'button' : 'form :is(input, select, textarea)')?.focus();
+      const first = element.querySelector<HTMLElement>(stays ? 'button' : 'form :is(input, select, textarea)');
+      // A form beneath a long list is not what is read first.
+      if (first && (stays || first.getBoundingClientRect().bottom <= element.getBoundingClientRect().bottom)) first.focus();
     }
     return () => {
       element?.close();

@@ -1,4 +1,6 @@
 import type { Instance } from '../api/generated/contract';
+import { namedWithNote, namesText } from '../domain/naming';
+import type { Words } from '../i18n/useWords';
 import { CommandRefused } from '../platform';
 import type { ToastStore } from './toasts';
 
@@ -14,17 +16,23 @@ export interface NotDone {
   readonly refused: CommandRefused;
 }
 
+/** What is undone where somebody has not waited for the end. */
+interface Left {
+  readonly skipped: number;
+  readonly notDone: readonly NotDone[];
+}
+
 /** How many are asked for at once: a machine answers several as fast as one, and hundreds would only queue up. */
 const AT_ONCE = 4;
 
 /**
  * Does the same to several instances, and goes on where one is refused. `onDone` hears how many are behind it; once `signal` is
- * aborted, no other is begun, and `onSkipped` hears how many that leaves.
+ * aborted, no other is begun, and `onAborted` hears what that leaves undone.
  */
 export async function doToAll(
   all: readonly Placed[],
   act: (placed: Placed) => Promise<unknown>,
-  { onDone, onSkipped, signal }: { readonly onDone: (done: number) => void; readonly onSkipped?: (count: number) => void; readonly signal: AbortSignal },
+  { onDone, onAborted, signal }: { readonly onDone: (done: number) => void; readonly onAborted?: (left: Left) => void; readonly signal: AbortSignal },
 ): Promise<readonly NotDone[]> {
   const waiting = [...all];
   const notDone: NotDone[] = [];
@@ -42,11 +50,17 @@ export async function doToAll(
     }
   };
   await Promise.all(Array.from({ length: AT_ONCE }, work));
-  if (done < all.length) onSkipped?.(all.length - done);
+  if (signal.aborted) onAborted?.({ skipped: all.length - done, notDone });
   return notDone;
 }
 
-/** Says how many were left out by a dialog that was closed at work. */
-export function tellSkipped(toasts: ToastStore): (count: number) => void {
-  return (count) => toasts.getState().show({ kind: 'said', message: { key: 'several.skipped', values: { count } } });
+/** Says what a dialog that was closed at work has left undone. */
+export function tellLeft(toasts: ToastStore, words: Words): (left: Left) => void {
+  return ({ skipped, notDone }) => {
+    const { show } = toasts.getState();
+    if (skipped > 0) show({ kind: 'said', message: { key: 'several.skipped', values: { count: skipped } } });
+    if (notDone.length === 0) return;
+    const names = namesText(notDone.map(({ placed }) => namedWithNote(placed.instance.spec)), words);
+    show({ kind: 'refused', title: { key: 'several.failed_for', values: { names } }, reasons: [] });
+  };
 }

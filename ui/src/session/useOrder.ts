@@ -3,12 +3,13 @@ import { useState } from 'react';
 import { useSession } from '.';
 import type { Message } from '../domain/message';
 import { tellRefusal } from './instances';
+import { useCloseDialog } from './useCloseDialog';
 
 /** What a dialog's form asks for: the dialog closes once that is done. Where it is refused the reason is said, and what somebody has typed stays. */
 export function useOrder() {
   const session = useSession();
   const [isBusy, setBusy] = useState(false);
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   const order = async (work: Promise<unknown>, said?: Message) => {
     setBusy(true);
     try {

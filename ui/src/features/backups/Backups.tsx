@@ -14,6 +14,7 @@ import { Actions } from '../../primitives/Panel';
 import { Progress } from '../../primitives/Progress';
 import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
+import { useCloseDialog } from '../../session/useCloseDialog';
 import styles from './Backups.module.css';
 import { BringBack } from './BringBack';
 import { everyText, KeepBackups } from './KeepBackups';
@@ -42,7 +43,7 @@ export function Backups({ machine: id, lost, made }: BackupsProps) {
   const standing = useBackups(id);
   const [page, setPage] = useState<'standing' | 'change' | 'restore'>(lost === undefined ? 'standing' : 'restore');
   const [asked, setAsked] = useState<AskedBackups | undefined>(undefined);
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   const place = machine && standing.backups?.keep && placeText(machine, standing.backups.keep, pool, words);
   if (made) return <RecoveryKey machine={id} text={made.key} problem={made.problem} others={made.others ?? []} place={place} />;
   if (!machine) return null;

@@ -4,6 +4,7 @@ import { useWords } from '../../i18n/useWords';
 import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
+import { useCloseDialog } from '../../session/useCloseDialog';
 import styles from './Failover.module.css';
 
 /** How long the next step is offered. */
@@ -14,7 +15,7 @@ export function BeginFailover() {
   const session = useSession();
   const words = useWords();
   const [isBusy, setBusy] = useState(false);
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   const submit = async () => {
     setBusy(true);
     try {

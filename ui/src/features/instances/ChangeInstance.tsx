@@ -11,6 +11,7 @@ import { Choice, Field, Lines } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
+import { useCloseDialog } from '../../session/useCloseDialog';
 import { useDetour } from '../../session/useDetour';
 import { changeFrom, changeProblem, diskProblem, enginesFor, formOf, needsStart, withMoreDisks, type ChangeForm } from './change';
 
@@ -29,7 +30,7 @@ function Form({ machine, instance, share }: { machine: PoolMachine; instance: In
   // What somebody types stays, whatever becomes of the instance meanwhile.
   const [before] = useState(draft?.before ?? instance);
   const [form, setForm] = useState(() => draft?.form ?? { ...formOf(before.spec), ...(share && audienceOf(before.spec) === 'me' && { audience: 'network' }) });
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   const change = changeFrom(form, before.spec);
   const set = (field: Exclude<keyof ChangeForm, 'disks'>) => (value: string) => setForm((now) => ({ ...now, [field]: value }));
   const problem = (field: keyof ChangeForm) => {

@@ -8,6 +8,7 @@ import { Field } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
+import { useCloseDialog } from '../../session/useCloseDialog';
 
 /** Makes another instance that begins with the disks of this one as they were at a snapshot. */
 export function CloneInstance({ id, snapshot: chosen }: { id: string; snapshot: string }) {
@@ -21,7 +22,7 @@ export function CloneInstance({ id, snapshot: chosen }: { id: string; snapshot: 
   if (machine === undefined || !instance || !snapshot) return null;
   const given = typed === '' ? ready : typed;
   const name = isInstanceName(given) ? given : calledLike(given);
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   const clone = async () => {
     close();
     try {

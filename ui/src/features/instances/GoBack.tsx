@@ -9,6 +9,7 @@ import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { goBack } from '../../session/snapshots';
+import { useCloseDialog } from '../../session/useCloseDialog';
 
 /** The question before an instance goes back to a snapshot: what that undoes, and whether the present state is kept. */
 export function GoBack({ id, snapshot: chosen }: { id: string; snapshot: string }) {
@@ -24,7 +25,7 @@ export function GoBack({ id, snapshot: chosen }: { id: string; snapshot: string 
   const keeps = wanted && !full;
   const blocked = snapshotsBlocked(instance, machine.link);
   const at = formatDate(new Date(snapshot.taken_at), words.locale);
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   return (
     <FormDialog
       title={words.t('go_back.title', { name: instance.spec.name, snapshot: snapshot.name })}

@@ -12,6 +12,7 @@ import { Log, Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
 import { takeNow } from '../../session/snapshots';
+import { useCloseDialog } from '../../session/useCloseDialog';
 
 /** What a system does not share with its copies. */
 const FORGET_IDENTITY = 'sudo cloud-init clean --logs --machine-id\nsudo rm -f /etc/ssh/ssh_host_* ~/.ssh/authorized_keys';
@@ -24,7 +25,7 @@ export function SaveImage({ id, snapshot: chosen }: { id: string; snapshot: stri
   const instance = session.pool((state) => findInstance(state.pool, id)?.instance);
   const [typed, setTyped] = useState('');
   const [leavesOut, setLeavesOut] = useState(true);
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   const snapshot = instance?.snapshots?.find((one) => one.id === chosen);
   if (!machine || !instance || (chosen !== undefined && !snapshot)) return null;
   const given = typed === '' ? `${instance.spec.name}-image` : typed;

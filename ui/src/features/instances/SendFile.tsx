@@ -5,6 +5,7 @@ import { useWords } from '../../i18n/useWords';
 import { FileField } from '../../primitives/FileField';
 import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
+import { useCloseDialog } from '../../session/useCloseDialog';
 
 /** Sends a file of this computer to a server, for who would rather type than drop it there. */
 export function SendFile({ id }: { id: string }) {
@@ -13,7 +14,7 @@ export function SendFile({ id }: { id: string }) {
   const spec = session.pool((state) => findInstance(state.pool, id)?.instance.spec);
   const [path, setPath] = useState('');
   if (!spec) return null;
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   const why = path.trim() === '' ? words.t('file.path.none') : undefined;
   return (
     <FormDialog

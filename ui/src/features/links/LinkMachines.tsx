@@ -12,6 +12,7 @@ import { Dialog } from '../../primitives/Dialog';
 import { FormDialog } from '../../primitives/FormDialog';
 import { Actions, Disclosure, Notice, Stack } from '../../primitives/Panel';
 import { useSession } from '../../session';
+import { useCloseDialog } from '../../session/useCloseDialog';
 import styles from './Links.module.css';
 
 /** The question before machines are linked: which, what that opens, and whom it trusts. Its outcome stays until somebody has seen it. */
@@ -22,7 +23,7 @@ export function LinkMachines() {
   const [isBusy, setBusy] = useState(false);
   const [problems, setProblems] = useState<ReadonlyMap<string, ApiError>>(new Map());
   const [linked, setLinked] = useState<readonly PoolMachine[] | undefined>(undefined);
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   const ready = [...machines.values()].filter((machine) => linkingOf(machine) === 'ready');
   const submit = async () => {
     const asking = session.view.getState().dialog;

@@ -22,6 +22,7 @@ import { Field } from '../../primitives/Field';
 import { Icon } from '../../primitives/Icon';
 import { Disclosure, Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
+import { useCloseDialog } from '../../session/useCloseDialog';
 import styles from './AddMachine.module.css';
 import { Fingerprint, HowToCompare } from './Fingerprint';
 import {
@@ -67,10 +68,11 @@ export function AddMachine({ again, upgrade }: { again: MachineAddress | undefin
   const [accepted, setAccepted] = useState<{ readonly login: string; readonly password: string } | undefined>(undefined);
   // The answers so far. Secrets live in this dialog and nowhere else, and are gone with it.
   const request = useRef<Request | undefined>(undefined);
+  const closeDialog = useCloseDialog();
   const close = () => {
     // Nobody will say yes any more; what is being installed goes on by itself.
     if (stage.at === 'install') giveUp(stage.question.id);
-    session.view.getState().openDialog(undefined);
+    closeDialog();
   };
 
   const listen = async (outcome: Promise<AddMachineOutcome | null>) => {
@@ -89,7 +91,7 @@ export function AddMachine({ again, upgrade }: { again: MachineAddress | undefin
         return;
       }
       // An upgrade has no address to go back to.
-      session.view.getState().openDialog(undefined);
+      closeDialog();
       session.toasts.getState().show({ kind: 'said', message: { key: 'install.given_up' } });
     }
   };

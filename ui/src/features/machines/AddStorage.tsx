@@ -11,6 +11,7 @@ import { FormDialog } from '../../primitives/FormDialog';
 import { Disclosure, Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
+import { useCloseDialog } from '../../session/useCloseDialog';
 
 /** Asks for a folder in which a machine may keep disks. What it says against one is shown beside the field. */
 export function AddStorage({ machine }: { machine: string }) {
@@ -25,7 +26,7 @@ export function AddStorage({ machine }: { machine: string }) {
   const known = [...new Set(others.flatMap((other) => storagesOf(other).map((storage) => storage.path)))];
   const [refusal, setRefusal] = useState<CommandRefused | undefined>(undefined);
   const [asking, setAsking] = useState(false);
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   if (!held) return null;
   const named = (some: readonly PoolMachine[]) => namesText(some.map(machineNamer(words).within), words);
   const isWhole = path.trim().startsWith('/');

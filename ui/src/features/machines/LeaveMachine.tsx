@@ -9,6 +9,7 @@ import { Check, Field } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
 import { Actions, Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
+import { useCloseDialog } from '../../session/useCloseDialog';
 
 /** Takes host-runner off a machine, and the machine out of the pool. */
 export function LeaveMachine({ id }: { id: string }) {
@@ -22,7 +23,7 @@ export function LeaveMachine({ id }: { id: string }) {
   const [password, setPassword] = useState('');
   const [problem, setProblem] = useState<string | undefined>(undefined);
   const [isBusy, setBusy] = useState(false);
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   const inTheWay = instances.length > 0;
   const hasOthers = session.pool((state) => state.pool.order.length > 1);
   const leave = async () => {

@@ -10,6 +10,7 @@ import { CommandRefused } from '../../platform';
 import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
+import { useCloseDialog } from '../../session/useCloseDialog';
 
 /** The question before the pool forgets a machine, with what becomes of its servers. */
 export function RemoveMachine({ id }: { id: string }) {
@@ -24,7 +25,7 @@ export function RemoveMachine({ id }: { id: string }) {
   });
   const [isBusy, setBusy] = useState(false);
   const [problem, setProblem] = useState<string | undefined>(undefined);
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   if (!machine) return null;
   const name = machineNamer(words).within(machine);
   const remove = async () => {

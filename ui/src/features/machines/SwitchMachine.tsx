@@ -10,6 +10,7 @@ import { Button } from '../../primitives/Button';
 import { FormDialog } from '../../primitives/FormDialog';
 import { Actions, Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
+import { useCloseDialog } from '../../session/useCloseDialog';
 
 /** The question before a machine is switched, with what runs there. */
 export function SwitchMachine({ id, action }: { id: string; action: PowerAction }) {
@@ -20,7 +21,7 @@ export function SwitchMachine({ id, action }: { id: string; action: PowerAction 
   const hasTaker = session.pool((state) => machine !== undefined && waysFrom(state.pool, machine).some(({ draining }) => !draining));
   const [isBusy, setBusy] = useState(false);
   const [problem, setProblem] = useState<string | undefined>(undefined);
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   if (!machine) return null;
   const values = { machine: machine.name };
   const running = instances.filter(({ state }) => state === 'running');

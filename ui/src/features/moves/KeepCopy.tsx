@@ -13,6 +13,7 @@ import { FormDialog } from '../../primitives/FormDialog';
 import { Actions, Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
+import { useCloseDialog } from '../../session/useCloseDialog';
 
 /** Where an instance's second copy is kept, and how old it may get. */
 export function KeepCopy({ id }: { id: string }) {
@@ -33,7 +34,7 @@ export function KeepCopy({ id }: { id: string }) {
   const reached = chosen ? reachedAt(pool, instance, chosen, words) : [];
   const blocked = travelBlocked(pool, machine, instance);
   const why = blocked && words.say(blocked);
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   const { name } = instance.spec;
   const keep = async (to: string) => {
     close();

@@ -15,6 +15,7 @@ import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { endsBackups } from '../../session/backups';
 import { tellRefusal } from '../../session/instances';
+import { useCloseDialog } from '../../session/useCloseDialog';
 
 /** How long an address stays in sight that others have to be told. */
 const TO_PASS_ON_MS = 30_000;
@@ -44,7 +45,7 @@ export function MoveInstance({ id, to }: { id: string; to: string | undefined })
         : words.t('moves.line.pauses', { time: formatDuration(pause, words.locale) });
   const storages = [...new Set(instance.spec.disks.flatMap(({ storage }) => storage ?? []))];
   const reached = chosen ? formatList(reachedAt(pool, instance, chosen, words), words.locale) : '';
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   const move = async (target: string) => {
     close();
     const { selection, follow } = session.view.getState();

@@ -13,6 +13,7 @@ import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
+import { useCloseDialog } from '../../session/useCloseDialog';
 
 /** How long the notice stays that says what is to be done next. */
 const NEXT_MS = 60_000;
@@ -44,7 +45,7 @@ export function StartAgain({ machine: id }: { machine: string }) {
     if (storage !== undefined) return words.t('lost.from.shared', { ...values, storage, lost: namer.within(machine) });
     return words.t('lost.from', { ...values, age: formatAge(new Date(instance.copy?.taken_at ?? now), new Date(now), words.locale) });
   };
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   const start = async () => {
     setBusy(true);
     const failed: string[] = [];

@@ -18,6 +18,7 @@ import { Icon, type IconName } from '../../primitives/Icon';
 import { useSession, type Session } from '../../session';
 import { tellRefusal } from '../../session/instances';
 import { foldColumns } from '../../session/layout';
+import { useCloseDialog } from '../../session/useCloseDialog';
 import { requestOf } from '../../session/view';
 import styles from './Palette.module.css';
 
@@ -42,7 +43,7 @@ export function Palette() {
   const [at, setAt] = useState(0);
   const all = useMemo(() => entriesOf(session, words), [session, words]);
   const found = useMemo(() => matching(query, all, ({ text, also = '' }) => `${text} ${also}`).slice(0, SHOWN_MAX), [query, all]);
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   const run = (entry: Entry | undefined) => {
     if (!entry) return;
     close();

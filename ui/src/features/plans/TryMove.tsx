@@ -9,6 +9,7 @@ import { Choice } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
+import { useCloseDialog } from '../../session/useCloseDialog';
 
 /** What a drag does while moves are tried, for those who do not drag: an instance is thought on another machine. */
 export function TryMove({ id, to }: { id: string; to: string | undefined }) {
@@ -38,7 +39,7 @@ export function TryMove({ id, to }: { id: string; to: string | undefined }) {
   const namer = machineNamer(words);
   const chosen = pool.machines.get(wanted ?? '') ?? home;
   const refusal = preview?.verdicts.find(({ machine }) => machine === chosen.id)?.refusals[0];
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   const why = preview ? refusal && words.say(refusalText(refusal, namer.within(chosen))) : words.t('drag.asking');
   return (
     <FormDialog

@@ -6,6 +6,7 @@ import { useWords } from '../../i18n/useWords';
 import { Choice, Field } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
+import { useCloseDialog } from '../../session/useCloseDialog';
 import styles from './WhatIf.module.css';
 
 /** Edits of the pool that are only thought: a machine less, some more, another load. */
@@ -15,7 +16,7 @@ export function WhatIf() {
   const [form, setForm] = useState(UNCHANGED);
   const order = session.pool((state) => state.pool.order);
   const machines = session.pool((state) => state.pool.machines);
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   const set = (field: keyof WhatIfForm) => (value: string) => setForm((now) => ({ ...now, [field]: value }));
   const ask = askFrom(form);
   const namer = machineNamer(words);

@@ -10,6 +10,7 @@ import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
+import { useCloseDialog } from '../../session/useCloseDialog';
 
 const PORT_MAX = 65_535;
 /** What members can be asked for. */
@@ -55,7 +56,7 @@ function Form({ machine: from, spec, isInstance }: { machine: PoolMachine; spec:
   const [bySite, setBySite] = useState(false);
   const hasSites = session.pool((state) => sitesOf(state.pool).size > 1);
   const [isBusy, setBusy] = useState(false);
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   const count = wholeNumber(members, SERVICE_MEMBERS.min, SERVICE_MEMBERS.max);
   const each = wholeNumber(requests, SERVICE_REQUESTS_PER_S.min, SERVICE_REQUESTS_PER_S.max);
   const isNumber = !scales || requests.trim() === '' || each !== undefined;

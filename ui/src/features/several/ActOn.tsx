@@ -13,7 +13,7 @@ import { Dialog } from '../../primitives/Dialog';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { bringBack } from '../../session/deleted';
-import { doToAll, tellSkipped, type NotDone, type Placed } from '../../session/several';
+import { doToAll, tellLeft, type NotDone, type Placed } from '../../session/several';
 import styles from './ActOn.module.css';
 import { Failures, gatherLeftOut, LeftOutLines, namesOf, Progress, type LeftOut } from './Several';
 
@@ -64,7 +64,7 @@ export function ActOn({ action, ids }: { action: InstanceAction; ids: readonly s
     };
     const notDone = await doToAll(all, act, {
       signal,
-      onSkipped: tellSkipped(session.toasts),
+      onAborted: tellLeft(session.toasts, words),
       onDone: (done) => setStage((now) => (now.at === 'working' ? { at: 'working', done } : now)),
     });
     if (unmoved.length > 0) {

@@ -12,7 +12,7 @@ import { Dialog } from '../../primitives/Dialog';
 import { Check, Choice } from '../../primitives/Field';
 import { Actions } from '../../primitives/Panel';
 import { useSession } from '../../session';
-import { doToAll, tellSkipped, type NotDone, type Placed } from '../../session/several';
+import { doToAll, tellLeft, type NotDone, type Placed } from '../../session/several';
 import styles from './ActOn.module.css';
 import { Failures, gatherLeftOut, LeftOutLines, Progress } from './Several';
 
@@ -85,7 +85,7 @@ export function KeepCopies({ ids }: { ids: readonly string[] }) {
         instance: instance.id,
         action: { kind: 'copy', to: to.get(instance.id) ?? '', every_minutes: minutes, failover: failsOver && way === 'ready' },
       });
-    const notDone = await doToAll(all, keep, { signal, onSkipped: tellSkipped(session.toasts), onDone: (done) => setStage({ at: 'working', done, count }) });
+    const notDone = await doToAll(all, keep, { signal, onAborted: tellLeft(session.toasts, words), onDone: (done) => setStage({ at: 'working', done, count }) });
     if (signal.aborted) return;
     if (notDone.length > 0) {
       setStage({ at: 'ended', notDone, count });

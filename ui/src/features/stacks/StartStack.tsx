@@ -9,6 +9,7 @@ import { Choice } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
 import { WATER } from '../../session/drag';
+import { useCloseDialog } from '../../session/useCloseDialog';
 import { Answer } from './Answer';
 
 /** A stack is started without a drag: its plan first, on the machines that somebody chooses. */
@@ -26,7 +27,7 @@ export function StartStack({ template }: { template: StackTemplate }) {
   const prospect = machine === undefined ? undefined : survey?.prospects.get(machine);
   const waiting = words.t(circles.length === 0 ? 'stacks.start.nobody' : 'drag.asking');
   const why = trying ? words.t('stacks.no_start') : !prospect ? waiting : prospect.kind === 'refused' ? words.t('stacks.start.refused') : undefined;
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   const submit = async () => {
     if (isBusy || why !== undefined || machine === undefined) return;
     setBusy(true);

@@ -18,6 +18,7 @@ import { Button } from '../../primitives/Button';
 import { Check, Choice, Field, Lines } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
 import { useSession } from '../../session';
+import { useCloseDialog } from '../../session/useCloseDialog';
 import { FetchImage } from './FetchImage';
 import { asksWhoIsLetIn, imagesOf, initialForm, nameOf, numberOf, prefixOf, problemOf, requestFrom, withImage, type StartForm } from './form';
 import { Clashes, NameList, nameHint } from './Names';
@@ -63,7 +64,8 @@ export function NewInstance({ template, firstImage }: { template: Template | und
   const batch = request && several && count > 0 && !tooMany ? { ids: ids.slice(0, count), names: [...names], notes: listed?.map(noteOf) ?? [], request, apart } : undefined;
   const places = useBatchPreview(batch);
   const [starting, setStarting] = useState(false);
-  const close = () => session.view.getState().openDialog(undefined);
+  const started = session.pool((state) => ids.filter((id) => state.pool.places.has(id)).length);
+  const close = useCloseDialog();
   const refused = preview?.verdicts.find((verdict) => verdict.machine === machine)?.refusals.length ?? 0;
   const ready = several
     ? batch !== undefined && places?.outcome === 'places' && !starting
@@ -93,9 +95,8 @@ export function NewInstance({ template, firstImage }: { template: Template | und
     if (!request || !ready) return;
     if (batch) {
       setStarting(true);
-      const started = await session.instances.createSeveral(batch);
+      if (await session.instances.createSeveral(batch)) close();
       setStarting(false);
-      if (started) close();
       return;
     }
     // Where the app would choose the same, it may choose again if somebody else is faster.
@@ -111,8 +112,9 @@ export function NewInstance({ template, firstImage }: { template: Template | und
       submit={{
         label: several ? words.t('start.several.submit', { count: asked }) : words.t('start.submit'),
         icon: 'play',
-        why: ready ? undefined : !request || tooMany ? words.t('start.template.not_yet') : words.t(count === 0 ? 'start.names.none' : several ? 'start.several.none' : 'map.water.none', { count }),
+        why: ready || starting ? undefined : !request || tooMany ? words.t('start.template.not_yet') : words.t(count === 0 ? 'start.names.none' : several ? 'start.several.none' : 'map.water.none', { count }),
       }}
+      working={starting ? words.t('start.several.under_way', { done: started, count }) : undefined}
       note={listed && <Clashes listed={listed} />}
       onClose={close}
       onSubmit={() => void submit()}
@@ -237,7 +239,7 @@ export function NewInstance({ template, firstImage }: { template: Template | und
       <Check label={words.t(form.group === '' ? 'start.apart' : 'start.apart.group')} checked={apart} disabled={!several} onCheck={setApart} />
       <SaveTemplate request={request} title={template?.title ?? ''} />
       {several ? (
-        batch && <Places batch={batch} places={places} preview={preview} starting={starting} />
+        batch && !starting && <Places batch={batch} places={places} preview={preview} />
       ) : (
         <Machines machines={machines} preview={preview} best={best} request={request} chosen={machine} onChoose={setMachine} />
       )}

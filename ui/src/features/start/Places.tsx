@@ -12,18 +12,16 @@ interface PlacesProps {
   places: BatchPreview | undefined;
   /** Every machine's answer to one of them. */
   preview: Preview | undefined;
-  starting: boolean;
 }
 
 /** How many of the machines that get none are listed. */
 const LEFT_OUT_MAX = 3;
 
-/** Where several would go, or why not all of them find a place; while they start, how far that is. */
-export function Places({ batch, places, preview, starting }: PlacesProps) {
+/** Where several would go, or why not all of them find a place. */
+export function Places({ batch, places, preview }: PlacesProps) {
   const session = useSession();
   const words = useWords();
   const { machines, order } = session.pool((state) => state.pool);
-  const done = session.pool((state) => batch.ids.filter((id) => state.pool.places.has(id)).length);
   const namer = machineNamer(words);
   const nameOf = (id: string) => {
     const machine = machines.get(id);
@@ -33,8 +31,7 @@ export function Places({ batch, places, preview, starting }: PlacesProps) {
   return (
     <section className={styles.places} aria-label={words.t('start.several.places')} aria-live="polite">
       <h3>{words.t('start.several.places')}</h3>
-      {starting && <p>{words.t('start.several.under_way', { done, count: batch.ids.length })}</p>}
-      {!starting && places?.outcome === 'places' && (
+      {places?.outcome === 'places' && (
         <ul>
           {placesOf(places.machines, order).map(([machine, count]) => (
             <li key={machine}>{words.t('start.several.place', { count, machine: nameOf(machine) })}</li>
@@ -47,7 +44,7 @@ export function Places({ batch, places, preview, starting }: PlacesProps) {
           {without.length > LEFT_OUT_MAX && <li className={styles.without}>{words.t('why.more', { count: without.length - LEFT_OUT_MAX })}</li>}
         </ul>
       )}
-      {!starting && places?.outcome === 'refused' && (
+      {places?.outcome === 'refused' && (
         <div className={styles.refused}>
           {batchRefusal(places.failure, batch.apart, nameOf, batch.request.spec.placement?.group ?? '').map((reason) => (
             <p key={reason.key}>{words.say(reason)}</p>

@@ -8,6 +8,7 @@ import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
+import { useCloseDialog } from '../../session/useCloseDialog';
 import styles from './About.module.css';
 import { useNewer } from './newer';
 
@@ -18,7 +19,7 @@ export function About() {
   const kept = session.settings.store(({ settings }) => settings.source) ?? '';
   const { looking } = session.versions.store();
   const [source, setSource] = useState(kept);
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   const typed = source.trim();
   const isAddress = typed === '' || typed.startsWith('https://');
   const save = async () => {

@@ -10,6 +10,7 @@ import { Field } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
+import { useCloseDialog } from '../../session/useCloseDialog';
 import styles from './Notifications.module.css';
 
 /** Who hears of problems, whether a window is open or not: one address for the pool. */
@@ -21,7 +22,7 @@ export function Notifications() {
   const [isBusy, setBusy] = useState(false);
   const [outcomes, setOutcomes] = useState<readonly MachineOutcome[]>([]);
   const [problem, setProblem] = useState<string | undefined>(undefined);
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   const told = [...machines.values()].flatMap(({ host }) => host?.health?.notifications ?? []);
   const newest = Math.max(...told.map(({ generation }) => generation));
   const now = told.find(({ generation }) => generation === newest)?.target;

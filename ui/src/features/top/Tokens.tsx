@@ -11,6 +11,7 @@ import { Choice, Field } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
 import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
+import { useCloseDialog } from '../../session/useCloseDialog';
 import styles from './Tokens.module.css';
 
 /** What people choose among: each has what the one before has. */
@@ -53,7 +54,7 @@ export function Tokens() {
       setRefused(thrown.error);
     }
   };
-  const close = () => session.view.getState().openDialog(undefined);
+  const close = useCloseDialog();
   const submit = async () => {
     setBusy(true);
     await ask(async () => {

@@ -60,7 +60,7 @@ export const failover = {
   'failover.back.move_one': 'Plan to move it back',
   'failover.back.move_other': 'Plan to move them back',
   'failover.back.moving': 'Moving its instances back. {{progress}}',
-  'failover.back.said': '{{machine}} is back. Not all of its instances are as they were.',
+  'failover.back.said': '{{machine}} is back. Its absence has left something to tidy up.',
   'failover.back.show': 'Show',
   'failover.left.title': 'Left over from {{name}}',
   'failover.left.delete': 'Delete this leftover…',

@@ -7,7 +7,7 @@ export const images = {
   'images.facts': '{{size, mib}} · since {{at}}',
   'images.used': 'Starts {{names}}',
   'images.unused': 'No instance needs it',
-  'images.lacking': 'Not on {{machines}}. To have it there, add its file below under the name {{name}}.',
+  'images.lacking': 'Not on {{machines}}. For new instances there, add its file below under the name {{name}}.',
   'images.lacking.fetched': 'Not on {{machines}}.',
   'images.build': 'Build {{build}}',
   'images.delete': 'Delete',

@@ -51,8 +51,8 @@ export const list = {
   'several.reset.done_other': '{{count}} instances start anew.',
   'several.delete.title_one': 'Delete 1 instance?',
   'several.delete.title_other': 'Delete {{count}} instances?',
-  'several.delete.line_one': 'It is switched off at once. For 7 days it can be brought back, with what is on its disk.',
-  'several.delete.line_other': 'They are switched off at once. For 7 days they can be brought back, with what is on their disks.',
+  'several.delete.line_one': 'If it runs, it is switched off at once. For 7 days it can be brought back, with what is on its disk.',
+  'several.delete.line_other': 'Those that run are switched off at once. For 7 days all can be brought back, with what is on their disks.',
   'several.delete.yes_one': 'Delete it',
   'several.delete.yes_other': 'Delete {{count}}',
   'several.delete.done_one': '1 instance was deleted.',
@@ -64,6 +64,7 @@ export const list = {
   'several.rest': 'Skip the rest',
   'several.skipped_one': '1 instance was skipped, and stays as it was.',
   'several.skipped_other': '{{count}} instances were skipped, and stay as they were.',
+  'several.failed_for': 'It did not work for {{names}}',
   'several.failed': 'It did not work for {{count}} of {{total}}',
 
   'several.restart.title_one': 'Restart 1 instance?',

@@ -81,7 +81,7 @@ export const placement = {
   'why.term.packed': 'Fills up the machine',
   'why.term.packed.detail': '{{share}} full',
   'why.term.headroom': 'Room for busy hours',
-  'why.term.headroom.detail': '100 up to 80% of expected CPU load, 0 at full load',
+  'why.term.headroom.detail': 'Best while the expected CPU load is 80% or less, worst at 100%',
   'why.term.awake': 'Already on',
   'why.term.awake.detail': 'a sleeping machine has to be woken first',
   'why.term.empties': 'Empty machines stay empty',

@@ -63,7 +63,7 @@ export const failover: InWords<typeof english> = {
   'failover.back.move_one': '计划把它移回',
   'failover.back.move_other': '计划把它们移回',
   'failover.back.moving': '正在移回它的实例。{{progress}}',
-  'failover.back.said': '{{machine}} 已恢复，但它的部分实例还没有复原。',
+  'failover.back.said': '{{machine}} 已恢复。它离线期间留下了一些待整理的事项。',
   'failover.back.show': '查看',
   'failover.left.title': '{{name}} 的遗留内容',
   'failover.left.delete': '删除遗留内容…',

@@ -10,7 +10,7 @@ export const images: InWords<typeof english> = {
   'images.facts': '{{size, mib}} · 自 {{at}}',
   'images.used': '用于启动 {{names}}',
   'images.unused': '没有实例需要它',
-  'images.lacking': '{{machines}} 上没有它。如需在那里使用，请在下方以名称 {{name}} 添加它的文件。',
+  'images.lacking': '{{machines}} 上没有它。如需在那里新建实例，请在下方以名称 {{name}} 添加它的文件。',
   'images.lacking.fetched': '{{machines}} 上没有它。',
   'images.build': '版本 {{build}}',
   'images.delete': '删除',

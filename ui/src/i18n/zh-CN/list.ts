@@ -54,8 +54,8 @@ export const list: InWords<typeof english> = {
   'several.reset.done_other': '{{count}} 个实例已重新开始。',
   'several.delete.title_one': '删除 1 个实例？',
   'several.delete.title_other': '删除 {{count}} 个实例？',
-  'several.delete.line_one': '实例会立即关闭。7 天内可以连同磁盘上的内容一起恢复。',
-  'several.delete.line_other': '实例会立即关闭。7 天内可以连同磁盘上的内容一起恢复。',
+  'several.delete.line_one': '运行中的实例会立即关闭。7 天内可以连同磁盘上的内容一起恢复。',
+  'several.delete.line_other': '运行中的实例会立即关闭。7 天内可以连同磁盘上的内容一起恢复。',
   'several.delete.yes_one': '删除',
   'several.delete.yes_other': '删除 {{count}} 个',
   'several.delete.done_one': '1 个实例已删除。',
@@ -67,6 +67,7 @@ export const list: InWords<typeof english> = {
   'several.rest': '跳过其余',
   'several.skipped_one': '已跳过 1 个实例，它保持原样。',
   'several.skipped_other': '已跳过 {{count}} 个实例，它们保持原样。',
+  'several.failed_for': '未成功：{{names}}',
   'several.failed': '{{total}} 个中有 {{count}} 个未成功',
 
   'several.restart.title_one': '重启 1 个实例？',

@@ -1,0 +1,11 @@
+import { useSession } from '.';
+
+/** Closes the dialog that it is used in, and no other: its work may end long after somebody has left it and opened the next. */
+export function useCloseDialog(): () => void {
+  const { view } = useSession();
+  const own = view((state) => state.dialog);
+  return () => {
+    const { dialog, openDialog } = view.getState();
+    if (dialog === own) openDialog(undefined);
+  };
+}
