@@ -6,8 +6,8 @@ use std::os::unix::net::UnixStream;
 use std::process::Command;
 
 use api::{
-    CONSOLE_PROTOCOL, CreateInstance, CreateToken, CreatedToken, InstanceSpec, Mib, PoolEvent, PoolEventBody,
-    PooledInstance, RunState, TokenRight,
+    ApiError, CONSOLE_PROTOCOL, CreateInstance, CreateToken, CreatedToken, InstanceSpec, Mib, PoolEvent,
+    PoolEventBody, PooledInstance, RunState, TokenRight,
 };
 use serde_json::Value;
 use support::{run, wait_until_async};
@@ -128,6 +128,25 @@ async fn takes_no_name_of_another_machine(scene: &Scene) {
     assert!(status == 409 && said.contains("name_taken"), "{status}: {said}");
 }
 
+/// Not the nearest one alone is named: another may be the only one that has what is needed.
+async fn names_each_machine_that_takes_no_new_instances(pool: [&Scene; 2]) {
+    let drain = async |draining| {
+        for scene in pool {
+            let set = scene.client.set_draining(&scene.context, draining).await;
+            set.expect("it is changed");
+        }
+    };
+    let token = token(pool[0], &[TokenRight::Change], &[]).await;
+    let path = format!("/v1/instances/{}", Uuid::now_v7());
+    let body = r#"{"generation":1,"spec":{"name":"late","image":"tiny-linux"}}"#;
+    drain(true).await;
+    let (_, said) = ask(pool[0], Some(&token.secret), "PUT", &path, body);
+    let refused: ApiError = serde_json::from_str(&said).expect("an error");
+    let (_nearest, other) = refused.message.rsplit_once("; ").expect(&said);
+    assert!(other.ends_with("takes no new instances"), "{said}");
+    drain(false).await;
+}
+
 /// However a request is written that a machine would take.
 async fn makes_nothing_outside_its_group(scene: &Scene) {
     let token = token(scene, &[TokenRight::Change], &["class"]).await;
@@ -185,6 +204,7 @@ async fn who_has_a_token_reaches_all_machines_through_one_and_does_what_it_allow
     assert_eq!(status, 400, "a slip is no wish for all: {body}");
 
     takes_no_name_of_another_machine(&borea).await;
+    names_each_machine_that_takes_no_new_instances([&borea, &atlas]).await;
     reaches_its_console(&atlas, &borea, pupil, &limited.secret).await;
     makes_nothing_outside_its_group(&borea).await;
 
