@@ -169,32 +169,6 @@ async fn until_it_makes_way(scene: &Scene, server: Uuid) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chosen_server_is_still_backed_up_after_a_reset() {
-    let (scene, shelf) = (Scene::new(), tempfile::tempdir().expect("a folder"));
-    let with_disk = |spec: &mut InstanceSpec| spec.disks = vec![DiskSpec::new(Mib(64))];
-    let (server, anew) = (scene.create_as("web-1", with_disk).await, Uuid::now_v7());
-    let key = (scene.client.recovery_key(&scene.context).await).expect("a key");
-    let keep = KeepBackups {
-        only: Some(BackupChoice {
-            instances: vec![server],
-            groups: Vec::new(),
-        }),
-        ..daily(shelf.path(), &key)
-    };
-    scene
-        .client
-        .keep_backups(&scene.context, &keep)
-        .await
-        .expect("kept");
-    scene
-        .client
-        .reset(&scene.context, server, anew)
-        .await
-        .expect("reset");
-    until_taken(&scene, anew, None).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_begun_anew_in_a_folder_whose_disk_is_not_attached() {
     let (shelf, scene) = (tempfile::tempdir().expect("a folder"), Scene::new());
     let key = (scene.client.recovery_key(&scene.context).await).expect("a key");
@@ -271,5 +245,31 @@ mod long {
         assert_eq!(done.failed, None, "{}", atlas.agent.log());
         atlas.until_ready(server).await;
         assert!(read(&atlas, server).await.contains("first"));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_chosen_server_is_still_backed_up_after_a_reset() {
+        let (scene, shelf) = (Scene::new(), tempfile::tempdir().expect("a folder"));
+        let with_disk = |spec: &mut InstanceSpec| spec.disks = vec![DiskSpec::new(Mib(64))];
+        let (server, anew) = (scene.create_as("web-1", with_disk).await, Uuid::now_v7());
+        let key = (scene.client.recovery_key(&scene.context).await).expect("a key");
+        let keep = KeepBackups {
+            only: Some(BackupChoice {
+                instances: vec![server],
+                groups: Vec::new(),
+            }),
+            ..daily(shelf.path(), &key)
+        };
+        scene
+            .client
+            .keep_backups(&scene.context, &keep)
+            .await
+            .expect("kept");
+        scene
+            .client
+            .reset(&scene.context, server, anew)
+            .await
+            .expect("reset");
+        until_taken(&scene, anew, None).await;
     }
 }

@@ -18,63 +18,6 @@ use crate::person::Person;
 use crate::pool_scene::{BOOT_DEADLINE, Scene, read, write};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_machine_keeps_backups_and_whoever_has_the_recovery_key_brings_them_back() {
-    let scenes = [Scene::new(), Scene::new(), Scene::new()];
-    let [atlas, borea, cellar] = &scenes;
-    atlas.machine.connect(&borea.machine).expect("a cable");
-    borea.machine.connect(&cellar.machine).expect("a cable");
-    link(&[atlas, borea, cellar]).await;
-    let with_disk = |spec: &mut InstanceSpec| spec.disks = vec![DiskSpec::new(Mib(64))];
-    let server = atlas.create_as("web-1", with_disk).await;
-    let holder = until_it_hears(borea, 2).await.id;
-    atlas.until_ready(server).await;
-    write(atlas, server, "first").await;
-
-    let key = (atlas.client.recovery_key(&atlas.context).await).expect("a key");
-    let keep = KeepBackups {
-        folder: String::new(),
-        machine: Some(holder),
-        ..daily(Path::new(""), &key)
-    };
-    let kept = atlas.client.keep_backups(&atlas.context, &keep).await;
-    kept.unwrap_or_else(|err| panic!("{err:?}\n{}\n{}", atlas.agent.log(), borea.agent.log()));
-    until_taken(atlas, server, None).await;
-    write(atlas, server, "second").await;
-
-    // On the machine that they are of, on the one that has them, and on a third one.
-    let with_key = |private: &str| BackupPlace {
-        machine: Some(holder),
-        key: Some(private.to_owned()),
-        ..BackupPlace::default()
-    };
-    let own = BackupPlace::default();
-    for (scene, place, name) in [
-        (atlas, own, "web-atlas"),
-        (borea, with_key(&key.private), "web-borea"),
-        (cellar, with_key(&key.private), "web-cellar"),
-    ] {
-        let found = scene.client.find_backups(&scene.context, &place).await;
-        let found = found.unwrap_or_else(|err| panic!("{name}: {err:?}\n{}", scene.agent.log()));
-        // What has come back meanwhile is backed up, too.
-        let found = found.iter().find(|one| one.instance == server);
-        let brought = bring_back(scene, found.expect("the server's"), &place, Some(name)).await;
-        brought.expect("brought back");
-        let back = named(scene, name).await;
-        scene.until_ready(back).await;
-        assert!(read(scene, back).await.contains("first"), "{name}");
-    }
-    let wrong = cellar.client.recovery_key(&cellar.context).await.expect("a key");
-    let refused = cellar
-        .client
-        .find_backups(&cellar.context, &with_key(&wrong.private))
-        .await;
-    let Err(ClientError::Refused { error, .. }) = refused else {
-        panic!("{refused:#?}")
-    };
-    assert_eq!(error.code, ErrorCode::BackupFailed);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_server_of_a_lost_machine_comes_back_as_itself_and_that_machine_gives_way() {
     let (atlas, borea, server, address) = two_machines_and_a_server().await;
     let shelf = tempfile::tempdir().expect("a folder");
@@ -232,5 +175,62 @@ mod long {
             .await
             .expect("the shelf");
         assert_eq!(shelf[0].title.as_deref(), Some("Shop"));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn another_machine_keeps_backups_and_whoever_has_the_recovery_key_brings_them_back() {
+        let scenes = [Scene::new(), Scene::new(), Scene::new()];
+        let [atlas, borea, cellar] = &scenes;
+        atlas.machine.connect(&borea.machine).expect("a cable");
+        borea.machine.connect(&cellar.machine).expect("a cable");
+        link(&[atlas, borea, cellar]).await;
+        let with_disk = |spec: &mut InstanceSpec| spec.disks = vec![DiskSpec::new(Mib(64))];
+        let server = atlas.create_as("web-1", with_disk).await;
+        let holder = until_it_hears(borea, 2).await.id;
+        atlas.until_ready(server).await;
+        write(atlas, server, "first").await;
+
+        let key = (atlas.client.recovery_key(&atlas.context).await).expect("a key");
+        let keep = KeepBackups {
+            folder: String::new(),
+            machine: Some(holder),
+            ..daily(Path::new(""), &key)
+        };
+        let kept = atlas.client.keep_backups(&atlas.context, &keep).await;
+        kept.unwrap_or_else(|err| panic!("{err:?}\n{}\n{}", atlas.agent.log(), borea.agent.log()));
+        until_taken(atlas, server, None).await;
+        write(atlas, server, "second").await;
+
+        // On the machine that they are of, on the one that has them, and on a third one.
+        let with_key = |private: &str| BackupPlace {
+            machine: Some(holder),
+            key: Some(private.to_owned()),
+            ..BackupPlace::default()
+        };
+        let own = BackupPlace::default();
+        for (scene, place, name) in [
+            (atlas, own, "web-atlas"),
+            (borea, with_key(&key.private), "web-borea"),
+            (cellar, with_key(&key.private), "web-cellar"),
+        ] {
+            let found = scene.client.find_backups(&scene.context, &place).await;
+            let found = found.unwrap_or_else(|err| panic!("{name}: {err:?}\n{}", scene.agent.log()));
+            // What has come back meanwhile is backed up, too.
+            let found = found.iter().find(|one| one.instance == server);
+            let brought = bring_back(scene, found.expect("the server's"), &place, Some(name)).await;
+            brought.expect("brought back");
+            let back = named(scene, name).await;
+            scene.until_ready(back).await;
+            assert!(read(scene, back).await.contains("first"), "{name}");
+        }
+        let wrong = cellar.client.recovery_key(&cellar.context).await.expect("a key");
+        let refused = cellar
+            .client
+            .find_backups(&cellar.context, &with_key(&wrong.private))
+            .await;
+        let Err(ClientError::Refused { error, .. }) = refused else {
+            panic!("{refused:#?}")
+        };
+        assert_eq!(error.code, ErrorCode::BackupFailed);
     }
 }

@@ -261,67 +261,6 @@ async fn a_running_server_moves_and_does_not_notice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_on_a_storage_of_both_machines_moves_without_its_disk_and_keeps_its_copies() {
-    let (atlas, mut borea, _, _) = two_machines_and_a_server().await;
-    let (nas, storage) = share(&[&atlas, &borea]).await;
-    let on_nas = |spec: &mut InstanceSpec| {
-        spec.disks = vec![DiskSpec {
-            storage: Some(storage.clone()),
-            ..DiskSpec::new(Mib(64))
-        }];
-    };
-    let server = atlas.create_as("files", on_nas).await;
-    atlas.until_ready(server).await;
-    output(
-        &mut atlas.shell(server).await,
-        "dd if=/dev/urandom of=/data/large bs=1M count=24; sync",
-    )
-    .await;
-    write(&atlas, server, "first").await;
-    keep_copy(&atlas, &borea, server).await;
-    let occupied = |folder: &std::path::Path| -> u64 {
-        let size = std::process::Command::new("du")
-            .arg("-sk")
-            .arg(folder)
-            .output()
-            .expect("du");
-        let text = String::from_utf8_lossy(&size.stdout).into_owned();
-        text.split_whitespace()
-            .next()
-            .and_then(|size| size.parse().ok())
-            .expect("a size")
-    };
-    let before = occupied(nas.path());
-    assert!(
-        before < 48 * 1024,
-        "the copy has the same files by other names: {before} KiB"
-    );
-
-    write(&atlas, server, "second").await;
-    bring(&atlas, &borea, server).await;
-    let there = borea.until_ready(server).await;
-    assert_eq!(there.spec.disks[0].storage, Some(storage));
-    assert!(read(&borea, server).await.contains("second"));
-    // The machine that had it has its copies now.
-    let atlas_id = atlas.facts().await.id;
-    let goes_on =
-        |seen: &Instance| is_copied(seen) && seen.copy.as_ref().is_some_and(|copy| copy.machine == atlas_id);
-    until(&borea, server, "its copies go on", goes_on).await;
-    assert!(occupied(nas.path()) < 48 * 1024);
-
-    // Where that machine is off, nothing is missing that was written since the last copy.
-    write(&borea, server, "third").await;
-    borea.agent.kill();
-    let own = "for pid in $(pgrep qemu); do [ /proc/$pid/ns/net -ef /proc/self/ns/net ] && kill -KILL $pid; done; true";
-    borea.there("sh", &["-c", own]);
-    let order = StartCopy::of_lost(true);
-    let started = atlas.client.start_copy(&atlas.context, server, order).await;
-    started.unwrap_or_else(|err| panic!("{err:?}\n{}", atlas.agent.log()));
-    atlas.until_ready(server).await;
-    assert!(read(&atlas, server).await.contains("third"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_server_at_rest_moves_with_its_disk_and_its_address() {
     let (atlas, borea, server, address) = two_machines_and_a_server().await;
     write(&atlas, server, "first").await;
@@ -412,95 +351,6 @@ async fn a_server_whose_machine_is_lost_starts_again_from_its_copy_and_is_never_
     assert!(read(&atlas, left.id).await.contains("third"));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_server_whose_machine_is_lost_comes_up_though_its_ports_are_taken_and_says_which() {
-    let (atlas, borea) = two_machines().await;
-    let asked = [(80, 8080), (81, 8081), (82, 8082)].map(|(guest, host)| PortRequest {
-        guest,
-        host: Some(host),
-        open: false,
-    });
-    let fixed =
-        |spec: &mut InstanceSpec| (spec.disks, spec.ports) = (vec![DiskSpec::new(Mib(64))], asked.to_vec());
-    let server = atlas.create_as("web-1", fixed).await;
-    let has_started = |seen: &Instance| seen.started_at.is_some();
-    until(&atlas, server, "it starts", has_started).await;
-    keep_copy(&atlas, &borea, server).await;
-    // An instance has the first number there, and another program the second.
-    let wiki = borea
-        .create_as("wiki", |spec| spec.ports[0].host = Some(8080))
-        .await;
-    let folder = tempfile::tempdir().expect("a folder");
-    std::fs::write(folder.path().join("index.html"), "taken").expect("written");
-    let mut other = borea.machine.command("busybox");
-    other
-        .args(["httpd", "-f", "-p", "127.0.0.1:8081", "-h"])
-        .arg(folder.path());
-    let _other = Process::start("httpd", &mut other, &folder.path().join("log")).expect("a program");
-    let listens = wait_until_async("it listens", SOON, async || {
-        (borea.page("127.0.0.1:8081") == "taken").then_some(())
-    });
-    listens.await.expect("it does");
-
-    let order = StartCopy::of_lost(true);
-    let started = borea.client.start_copy(&borea.context, server, order).await;
-    started.expect("it is taken over");
-    let there = until(&borea, server, "it starts there", has_started).await;
-    assert_eq!(there.ports_given_up, asked[..2]);
-    let numbers: Vec<_> = there.spec.ports.iter().map(|port| port.host).collect();
-    assert_eq!(numbers, [None, None, Some(8082)]);
-    assert_eq!(
-        until(&borea, wiki, "it starts", has_started).await.ports[0].host,
-        8080
-    );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_server_that_is_reset_has_its_address_its_port_and_a_second_copy_as_before() {
-    let (atlas, borea) = two_machines().await;
-    let has_started = |seen: &Instance| seen.started_at.is_some();
-    // It leaves an address that would be given out first.
-    let early = atlas.create("early", None).await;
-    until(&atlas, early, "it starts", has_started).await;
-    let with_disk = |spec: &mut InstanceSpec| spec.disks = vec![DiskSpec::new(Mib(64))];
-    let server = atlas.create_as("web-1", with_disk).await;
-    let before = until(&atlas, server, "it starts", has_started).await;
-    atlas.client.delete(&atlas.context, early).await.expect("it goes");
-    keep_copy(&atlas, &borea, server).await;
-
-    let anew = Uuid::now_v7();
-    atlas
-        .client
-        .reset(&atlas.context, server, anew)
-        .await
-        .expect("reset");
-    let is_whole = |seen: &Instance| {
-        assert_eq!(seen.copy.as_ref().expect("a copy is kept").problem, None);
-        has_started(seen) && is_copied(seen)
-    };
-    let after = until(&atlas, anew, "it runs, and is copied", is_whole).await;
-    assert_eq!((after.address, after.ports), (before.address, before.ports));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_deleted_server_comes_back_with_the_second_copy_that_was_kept_of_it() {
-    let (atlas, borea, server, _) = two_machines_and_a_server().await;
-    keep_copy(&atlas, &borea, server).await;
-
-    let deleted = atlas.client.delete(&atlas.context, server).await;
-    deleted.expect("deleted");
-    let is_kept = wait_until_async("it can be brought back", SOON, async || {
-        let kept = atlas.client.deleted_instances(&atlas.context).await.ok()?;
-        kept.iter().any(|kept| kept.id == server).then_some(())
-    });
-    is_kept.await.expect("it is kept");
-    let how = RestoreInstance { name: None };
-    let restored = atlas.client.restore(&atlas.context, server, &how).await;
-    let copy = restored.expect("it is back").copy.expect("a copy is kept again");
-    assert_eq!((copy.machine, copy.every_minutes), (borea.facts().await.id, 60));
-    until(&atlas, server, "there is a copy again", is_copied).await;
-}
-
 /// Whose agent dies in the middle of a move.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Dies {
@@ -571,19 +421,6 @@ async fn moves_though(from: &mut Scene, to: &mut Scene, server: Uuid, step: Move
     has_moved
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_server_is_somewhere_once_though_its_machine_dies_while_it_hands_it_over() {
-    let (mut atlas, mut borea, server, _) = two_machines_and_a_server().await;
-    moves_though(
-        &mut atlas,
-        &mut borea,
-        server,
-        MoveStep::HandingOver,
-        Dies::Source,
-    )
-    .await;
-}
-
 mod long {
     use super::*;
 
@@ -597,5 +434,170 @@ mod long {
                 }
             }
         }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_deleted_server_comes_back_with_the_second_copy_that_was_kept_of_it() {
+        let (atlas, borea, server, _) = two_machines_and_a_server().await;
+        keep_copy(&atlas, &borea, server).await;
+
+        let deleted = atlas.client.delete(&atlas.context, server).await;
+        deleted.expect("deleted");
+        let is_kept = wait_until_async("it can be brought back", SOON, async || {
+            let kept = atlas.client.deleted_instances(&atlas.context).await.ok()?;
+            kept.iter().any(|kept| kept.id == server).then_some(())
+        });
+        is_kept.await.expect("it is kept");
+        let how = RestoreInstance { name: None };
+        let restored = atlas.client.restore(&atlas.context, server, &how).await;
+        let copy = restored.expect("it is back").copy.expect("a copy is kept again");
+        assert_eq!((copy.machine, copy.every_minutes), (borea.facts().await.id, 60));
+        until(&atlas, server, "there is a copy again", is_copied).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_server_is_somewhere_once_though_its_machine_dies_while_it_hands_it_over() {
+        let (mut atlas, mut borea, server, _) = two_machines_and_a_server().await;
+        moves_though(
+            &mut atlas,
+            &mut borea,
+            server,
+            MoveStep::HandingOver,
+            Dies::Source,
+        )
+        .await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_server_on_a_storage_of_both_machines_moves_without_its_disk_and_keeps_its_copies() {
+        let (atlas, mut borea, _, _) = two_machines_and_a_server().await;
+        let (nas, storage) = share(&[&atlas, &borea]).await;
+        let on_nas = |spec: &mut InstanceSpec| {
+            spec.disks = vec![DiskSpec {
+                storage: Some(storage.clone()),
+                ..DiskSpec::new(Mib(64))
+            }];
+        };
+        let server = atlas.create_as("files", on_nas).await;
+        atlas.until_ready(server).await;
+        output(
+            &mut atlas.shell(server).await,
+            "dd if=/dev/urandom of=/data/large bs=1M count=24; sync",
+        )
+        .await;
+        write(&atlas, server, "first").await;
+        keep_copy(&atlas, &borea, server).await;
+        let occupied = |folder: &std::path::Path| -> u64 {
+            let size = std::process::Command::new("du")
+                .arg("-sk")
+                .arg(folder)
+                .output()
+                .expect("du");
+            let text = String::from_utf8_lossy(&size.stdout).into_owned();
+            text.split_whitespace()
+                .next()
+                .and_then(|size| size.parse().ok())
+                .expect("a size")
+        };
+        let before = occupied(nas.path());
+        assert!(
+            before < 48 * 1024,
+            "the copy has the same files by other names: {before} KiB"
+        );
+
+        write(&atlas, server, "second").await;
+        bring(&atlas, &borea, server).await;
+        let there = borea.until_ready(server).await;
+        assert_eq!(there.spec.disks[0].storage, Some(storage));
+        assert!(read(&borea, server).await.contains("second"));
+        // The machine that had it has its copies now.
+        let atlas_id = atlas.facts().await.id;
+        let goes_on = |seen: &Instance| {
+            is_copied(seen) && seen.copy.as_ref().is_some_and(|copy| copy.machine == atlas_id)
+        };
+        until(&borea, server, "its copies go on", goes_on).await;
+        assert!(occupied(nas.path()) < 48 * 1024);
+
+        // Where that machine is off, nothing is missing that was written since the last copy.
+        write(&borea, server, "third").await;
+        borea.agent.kill();
+        let own = "for pid in $(pgrep qemu); do [ /proc/$pid/ns/net -ef /proc/self/ns/net ] && kill -KILL $pid; done; true";
+        borea.there("sh", &["-c", own]);
+        let order = StartCopy::of_lost(true);
+        let started = atlas.client.start_copy(&atlas.context, server, order).await;
+        started.unwrap_or_else(|err| panic!("{err:?}\n{}", atlas.agent.log()));
+        atlas.until_ready(server).await;
+        assert!(read(&atlas, server).await.contains("third"));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_server_that_is_reset_has_its_address_its_port_and_a_second_copy_as_before() {
+        let (atlas, borea) = two_machines().await;
+        let has_started = |seen: &Instance| seen.started_at.is_some();
+        // It leaves an address that would be given out first.
+        let early = atlas.create("early", None).await;
+        until(&atlas, early, "it starts", has_started).await;
+        let with_disk = |spec: &mut InstanceSpec| spec.disks = vec![DiskSpec::new(Mib(64))];
+        let server = atlas.create_as("web-1", with_disk).await;
+        let before = until(&atlas, server, "it starts", has_started).await;
+        atlas.client.delete(&atlas.context, early).await.expect("it goes");
+        keep_copy(&atlas, &borea, server).await;
+
+        let anew = Uuid::now_v7();
+        atlas
+            .client
+            .reset(&atlas.context, server, anew)
+            .await
+            .expect("reset");
+        let is_whole = |seen: &Instance| {
+            assert_eq!(seen.copy.as_ref().expect("a copy is kept").problem, None);
+            has_started(seen) && is_copied(seen)
+        };
+        let after = until(&atlas, anew, "it runs, and is copied", is_whole).await;
+        assert_eq!((after.address, after.ports), (before.address, before.ports));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_server_whose_machine_is_lost_comes_up_though_its_ports_are_taken_and_says_which() {
+        let (atlas, borea) = two_machines().await;
+        let asked = [(80, 8080), (81, 8081), (82, 8082)].map(|(guest, host)| PortRequest {
+            guest,
+            host: Some(host),
+            open: false,
+        });
+        let fixed = |spec: &mut InstanceSpec| {
+            (spec.disks, spec.ports) = (vec![DiskSpec::new(Mib(64))], asked.to_vec())
+        };
+        let server = atlas.create_as("web-1", fixed).await;
+        let has_started = |seen: &Instance| seen.started_at.is_some();
+        until(&atlas, server, "it starts", has_started).await;
+        keep_copy(&atlas, &borea, server).await;
+        // An instance has the first number there, and another program the second.
+        let wiki = borea
+            .create_as("wiki", |spec| spec.ports[0].host = Some(8080))
+            .await;
+        let folder = tempfile::tempdir().expect("a folder");
+        std::fs::write(folder.path().join("index.html"), "taken").expect("written");
+        let mut other = borea.machine.command("busybox");
+        other
+            .args(["httpd", "-f", "-p", "127.0.0.1:8081", "-h"])
+            .arg(folder.path());
+        let _other = Process::start("httpd", &mut other, &folder.path().join("log")).expect("a program");
+        let listens = wait_until_async("it listens", SOON, async || {
+            (borea.page("127.0.0.1:8081") == "taken").then_some(())
+        });
+        listens.await.expect("it does");
+
+        let order = StartCopy::of_lost(true);
+        let started = borea.client.start_copy(&borea.context, server, order).await;
+        started.expect("it is taken over");
+        let there = until(&borea, server, "it starts there", has_started).await;
+        assert_eq!(there.ports_given_up, asked[..2]);
+        let numbers: Vec<_> = there.spec.ports.iter().map(|port| port.host).collect();
+        assert_eq!(numbers, [None, None, Some(8082)]);
+        assert_eq!(
+            until(&borea, wiki, "it starts", has_started).await.ports[0].host,
+            8080
+        );
     }
 }

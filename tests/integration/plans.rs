@@ -31,41 +31,6 @@ fn dump(scene: &Scene) -> Inventory {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_plan_that_would_wait_for_ever_is_refused() {
-    let (atlas, borea, laptop) = (Scene::new(), Scene::new(), Scene::new());
-    link(&[&atlas, &borea]).await;
-    let [from, linked, unlinked] = [
-        atlas.facts().await.id,
-        borea.facts().await.id,
-        laptop.facts().await.id,
-    ];
-    for (carrier, to, is_taken) in [
-        (&laptop, linked, false),
-        (&borea, unlinked, false),
-        (&borea, linked, true),
-    ] {
-        let one =
-            json!({"instance": Uuid::now_v7(), "name": "web-1", "from": from, "to": to, "state": "waiting"});
-        let order = json!({"purpose": "drain", "steps": [{"moves": [one]}]});
-        let order: CarryOut = serde_json::from_value(order).expect("an order");
-        match carrier
-            .client
-            .carry_out(&carrier.context, Uuid::now_v7(), &order)
-            .await
-        {
-            Ok(plan) => assert!(is_taken, "{plan:?}"),
-            Err(error) => {
-                let message = error.to_api().message;
-                assert!(
-                    !is_taken && message.contains("is not linked with this machine"),
-                    "{message}"
-                );
-            }
-        }
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_plan_asks_another_machine_to_sleep_which_stays_awake_for_what_runs_there() {
     let (atlas, borea, _, _) = two_machines_and_a_server().await;
     let order = json!({"purpose": "consolidate", "steps": [], "sleep": [atlas.facts().await.id]});
@@ -122,5 +87,39 @@ mod long {
         assert!(words.contains("web-1 is on borea"), "{words}");
         borea.until_ready(server).await;
         assert!(atlas.client.instance(&atlas.context, server).await.is_err());
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_plan_that_would_wait_for_ever_is_refused() {
+        let (atlas, borea, laptop) = (Scene::new(), Scene::new(), Scene::new());
+        link(&[&atlas, &borea]).await;
+        let [from, linked, unlinked] = [
+            atlas.facts().await.id,
+            borea.facts().await.id,
+            laptop.facts().await.id,
+        ];
+        for (carrier, to, is_taken) in [
+            (&laptop, linked, false),
+            (&borea, unlinked, false),
+            (&borea, linked, true),
+        ] {
+            let one = json!({"instance": Uuid::now_v7(), "name": "web-1", "from": from, "to": to, "state": "waiting"});
+            let order = json!({"purpose": "drain", "steps": [{"moves": [one]}]});
+            let order: CarryOut = serde_json::from_value(order).expect("an order");
+            match carrier
+                .client
+                .carry_out(&carrier.context, Uuid::now_v7(), &order)
+                .await
+            {
+                Ok(plan) => assert!(is_taken, "{plan:?}"),
+                Err(error) => {
+                    let message = error.to_api().message;
+                    assert!(
+                        !is_taken && message.contains("is not linked with this machine"),
+                        "{message}"
+                    );
+                }
+            }
+        }
     }
 }

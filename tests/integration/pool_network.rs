@@ -232,110 +232,11 @@ async fn an_instance_has_an_address_of_the_machines_own_network_and_nobody_takes
     clean.await.expect("clean");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn who_goes_back_to_a_memory_without_its_card_starts_anew_and_no_old_address_is_shown() {
-    let scene = Scene::new();
-    let (client, context) = (&scene.client, &scene.context);
-    scene.there("ip", &["route", "add", "default", "dev", "eth0"]);
-    let with_disk = |spec: &mut InstanceSpec| spec.disks = vec![DiskSpec::new(Mib(64))];
-    let id = scene.create_as("web-1", with_disk).await;
-    let mut spec = scene.until_ready(id).await.spec;
-    let (moment, take) = (
-        Uuid::now_v7(),
-        TakeSnapshot {
-            name: "without a card".to_owned(),
-            without_identity: false,
-            memory: true,
-        },
-    );
-    client
-        .take_snapshot(context, id, moment, &take)
-        .await
-        .expect("asked");
-    let is_taken = |seen: &Instance| seen.snapshots.iter().any(|one| one.memory_mib.is_some());
-    until(&scene, id, "it is taken", is_taken).await;
-    client
-        .stop(context, id, &StopInstance::force())
-        .await
-        .expect("told to stop");
-    until(&scene, id, "it stops", |seen| seen.state == RunState::Stopped).await;
-    spec.networks.push(on_lan());
-    let change = CreateInstance {
-        generation: 2,
-        spec,
-        start: true,
-    };
-    let changed = client.create(context, id, &change).await.expect("changed");
-    assert!(changed.snapshots[0].memory_is_unfit);
-    scene.until_ready(id).await;
-    // Nobody gives out addresses there.
-    let by_hand = "ip link set eth1 up; ip address add 10.214.78.9/24 dev eth1; ping -c 1 -W 1 10.214.78.255";
-    output(&mut scene.shell(id).await, by_hand).await;
-    let before = until(&scene, id, "its address is shown", |seen| {
-        seen.lan_address.is_some()
-    })
-    .await;
-
-    client.revert(context, id, moment).await.expect("it goes back");
-    let is_back =
-        |seen: &Instance| seen.started_at > before.started_at && seen.progress == Some(Progress::Ready);
-    assert_eq!(until(&scene, id, "it is back", is_back).await.lan_address, None);
-    let cards = output(&mut scene.shell(id).await, "ls /sys/class/net").await;
-    assert!(cards.contains("eth1"), "{cards}");
-}
-
 fn on_lan() -> NetworkSpec {
     NetworkSpec {
         lan: Some(LanNetwork::default()),
         ..NetworkSpec::default()
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn instances_have_ipv6_and_who_comes_after_one_that_was_deleted_has_its_addresses() {
-    let scene = Scene::new();
-    let other = scene.create("web-1", None).await;
-    let apart = scene.create("db-1", Some("db")).await;
-    let first = scene.create("web-2", None).await;
-    let ready = scene.until_ready(first).await;
-    let address = ready.address.expect("an address").to_string();
-    let ipv6 = format!("[{}]", ready.ipv6.expect("an IPv6 address"));
-    let serves = async |name: &str| {
-        let page = format!("<h1>{name}</h1>");
-        for address in [&address, &ipv6] {
-            let answers = wait_until_async("it answers at its addresses", SOON, async || {
-                scene.page(address).contains(&page).then_some(())
-            });
-            answers.await.expect("it answers");
-        }
-    };
-    serves("web-2").await;
-
-    // Its neighbours reach it by IPv6, too, and others do not.
-    scene.until_ready(other).await;
-    let mut guest = scene.shell(other).await;
-    let found = output(&mut guest, "nslookup web-2").await;
-    assert!(found.contains(ipv6.trim_matches(['[', ']'])), "{found}");
-    // It has an address of its own once the machine has told it the network's.
-    let told = Instant::now() + SOON;
-    while !page_in(&mut guest, &ipv6).await.contains("<h1>web-2</h1>") {
-        assert!(Instant::now() < told, "no page over IPv6");
-    }
-    let closed = scene.until_ready(apart).await.ipv6.expect("an IPv6 address");
-    let page = page_in(&mut guest, &format!("[{closed}]")).await;
-    assert!(page.contains("42 is no page"), "{page}");
-
-    let deleted = scene.client.delete(&scene.context, first).await;
-    deleted.expect("told to go");
-    let gone = wait_until_async("its port is gone", SOON, async || {
-        let ports = scene.there("ip", &["-br", "link"]);
-        (ports.matches("pond").count() == 2).then_some(())
-    });
-    gone.await.expect("gone");
-    let second = scene.create("web-3", None).await;
-    let given = scene.until_ready(second).await.address;
-    assert_eq!(given.expect("an address").to_string(), address);
-    serves("web-3").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -409,5 +310,105 @@ mod long {
         assert_eq!(ready.boot_ms, None, "no login was seen");
         let page = scene.page(&format!("127.0.0.1:{}", ready.ports[0].host));
         assert!(page.contains("<h1>box</h1>"), "{page}");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn instances_have_ipv6_and_who_comes_after_one_that_was_deleted_has_its_addresses() {
+        let scene = Scene::new();
+        let other = scene.create("web-1", None).await;
+        let apart = scene.create("db-1", Some("db")).await;
+        let first = scene.create("web-2", None).await;
+        let ready = scene.until_ready(first).await;
+        let address = ready.address.expect("an address").to_string();
+        let ipv6 = format!("[{}]", ready.ipv6.expect("an IPv6 address"));
+        let serves = async |name: &str| {
+            let page = format!("<h1>{name}</h1>");
+            for address in [&address, &ipv6] {
+                let answers = wait_until_async("it answers at its addresses", SOON, async || {
+                    scene.page(address).contains(&page).then_some(())
+                });
+                answers.await.expect("it answers");
+            }
+        };
+        serves("web-2").await;
+
+        // Its neighbours reach it by IPv6, too, and others do not.
+        scene.until_ready(other).await;
+        let mut guest = scene.shell(other).await;
+        let found = output(&mut guest, "nslookup web-2").await;
+        assert!(found.contains(ipv6.trim_matches(['[', ']'])), "{found}");
+        // It has an address of its own once the machine has told it the network's.
+        let told = Instant::now() + SOON;
+        while !page_in(&mut guest, &ipv6).await.contains("<h1>web-2</h1>") {
+            assert!(Instant::now() < told, "no page over IPv6");
+        }
+        let closed = scene.until_ready(apart).await.ipv6.expect("an IPv6 address");
+        let page = page_in(&mut guest, &format!("[{closed}]")).await;
+        assert!(page.contains("42 is no page"), "{page}");
+
+        let deleted = scene.client.delete(&scene.context, first).await;
+        deleted.expect("told to go");
+        let gone = wait_until_async("its port is gone", SOON, async || {
+            let ports = scene.there("ip", &["-br", "link"]);
+            (ports.matches("pond").count() == 2).then_some(())
+        });
+        gone.await.expect("gone");
+        let second = scene.create("web-3", None).await;
+        let given = scene.until_ready(second).await.address;
+        assert_eq!(given.expect("an address").to_string(), address);
+        serves("web-3").await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn who_goes_back_to_a_memory_without_its_card_starts_anew_and_no_old_address_is_shown() {
+        let scene = Scene::new();
+        let (client, context) = (&scene.client, &scene.context);
+        scene.there("ip", &["route", "add", "default", "dev", "eth0"]);
+        let with_disk = |spec: &mut InstanceSpec| spec.disks = vec![DiskSpec::new(Mib(64))];
+        let id = scene.create_as("web-1", with_disk).await;
+        let mut spec = scene.until_ready(id).await.spec;
+        let (moment, take) = (
+            Uuid::now_v7(),
+            TakeSnapshot {
+                name: "without a card".to_owned(),
+                without_identity: false,
+                memory: true,
+            },
+        );
+        client
+            .take_snapshot(context, id, moment, &take)
+            .await
+            .expect("asked");
+        let is_taken = |seen: &Instance| seen.snapshots.iter().any(|one| one.memory_mib.is_some());
+        until(&scene, id, "it is taken", is_taken).await;
+        client
+            .stop(context, id, &StopInstance::force())
+            .await
+            .expect("told to stop");
+        until(&scene, id, "it stops", |seen| seen.state == RunState::Stopped).await;
+        spec.networks.push(on_lan());
+        let change = CreateInstance {
+            generation: 2,
+            spec,
+            start: true,
+        };
+        let changed = client.create(context, id, &change).await.expect("changed");
+        assert!(changed.snapshots[0].memory_is_unfit);
+        scene.until_ready(id).await;
+        // Nobody gives out addresses there.
+        let by_hand =
+            "ip link set eth1 up; ip address add 10.214.78.9/24 dev eth1; ping -c 1 -W 1 10.214.78.255";
+        output(&mut scene.shell(id).await, by_hand).await;
+        let before = until(&scene, id, "its address is shown", |seen| {
+            seen.lan_address.is_some()
+        })
+        .await;
+
+        client.revert(context, id, moment).await.expect("it goes back");
+        let is_back =
+            |seen: &Instance| seen.started_at > before.started_at && seen.progress == Some(Progress::Ready);
+        assert_eq!(until(&scene, id, "it is back", is_back).await.lan_address, None);
+        let cards = output(&mut scene.shell(id).await, "ls /sys/class/net").await;
+        assert!(cards.contains("eth1"), "{cards}");
     }
 }

@@ -245,116 +245,6 @@ async fn one_address_leads_there_whoever_is_left(atlas: &Scene, borea: &Scene) {
     holder.there("nft", &["delete table ip cut"]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_new_version_takes_over_without_one_lost_request_and_one_that_cannot_start_is_taken_back() {
-    let atlas = Scene::new();
-    let (id, both) = (Uuid::now_v7(), [&atlas, &atlas]);
-    let set = async |asked: SetService| {
-        let set = atlas.client.set_service(&atlas.context, id, &asked).await;
-        set.unwrap_or_else(|err| panic!("{err:?}\n{}", atlas.agent.log()));
-    };
-    set(web(1, scale(1), "tiny-linux", Mib(128))).await;
-    let first = until(both, id, "it answers", all_answer(1)).await.members[0].instance;
-
-    set(web(2, scale(1), "tiny-linux", Mib(144))).await;
-    let mut pages = 0;
-    let is_new = |seen: &ServiceState| {
-        assert!(
-            !atlas.page(&format!("127.0.0.1:{PORT}")).is_empty(),
-            "after {pages} pages"
-        );
-        pages += 1;
-        all_answer(1)(seen) && seen.members[0].instance != first
-    };
-    let second = until(both, id, "the new version has taken over", is_new).await;
-    assert!(second.has_before && second.went_back.is_none(), "{second:#?}");
-    let second = second.members[0].instance;
-    let members = atlas.client.instances(&atlas.context).await.expect("a list");
-    let memory = members
-        .iter()
-        .find(|one| one.id == second)
-        .map(|one| one.spec.memory_mib);
-    assert_eq!(memory, Some(Mib(144)));
-
-    set(web(3, scale(1), "no-such-image", Mib(144))).await;
-    let went_back = |seen: &ServiceState| seen.went_back.is_some() && all_answer(1)(seen);
-    let back = until(both, id, "it goes back", went_back).await;
-    assert_eq!(back.members[0].instance, second, "nothing was replaced");
-    let why = back.went_back.expect("a reason");
-    assert!(why.message.contains("no-such-image"), "{why:?}");
-
-    // Who has a certificate shows it.
-    let folder = atlas.machine.folder().display().to_string();
-    let make = format!(
-        "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=web.example.org -days 2 -keyout {folder}/key -out {folder}/cert 2>&1"
-    );
-    run(atlas.machine.command("sh").args(["-c", &make])).expect("a certificate");
-    let [key, certificate] =
-        ["key", "cert"].map(|name| std::fs::read_to_string(format!("{folder}/{name}")).expect("written"));
-    let mut secure = web(5, scale(1), "tiny-linux", Mib(144));
-    secure.spec.certificate = Some(certificate.clone());
-    let refused = atlas.client.set_service(&atlas.context, id, &secure).await;
-    assert!(refused.is_err(), "its key is missing");
-    secure.spec.certificate = Some(certificate + &key);
-    set(secure).await;
-    let shown = wait_until_async("it speaks TLS", SOON, async || {
-        let place = format!("https://web.example.org:{PORT}/");
-        let to = format!("web.example.org:{PORT}:127.0.0.1");
-        let page = atlas.there(
-            "curl",
-            &[
-                "-s",
-                "-m",
-                "5",
-                "--cacert",
-                &format!("{folder}/cert"),
-                "--resolve",
-                &to,
-                &place,
-            ],
-        );
-        page.contains("<h1>web-").then_some(())
-    });
-    shown
-        .await
-        .unwrap_or_else(|err| panic!("{err}\n{}", atlas.agent.log()));
-    set(web(6, scale(1), "tiny-linux", Mib(144))).await;
-    let plain = wait_until_async("it speaks plainly again", SOON, async || {
-        (!atlas.page(&format!("127.0.0.1:{PORT}")).is_empty()).then_some(())
-    });
-    plain.await.expect("plainly");
-
-    // With more requests than one is to answer there are two, and it is told how fast they are.
-    let by_requests = ServiceScale {
-        members_max: 2,
-        requests_per_s: Some(1),
-        ..scale(1)
-    };
-    let scaled = atlas.client.scale_service(&atlas.context, id, by_requests).await;
-    scaled.expect("it scales");
-    let counted = |member: &ServiceMember| member.requests_per_min > Some(60) && member.response_ms.is_some();
-    let grown = |seen: &ServiceState| {
-        for _ in 0..20 {
-            atlas.page(&format!("127.0.0.1:{PORT}"));
-        }
-        all_answer(2)(seen) && seen.members.iter().any(counted)
-    };
-    until(both, id, "there is another member", grown).await;
-
-    it_sleeps_until_somebody_asks(&atlas, id).await;
-    atlas
-        .client
-        .end_service(&atlas.context, id)
-        .await
-        .expect("it ends");
-    let gone = wait_until_async("its members go", BOOT_DEADLINE, async || {
-        let left = atlas.client.instances(&atlas.context).await.ok()?;
-        left.is_empty().then_some(())
-    });
-    gone.await
-        .unwrap_or_else(|err| panic!("{err}\n{}", atlas.agent.log()));
-}
-
 /// Nobody asks for a service any more: it sleeps, and the next one who does waits until a member has started.
 async fn it_sleeps_until_somebody_asks(atlas: &Scene, id: Uuid) {
     let may_sleep = ServiceScale {
@@ -508,5 +398,116 @@ mod long {
 
         first.machine.lose_power().expect("it is off");
         has_both(second, first).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_new_version_takes_over_without_one_lost_request_and_one_that_cannot_start_is_taken_back() {
+        let atlas = Scene::new();
+        let (id, both) = (Uuid::now_v7(), [&atlas, &atlas]);
+        let set = async |asked: SetService| {
+            let set = atlas.client.set_service(&atlas.context, id, &asked).await;
+            set.unwrap_or_else(|err| panic!("{err:?}\n{}", atlas.agent.log()));
+        };
+        set(web(1, scale(1), "tiny-linux", Mib(128))).await;
+        let first = until(both, id, "it answers", all_answer(1)).await.members[0].instance;
+
+        set(web(2, scale(1), "tiny-linux", Mib(144))).await;
+        let mut pages = 0;
+        let is_new = |seen: &ServiceState| {
+            assert!(
+                !atlas.page(&format!("127.0.0.1:{PORT}")).is_empty(),
+                "after {pages} pages"
+            );
+            pages += 1;
+            all_answer(1)(seen) && seen.members[0].instance != first
+        };
+        let second = until(both, id, "the new version has taken over", is_new).await;
+        assert!(second.has_before && second.went_back.is_none(), "{second:#?}");
+        let second = second.members[0].instance;
+        let members = atlas.client.instances(&atlas.context).await.expect("a list");
+        let memory = members
+            .iter()
+            .find(|one| one.id == second)
+            .map(|one| one.spec.memory_mib);
+        assert_eq!(memory, Some(Mib(144)));
+
+        set(web(3, scale(1), "no-such-image", Mib(144))).await;
+        let went_back = |seen: &ServiceState| seen.went_back.is_some() && all_answer(1)(seen);
+        let back = until(both, id, "it goes back", went_back).await;
+        assert_eq!(back.members[0].instance, second, "nothing was replaced");
+        let why = back.went_back.expect("a reason");
+        assert!(why.message.contains("no-such-image"), "{why:?}");
+
+        // Who has a certificate shows it.
+        let folder = atlas.machine.folder().display().to_string();
+        let make = format!(
+            "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=web.example.org -days 2 -keyout {folder}/key -out {folder}/cert 2>&1"
+        );
+        run(atlas.machine.command("sh").args(["-c", &make])).expect("a certificate");
+        let [key, certificate] =
+            ["key", "cert"].map(|name| std::fs::read_to_string(format!("{folder}/{name}")).expect("written"));
+        let mut secure = web(5, scale(1), "tiny-linux", Mib(144));
+        secure.spec.certificate = Some(certificate.clone());
+        let refused = atlas.client.set_service(&atlas.context, id, &secure).await;
+        assert!(refused.is_err(), "its key is missing");
+        secure.spec.certificate = Some(certificate + &key);
+        set(secure).await;
+        let shown = wait_until_async("it speaks TLS", SOON, async || {
+            let place = format!("https://web.example.org:{PORT}/");
+            let to = format!("web.example.org:{PORT}:127.0.0.1");
+            let page = atlas.there(
+                "curl",
+                &[
+                    "-s",
+                    "-m",
+                    "5",
+                    "--cacert",
+                    &format!("{folder}/cert"),
+                    "--resolve",
+                    &to,
+                    &place,
+                ],
+            );
+            page.contains("<h1>web-").then_some(())
+        });
+        shown
+            .await
+            .unwrap_or_else(|err| panic!("{err}\n{}", atlas.agent.log()));
+        set(web(6, scale(1), "tiny-linux", Mib(144))).await;
+        let plain = wait_until_async("it speaks plainly again", SOON, async || {
+            (!atlas.page(&format!("127.0.0.1:{PORT}")).is_empty()).then_some(())
+        });
+        plain.await.expect("plainly");
+
+        // With more requests than one is to answer there are two, and it is told how fast they are.
+        let by_requests = ServiceScale {
+            members_max: 2,
+            requests_per_s: Some(1),
+            ..scale(1)
+        };
+        let scaled = atlas.client.scale_service(&atlas.context, id, by_requests).await;
+        scaled.expect("it scales");
+        let counted =
+            |member: &ServiceMember| member.requests_per_min > Some(60) && member.response_ms.is_some();
+        let grown = |seen: &ServiceState| {
+            for _ in 0..20 {
+                atlas.page(&format!("127.0.0.1:{PORT}"));
+            }
+            all_answer(2)(seen) && seen.members.iter().any(counted)
+        };
+        until(both, id, "there is another member", grown).await;
+
+        it_sleeps_until_somebody_asks(&atlas, id).await;
+        atlas
+            .client
+            .end_service(&atlas.context, id)
+            .await
+            .expect("it ends");
+        let gone = wait_until_async("its members go", BOOT_DEADLINE, async || {
+            let left = atlas.client.instances(&atlas.context).await.ok()?;
+            left.is_empty().then_some(())
+        });
+        gone.await
+            .unwrap_or_else(|err| panic!("{err}\n{}", atlas.agent.log()));
     }
 }

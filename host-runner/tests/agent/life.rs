@@ -127,16 +127,98 @@ async fn killed_in_the_middle_of_a_stop_or_a_delete_the_agent_finishes_it() {
     killed_in_stops_and_deletes_after([0, 1, 2, 4, 8, 15]).await;
 }
 
-/// The same at each millisecond.
 mod long {
+    use super::*;
+
     #[tokio::test]
     async fn killed_at_any_moment_of_a_launch_the_agent_ends_with_one_guest() {
-        super::killed_in_launches_after(0..=120).await;
+        killed_in_launches_after(0..=120).await;
     }
 
     #[tokio::test]
     async fn killed_at_any_moment_of_a_stop_or_a_delete_the_agent_finishes_it() {
-        super::killed_in_stops_and_deletes_after(0..=60).await;
+        killed_in_stops_and_deletes_after(0..=60).await;
+    }
+
+    #[tokio::test]
+    async fn a_guest_that_powered_itself_off_while_the_agent_was_away_is_no_failure() {
+        let mut agent = Agent::start(Options::with_tiny()).await;
+        let instance = agent.boot("discreet").await;
+        let mut console = Console::at_the_shell(&agent, instance.id).await;
+        console.type_in("(sleep 2; poweroff) & echo dis''owned\n").await;
+        console.until("disowned").await;
+        agent.sigkill();
+        let stderr = agent
+            .runtime_dir()
+            .join("instances")
+            .join(instance.id.to_string());
+        eventually("the guest is off", BOOT, async || {
+            paused_by_power_off(&stderr).await.then_some(())
+        })
+        .await;
+        agent.launch().await;
+        let stopped = agent.until_state(instance.id, RunState::Stopped).await;
+        assert!(!stopped.wanted_running && stopped.failure.is_none());
+    }
+
+    #[tokio::test]
+    async fn an_engine_killed_while_the_agent_was_away_is_a_failure_too() {
+        let mut agent = Agent::start(Options::with_tiny()).await;
+        let instance = agent.boot("alone").await;
+        agent.sigkill();
+        signal(guest_pid(instance.id).unwrap(), Signal::KILL);
+        agent.launch().await;
+        let failed = agent.until_state(instance.id, RunState::Failed).await;
+        assert_eq!(failed.failure.unwrap().code, ErrorCode::EngineFailed);
+    }
+
+    #[tokio::test]
+    async fn an_engine_that_does_not_answer_is_left_alone_and_can_still_be_stopped() {
+        let agent = Agent::start(Options::with_tiny()).await;
+        let instance = agent.boot("mute").await;
+        let pid = guest_pid(instance.id).unwrap();
+        signal(pid, Signal::STOP);
+        agent
+            .post(instance.id, "stop", r#"{"mode":"graceful","deadline_ms":1000}"#)
+            .await
+            .expect::<Instance>(StatusCode::ACCEPTED);
+        let stopped = agent.until_state(instance.id, RunState::Stopped).await;
+        assert!(stopped.failure.is_none());
+        assert_eq!(guest_pid(instance.id), None);
+    }
+
+    #[tokio::test]
+    async fn an_engine_that_takes_its_time_to_start_is_waited_for() {
+        // As on a slow machine: it has its control socket, and says nothing there for longer than a command may take.
+        let agent = Agent::start(Options {
+            qemu: Some(
+                "#!/bin/sh\ncase \"$*\" in *-uuid*) (until [ -S qmp.sock ]; do sleep 0.01; done; kill -STOP $$; sleep 4; kill -CONT $$) & ;; esac\nexec /usr/bin/qemu-system-x86_64 \"$@\"\n",
+            ),
+            ..Options::with_tiny()
+        })
+        .await;
+        let instance = agent.boot("slow-to-start").await;
+        assert_eq!(instance.state, RunState::Running);
+        assert!(instance.failure.is_none());
+    }
+
+    /// A logout or a shutdown ends QEMU and the agent with the same breath, and QEMU may be the first to go.
+    #[tokio::test]
+    async fn guests_that_end_with_the_agent_have_not_failed_and_run_again_after_the_reboot() {
+        let mut agent = Agent::start(Options::with_tiny()).await;
+        let meant = agent.boot("meant").await;
+        signal(guest_pid(meant.id).unwrap(), Signal::TERM);
+        eventually("the agent has seen it", SOON, async || {
+            agent.log().contains("the guest is gone").then_some(())
+        })
+        .await;
+        agent.sigterm().await;
+        std::fs::remove_dir_all(agent.runtime_dir()).unwrap();
+        pretend_another_boot(&agent, meant.id).await;
+        agent.launch().await;
+        let again = agent.until_ready(meant.id).await;
+        assert!(again.wanted_running && again.failure.is_none());
+        assert!(again.started_at > meant.started_at);
     }
 }
 
@@ -230,21 +312,6 @@ async fn an_engine_that_does_not_start_is_a_failure_with_its_last_words() {
 }
 
 #[tokio::test]
-async fn an_engine_that_takes_its_time_to_start_is_waited_for() {
-    // As on a slow machine: it has its control socket, and says nothing there for longer than a command may take.
-    let agent = Agent::start(Options {
-        qemu: Some(
-            "#!/bin/sh\ncase \"$*\" in *-uuid*) (until [ -S qmp.sock ]; do sleep 0.01; done; kill -STOP $$; sleep 4; kill -CONT $$) & ;; esac\nexec /usr/bin/qemu-system-x86_64 \"$@\"\n",
-        ),
-        ..Options::with_tiny()
-    })
-    .await;
-    let instance = agent.boot("slow-to-start").await;
-    assert_eq!(instance.state, RunState::Running);
-    assert!(instance.failure.is_none());
-}
-
-#[tokio::test]
 async fn an_instance_that_is_stopped_before_it_was_launched_is_not_launched() {
     let agent = Agent::start(Options {
         qemu: Some(
@@ -298,59 +365,12 @@ async fn an_agent_that_is_killed_while_it_asks_qemu_leaves_none_behind() {
 }
 
 #[tokio::test]
-async fn an_engine_that_does_not_answer_is_left_alone_and_can_still_be_stopped() {
-    let agent = Agent::start(Options::with_tiny()).await;
-    let instance = agent.boot("mute").await;
-    let pid = guest_pid(instance.id).unwrap();
-    signal(pid, Signal::STOP);
-    agent
-        .post(instance.id, "stop", r#"{"mode":"graceful","deadline_ms":1000}"#)
-        .await
-        .expect::<Instance>(StatusCode::ACCEPTED);
-    let stopped = agent.until_state(instance.id, RunState::Stopped).await;
-    assert!(stopped.failure.is_none());
-    assert_eq!(guest_pid(instance.id), None);
-}
-
-#[tokio::test]
-async fn an_engine_killed_while_the_agent_was_away_is_a_failure_too() {
-    let mut agent = Agent::start(Options::with_tiny()).await;
-    let instance = agent.boot("alone").await;
-    agent.sigkill();
-    signal(guest_pid(instance.id).unwrap(), Signal::KILL);
-    agent.launch().await;
-    let failed = agent.until_state(instance.id, RunState::Failed).await;
-    assert_eq!(failed.failure.unwrap().code, ErrorCode::EngineFailed);
-}
-
-#[tokio::test]
 async fn a_guest_that_powers_itself_off_is_stopped_and_stays_so() {
     let agent = Agent::start(Options::with_tiny()).await;
     let instance = agent.boot("tired").await;
     let mut console = Console::at_the_shell(&agent, instance.id).await;
     console.type_in("poweroff\n").await;
     console.until_end().await;
-    let stopped = agent.until_state(instance.id, RunState::Stopped).await;
-    assert!(!stopped.wanted_running && stopped.failure.is_none());
-}
-
-#[tokio::test]
-async fn a_guest_that_powered_itself_off_while_the_agent_was_away_is_no_failure() {
-    let mut agent = Agent::start(Options::with_tiny()).await;
-    let instance = agent.boot("discreet").await;
-    let mut console = Console::at_the_shell(&agent, instance.id).await;
-    console.type_in("(sleep 2; poweroff) & echo dis''owned\n").await;
-    console.until("disowned").await;
-    agent.sigkill();
-    let stderr = agent
-        .runtime_dir()
-        .join("instances")
-        .join(instance.id.to_string());
-    eventually("the guest is off", BOOT, async || {
-        paused_by_power_off(&stderr).await.then_some(())
-    })
-    .await;
-    agent.launch().await;
     let stopped = agent.until_state(instance.id, RunState::Stopped).await;
     assert!(!stopped.wanted_running && stopped.failure.is_none());
 }
@@ -454,25 +474,6 @@ async fn a_fixed_port_belongs_to_one_instance_until_that_is_stopped() {
 fn taken_by_second(answer: &crate::support::Answer) {
     let error = answer.refused(StatusCode::CONFLICT, ErrorCode::PortTaken);
     assert!(error.message.contains("second"), "{}", error.message);
-}
-
-/// A logout or a shutdown ends QEMU and the agent with the same breath, and QEMU may be the first to go.
-#[tokio::test]
-async fn guests_that_end_with_the_agent_have_not_failed_and_run_again_after_the_reboot() {
-    let mut agent = Agent::start(Options::with_tiny()).await;
-    let meant = agent.boot("meant").await;
-    signal(guest_pid(meant.id).unwrap(), Signal::TERM);
-    eventually("the agent has seen it", SOON, async || {
-        agent.log().contains("the guest is gone").then_some(())
-    })
-    .await;
-    agent.sigterm().await;
-    std::fs::remove_dir_all(agent.runtime_dir()).unwrap();
-    pretend_another_boot(&agent, meant.id).await;
-    agent.launch().await;
-    let again = agent.until_ready(meant.id).await;
-    assert!(again.wanted_running && again.failure.is_none());
-    assert!(again.started_at > meant.started_at);
 }
 
 #[tokio::test]

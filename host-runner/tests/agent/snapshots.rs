@@ -154,38 +154,6 @@ async fn a_guest_goes_on_with_the_memory_of_its_snapshot_as_often_as_it_goes_bac
     assert!(note(&agent, id).await.contains("on paper"));
 }
 
-/// A guest that writes a few blocks of a file after a snapshot has the rest of each cluster from below it.
-#[tokio::test]
-async fn what_lies_below_a_snapshot_stays_readable_to_the_guest_that_goes_on() {
-    let agent = Agent::start(Options::with_tiny()).await;
-    let (id, _console) = guest_with_disk(&agent, "mixer").await;
-    take(&agent, id, "first").await;
-    // From its second start on, its disk is several files from the beginning.
-    agent.stop(id, &StopInstance::graceful()).await;
-    agent.start_again(id).await;
-    agent.until_ready(id).await;
-    let mut console = Console::at_the_shell(&agent, id).await;
-    console
-        .run("dd if=/dev/urandom of=/data/mixed bs=64k count=64 2>/dev/null; sync")
-        .await;
-    take(&agent, id, "second").await;
-    let write = "for at in $(seq 0 4 1020); do dd if=/dev/urandom of=/data/mixed bs=4k count=1 seek=$at conv=notrunc 2>/dev/null; done; \
-                 sync; echo 3 >/proc/sys/vm/drop_caches; md5sum </data/mixed | cut -c1-32";
-    let sum = |said: &str| -> String {
-        let words = said.split_whitespace().rev();
-        let mut sums = words.filter(|word| word.len() == 32);
-        sums.next().expect("a sum").to_owned()
-    };
-    let written = sum(&console.run(write).await);
-    let third = take(&agent, id, "third").await;
-    revert(&agent, id, &third).await;
-    let mut console = Console::at_the_shell(&agent, id).await;
-    assert_eq!(
-        sum(&console.run("md5sum </data/mixed | cut -c1-32").await),
-        written
-    );
-}
-
 #[tokio::test]
 async fn a_clone_begins_where_the_snapshot_was_and_outlives_the_other_instance() {
     let agent = Agent::start(Options::with_tiny()).await;
@@ -272,4 +240,40 @@ async fn an_instance_at_rest_has_its_snapshots_and_they_survive_the_agent() {
     let one_more = ask(&agent, Method::PUT, id, Uuid::now_v7(), "", r#"{"name": "x"}"#).await;
     let error = one_more.refused(StatusCode::UNPROCESSABLE_ENTITY, ErrorCode::OutOfRange);
     assert!(error.message.contains("12 snapshots"), "{error}");
+}
+
+mod long {
+    use super::*;
+
+    /// A guest that writes a few blocks of a file after a snapshot has the rest of each cluster from below it.
+    #[tokio::test]
+    async fn what_lies_below_a_snapshot_stays_readable_to_the_guest_that_goes_on() {
+        let agent = Agent::start(Options::with_tiny()).await;
+        let (id, _console) = guest_with_disk(&agent, "mixer").await;
+        take(&agent, id, "first").await;
+        // From its second start on, its disk is several files from the beginning.
+        agent.stop(id, &StopInstance::graceful()).await;
+        agent.start_again(id).await;
+        agent.until_ready(id).await;
+        let mut console = Console::at_the_shell(&agent, id).await;
+        console
+            .run("dd if=/dev/urandom of=/data/mixed bs=64k count=64 2>/dev/null; sync")
+            .await;
+        take(&agent, id, "second").await;
+        let write = "for at in $(seq 0 4 1020); do dd if=/dev/urandom of=/data/mixed bs=4k count=1 seek=$at conv=notrunc 2>/dev/null; done; \
+                     sync; echo 3 >/proc/sys/vm/drop_caches; md5sum </data/mixed | cut -c1-32";
+        let sum = |said: &str| -> String {
+            let words = said.split_whitespace().rev();
+            let mut sums = words.filter(|word| word.len() == 32);
+            sums.next().expect("a sum").to_owned()
+        };
+        let written = sum(&console.run(write).await);
+        let third = take(&agent, id, "third").await;
+        revert(&agent, id, &third).await;
+        let mut console = Console::at_the_shell(&agent, id).await;
+        assert_eq!(
+            sum(&console.run("md5sum </data/mixed | cut -c1-32").await),
+            written
+        );
+    }
 }

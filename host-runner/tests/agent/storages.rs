@@ -45,81 +45,6 @@ async fn seen(agent: &Agent) -> Storage {
 }
 
 #[tokio::test]
-async fn a_guests_disk_on_another_storage_lasts_goes_back_and_begins_another() {
-    let agent = Agent::start(Options::with_tiny()).await;
-    let disk = other_disk();
-    let storage = add(&agent, disk.path()).await;
-    assert_eq!(
-        (storage.state, storage.promised_mib),
-        (StorageState::Ready, Mib::ZERO)
-    );
-    let id = Uuid::now_v7();
-    let mut body = tiny("far");
-    body.spec.disks = vec![on_nas(64)];
-    agent
-        .create(id, &body)
-        .await
-        .expect::<Instance>(StatusCode::CREATED);
-    agent.until_ready(id).await;
-    let mut console = Console::at_the_shell(&agent, id).await;
-    console.run("echo first >/data/note; sync").await;
-
-    let moment = Uuid::now_v7();
-    let path = format!("/v1/instances/{id}/snapshots/{moment}");
-    let asked = agent
-        .call(Method::PUT, &path, json!({ "name": "first" }).to_string())
-        .await;
-    asked.expect::<Instance>(StatusCode::ACCEPTED);
-    eventually("the snapshot is taken", SOON, async || {
-        agent.instance(id).await.snapshots.first()?.consistency
-    })
-    .await;
-    console.run("echo second >/data/note; sync").await;
-    assert_eq!(seen(&agent).await.promised_mib, Mib(64));
-
-    // Another one begins as the first was, on the same storage.
-    let copy = CloneInstance {
-        id: Uuid::now_v7(),
-        name: "copy".into(),
-        start: true,
-    };
-    let body = serde_json::to_string(&copy).unwrap();
-    let cloned = agent.call(Method::POST, &format!("{path}/clone"), body).await;
-    assert_eq!(
-        cloned.expect::<Instance>(StatusCode::CREATED).spec.disks,
-        [on_nas(64)]
-    );
-    agent.until_ready(copy.id).await;
-    let mut console = Console::at_the_shell(&agent, copy.id).await;
-    let note = console.run("cat /data/note").await;
-    assert!(note.contains("first") && !note.contains("second"), "{note}");
-
-    let refused = agent.call(Method::DELETE, "/v1/storages/nas", "").await;
-    let error = refused.refused(StatusCode::CONFLICT, ErrorCode::StorageInUse);
-    assert!(
-        error.message.starts_with("far, copy have disks on nas") || error.message.starts_with("copy, far"),
-        "{error}"
-    );
-
-    // Deleted, its disk stays there until it is removed for good.
-    let folders = || {
-        std::fs::read_dir(disk.path().join("millpond/instances"))
-            .unwrap()
-            .count()
-    };
-    assert_eq!(folders(), 2);
-    agent.delete(id).await;
-    agent.until_gone(id).await;
-    assert_eq!(folders(), 2);
-    let kept = format!("/v1/deleted-instances/{id}");
-    assert_eq!(
-        agent.call(Method::DELETE, &kept, "").await.status,
-        StatusCode::NO_CONTENT
-    );
-    assert_eq!(folders(), 1);
-}
-
-#[tokio::test]
 async fn what_has_a_disk_on_a_lost_storage_waits_for_it_and_all_others_go_on() {
     let agent = Agent::start(Options::with_tiny()).await;
     let disk = other_disk();
@@ -170,4 +95,84 @@ async fn what_has_a_disk_on_a_lost_storage_waits_for_it_and_all_others_go_on() {
     .await;
     agent.start_again(id).await;
     agent.until_state(id, RunState::Running).await;
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_guests_disk_on_another_storage_lasts_goes_back_and_begins_another() {
+        let agent = Agent::start(Options::with_tiny()).await;
+        let disk = other_disk();
+        let storage = add(&agent, disk.path()).await;
+        assert_eq!(
+            (storage.state, storage.promised_mib),
+            (StorageState::Ready, Mib::ZERO)
+        );
+        let id = Uuid::now_v7();
+        let mut body = tiny("far");
+        body.spec.disks = vec![on_nas(64)];
+        agent
+            .create(id, &body)
+            .await
+            .expect::<Instance>(StatusCode::CREATED);
+        agent.until_ready(id).await;
+        let mut console = Console::at_the_shell(&agent, id).await;
+        console.run("echo first >/data/note; sync").await;
+
+        let moment = Uuid::now_v7();
+        let path = format!("/v1/instances/{id}/snapshots/{moment}");
+        let asked = agent
+            .call(Method::PUT, &path, json!({ "name": "first" }).to_string())
+            .await;
+        asked.expect::<Instance>(StatusCode::ACCEPTED);
+        eventually("the snapshot is taken", SOON, async || {
+            agent.instance(id).await.snapshots.first()?.consistency
+        })
+        .await;
+        console.run("echo second >/data/note; sync").await;
+        assert_eq!(seen(&agent).await.promised_mib, Mib(64));
+
+        // Another one begins as the first was, on the same storage.
+        let copy = CloneInstance {
+            id: Uuid::now_v7(),
+            name: "copy".into(),
+            start: true,
+        };
+        let body = serde_json::to_string(&copy).unwrap();
+        let cloned = agent.call(Method::POST, &format!("{path}/clone"), body).await;
+        assert_eq!(
+            cloned.expect::<Instance>(StatusCode::CREATED).spec.disks,
+            [on_nas(64)]
+        );
+        agent.until_ready(copy.id).await;
+        let mut console = Console::at_the_shell(&agent, copy.id).await;
+        let note = console.run("cat /data/note").await;
+        assert!(note.contains("first") && !note.contains("second"), "{note}");
+
+        let refused = agent.call(Method::DELETE, "/v1/storages/nas", "").await;
+        let error = refused.refused(StatusCode::CONFLICT, ErrorCode::StorageInUse);
+        assert!(
+            error.message.starts_with("far, copy have disks on nas")
+                || error.message.starts_with("copy, far"),
+            "{error}"
+        );
+
+        // Deleted, its disk stays there until it is removed for good.
+        let folders = || {
+            std::fs::read_dir(disk.path().join("millpond/instances"))
+                .unwrap()
+                .count()
+        };
+        assert_eq!(folders(), 2);
+        agent.delete(id).await;
+        agent.until_gone(id).await;
+        assert_eq!(folders(), 2);
+        let kept = format!("/v1/deleted-instances/{id}");
+        assert_eq!(
+            agent.call(Method::DELETE, &kept, "").await.status,
+            StatusCode::NO_CONTENT
+        );
+        assert_eq!(folders(), 1);
+    }
 }

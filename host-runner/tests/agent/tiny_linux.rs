@@ -45,40 +45,6 @@ async fn files_on_its_disk_last_and_the_power_button_leaves_the_disk_clean() {
 }
 
 #[tokio::test]
-async fn a_disk_that_holds_something_else_is_left_alone() {
-    let agent = Agent::start(Options::with_tiny()).await;
-    let (id, mut console) = guest_with_disk(&agent, "cautious").await;
-    // As btrfs does it: nothing in the first 64 KiB. (dd would count what the pipe gives it at a time, which may be a line.)
-    let foreign = "(head -c 65536 /dev/zero; yes foreign | head -c 262144)";
-    let written = console
-        .run(&format!(
-            "sync; umount -l /data && {foreign} >/dev/vda && sync && echo wri''tten"
-        ))
-        .await;
-    assert!(written.contains("written"), "{written}");
-    agent.stop(id, &StopInstance::force()).await;
-    agent.start_again(id).await;
-    agent.until_ready(id).await;
-    let mut console = Console::at_the_shell(&agent, id).await;
-    let note = console.run("cat /data/README").await;
-    assert!(note.contains("left as it is"), "{note}");
-    let content = console.run("tail -c +65537 /dev/vda | head -c 8").await;
-    assert!(content.contains("\nforeign"), "{content}");
-}
-
-#[tokio::test]
-async fn without_a_disk_it_takes_no_files_that_the_next_start_would_lose() {
-    let agent = Agent::start(Options::with_tiny()).await;
-    let instance = agent.boot("forgetful").await;
-    let mut console = Console::at_the_shell(&agent, instance.id).await;
-    let said = console.run("echo precious >/data/note; cat /data/README").await;
-    assert!(
-        said.contains("Read-only file system") && said.contains("has no disk"),
-        "{said}"
-    );
-}
-
-#[tokio::test]
 async fn its_network_comes_up_by_itself_and_its_name_is_the_instances() {
     let agent = Agent::start(Options::with_tiny()).await;
     let instance = agent.boot("named-so").await;
@@ -115,4 +81,42 @@ async fn it_is_made_when_the_first_instance_needs_it() {
         .await
         .expect::<Instance>(StatusCode::CREATED);
     agent.until_ready(id).await;
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_disk_that_holds_something_else_is_left_alone() {
+        let agent = Agent::start(Options::with_tiny()).await;
+        let (id, mut console) = guest_with_disk(&agent, "cautious").await;
+        // As btrfs does it: nothing in the first 64 KiB. (dd would count what the pipe gives it at a time, which may be a line.)
+        let foreign = "(head -c 65536 /dev/zero; yes foreign | head -c 262144)";
+        let written = console
+            .run(&format!(
+                "sync; umount -l /data && {foreign} >/dev/vda && sync && echo wri''tten"
+            ))
+            .await;
+        assert!(written.contains("written"), "{written}");
+        agent.stop(id, &StopInstance::force()).await;
+        agent.start_again(id).await;
+        agent.until_ready(id).await;
+        let mut console = Console::at_the_shell(&agent, id).await;
+        let note = console.run("cat /data/README").await;
+        assert!(note.contains("left as it is"), "{note}");
+        let content = console.run("tail -c +65537 /dev/vda | head -c 8").await;
+        assert!(content.contains("\nforeign"), "{content}");
+    }
+
+    #[tokio::test]
+    async fn without_a_disk_it_takes_no_files_that_the_next_start_would_lose() {
+        let agent = Agent::start(Options::with_tiny()).await;
+        let instance = agent.boot("forgetful").await;
+        let mut console = Console::at_the_shell(&agent, instance.id).await;
+        let said = console.run("echo precious >/data/note; cat /data/README").await;
+        assert!(
+            said.contains("Read-only file system") && said.contains("has no disk"),
+            "{said}"
+        );
+    }
 }

@@ -3,17 +3,18 @@ import { expect, test } from '@playwright/test';
 import { bringPage, LANGUAGES, openScene, scenesOf } from '../support/views.ts';
 import { unreachable } from './reach.ts';
 
-/** What fits into the smallest mostly fits into all: the others are for `make test-long`. */
+/** What fits into the smallest mostly fits into all, and English is the longer language: the rest is for `make test-long`. */
 const SIZES = [
-  { name: '1920 × 1080', width: 1920, height: 1080, tag: ['@long'] },
-  { name: '1280 × 800', width: 1280, height: 800, tag: ['@long'] },
-  { name: '1024 × 600', width: 1024, height: 600, tag: ['@long'] },
+  { name: '1920 × 1080', width: 1920, height: 1080 },
+  { name: '1280 × 800', width: 1280, height: 800 },
+  { name: '1024 × 600', width: 1024, height: 600 },
   // A window whose text is twice as large has half as many of the page's pixels each way.
-  { name: '1280 × 800 at 200 %', width: 640, height: 400, tag: [] },
+  { name: '1280 × 800 at 200 %', width: 640, height: 400, isSmallest: true },
 ];
 
-for (const { name, width, height, tag } of SIZES) {
+for (const { name, width, height, isSmallest } of SIZES) {
   for (const language of LANGUAGES) {
+    const tag = isSmallest && language === 'en' ? [] : ['@long'];
     test(`all that can be pressed is within reach, in every view: ${name}, ${language}`, { tag }, async ({ page, context }) => {
       test.setTimeout(300_000);
       await page.setViewportSize({ width, height });
