@@ -223,6 +223,8 @@ async fn a_clean_debian_joins_after_a_look_a_password_and_a_yes() {
         );
         assert_eq!(scene.there("dpkg --verify millpond-agent"), "");
         assert!(scene.there("id -nG miller").contains("millpond"));
+        let doctor = scene.there("runuser -l miller -c 'host-runner doctor'; true");
+        assert!(doctor.contains("/var/lib/millpond"), "{doctor}");
         scene.person.app.shut_down().await;
     }
     record.passed();

@@ -566,7 +566,7 @@ mod long {
             open: false,
         });
         let fixed = |spec: &mut InstanceSpec| {
-            (spec.disks, spec.ports) = (vec![DiskSpec::new(Mib(64))], asked.to_vec())
+            (spec.disks, spec.ports) = (vec![DiskSpec::new(Mib(64))], asked.to_vec());
         };
         let server = atlas.create_as("web-1", fixed).await;
         let has_started = |seen: &Instance| seen.started_at.is_some();

@@ -2,6 +2,7 @@
 
 mod asked;
 mod connect;
+mod doctor;
 mod guests;
 mod image;
 mod instance;
@@ -19,25 +20,16 @@ mod words;
 
 use std::error::Error;
 use std::fmt::Write as _;
-use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::Arc;
-use std::time::Duration;
 
-use api::client::{Client, LocalConnector, RequestContext};
-use api::{Capability, CapabilityName};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::agent::{self, AgentError};
-use crate::cli::{
-    Cli, Command, Common, Doctor, GuestsCommand, ImageCommand, LogFormat, NetworkChoice, PoolCommand, Serve,
-};
+use crate::cli::{Cli, Command, Common, GuestsCommand, ImageCommand, LogFormat, PoolCommand, Serve};
 use crate::files::FileError;
-use crate::host::{self, HostProbe, HostProbeSettings};
 use crate::images::ImageError;
-use crate::images::ImageStore;
 use crate::leases::guard::{self, Guard};
 use crate::leases::watchdog::{self, Watchdog};
 use crate::log_tail::KeepLines;
@@ -103,7 +95,7 @@ pub async fn run(cli: Cli) -> ExitCode {
         Command::Connect => connect::run(&cli.common).await,
         Command::Guard(guarded) => Ok(guard(&guarded)),
         Command::Watchdog(told) => keep_watchdog(&cli.common, &told).await,
-        Command::Doctor(options) => doctor(&cli.common, &options).await,
+        Command::Doctor(options) => doctor::run(&cli.common, &options).await,
         Command::Instance { command } => Box::pin(instance::run(&cli.common, command)).await,
         Command::Service { command } => Box::pin(service::run(&cli.common, command)).await,
         Command::Stack { command } => Box::pin(stack::run(&cli.common, command)).await,
@@ -193,50 +185,6 @@ async fn serve(common: &Common, options: Serve) -> Result<ExitCode, CommandError
     })
     .await?;
     Ok(ExitCode::SUCCESS)
-}
-
-/// How long the agent that runs here may take to say how it is.
-const AGENT_ANSWERS: Duration = Duration::from_secs(2);
-
-async fn doctor(common: &Common, options: &Doctor) -> Result<ExitCode, CommandError> {
-    let places = common.places()?;
-    let told = network_of_agent(places.socket.clone()).await;
-    let images = ImageStore::look(&places.state_dir);
-    let probe = HostProbe::new(HostProbeSettings {
-        gives_addresses: NetworkChoice::Auto.gives_addresses(&places),
-        state_dir: places.state_dir,
-        runtime_dir: places.runtime_dir,
-        offer_memory: None,
-    });
-    let mut capabilities = probe.doctor(&images).await;
-    if let Some(told) = told {
-        for found in capabilities.iter_mut().filter(|found| found.name == told.name) {
-            found.clone_from(&told);
-        }
-    }
-    let text = if options.json {
-        host::render_json(&capabilities)
-    } else {
-        host::render(&capabilities)
-    };
-    print(&text)?;
-    let lacking = capabilities
-        .iter()
-        .any(|capability| capability.state == api::CapabilityState::Missing);
-    Ok(if lacking {
-        ExitCode::FAILURE
-    } else {
-        ExitCode::SUCCESS
-    })
-}
-
-/// How instances reach the network, as the agent says that runs here: it may have been told otherwise than by default. `None` where none runs.
-async fn network_of_agent(socket: PathBuf) -> Option<Capability> {
-    let client = Client::new(Arc::new(LocalConnector { socket }));
-    let context = RequestContext::generate();
-    let host = tokio::time::timeout(AGENT_ANSWERS, client.host(&context)).await;
-    let mut capabilities = host.ok()?.ok()?.capabilities.into_iter();
-    capabilities.find(|found| found.name == CapabilityName::Network)
 }
 
 fn openapi() -> Result<ExitCode, CommandError> {

@@ -75,12 +75,21 @@ impl Standing {
                     .filter(|filter| !filter.has_dockers_room && !filter.is_ipv6());
                 closed.next().map_or(Self::Pool, closed_by)
             }
-            Err(error) => Self::Hindered {
-                reason: error.to_string(),
-                remedy: "nftables 0.9.3 or newer with the modules of the distribution's own kernel is needed"
-                    .to_owned(),
-            },
+            Err(error) => without_filter(&error),
         }
+    }
+}
+
+fn without_filter(error: &NetworkError) -> Standing {
+    let remedy = match error {
+        NetworkError::Refused { said, .. } if said.contains("Operation not permitted") => {
+            "a container has to be given a network of its own, and the capability CAP_NET_ADMIN"
+        }
+        _ => "nftables 0.9.3 or newer with the modules of the distribution's own kernel is needed",
+    };
+    Standing::Hindered {
+        reason: error.to_string(),
+        remedy: remedy.to_owned(),
     }
 }
 
@@ -182,6 +191,26 @@ mod tests {
             assert!(
                 reason.starts_with(who) && remedy.contains(what),
                 "{reason}: {remedy}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_right_that_is_missing_is_not_taken_for_an_old_nftables() {
+        for (said, needed) in [
+            (
+                "cache initialization failed: Operation not permitted",
+                "CAP_NET_ADMIN",
+            ),
+            ("Could not process rule: Operation not supported", "0.9.3"),
+        ] {
+            let standing = without_filter(&NetworkError::Refused {
+                program: "nft",
+                said: said.to_owned(),
+            });
+            assert!(
+                matches!(&standing, Standing::Hindered { remedy, .. } if remedy.contains(needed)),
+                "{standing:?}"
             );
         }
     }
