@@ -79,6 +79,7 @@ pub struct ConsoleHub {
     newcomers: mpsc::Sender<oneshot::Sender<Viewer>>,
     sighting: watch::Receiver<Sighting>,
     first_boot: watch::Receiver<Option<FirstBootProgress>>,
+    has_panicked: watch::Receiver<bool>,
     reader: AbortHandle,
     writer: AbortHandle,
 }
@@ -102,11 +103,13 @@ impl ConsoleHub {
         };
         let (sighted, sighting) = watch::channel(first);
         let (tell, first_boot) = watch::channel(None);
+        let (panicked, has_panicked) = watch::channel(false);
         let hub = Hub {
             replay,
             scanner: ConsoleScanner::new(progress),
             first_boot: FirstBootScanner::default(),
             tell,
+            panicked,
             sighted,
             viewers: Vec::new(),
             input,
@@ -115,6 +118,7 @@ impl ConsoleHub {
             newcomers,
             sighting,
             first_boot,
+            has_panicked,
             reader: tokio::spawn(hub.run(read, arrivals)).abort_handle(),
             writer: tokio::spawn(write_typed(write, typed)).abort_handle(),
         }
@@ -140,6 +144,11 @@ impl ConsoleHub {
         self.first_boot.borrow().clone()
     }
 
+    /// Whether the guest's kernel has panicked on its way to a login. Whoever hears of sightings hears of this, too.
+    pub fn has_panicked(&self) -> bool {
+        *self.has_panicked.borrow()
+    }
+
     /// Returns when all that the guest wrote was taken and its console has ended.
     pub async fn ended(&self) {
         let mut sighting = self.sighting.clone();
@@ -158,6 +167,7 @@ struct Hub {
     sighted: watch::Sender<Sighting>,
     first_boot: FirstBootScanner,
     tell: watch::Sender<Option<FirstBootProgress>>,
+    panicked: watch::Sender<bool>,
     viewers: Vec<Feed>,
     input: mpsc::Sender<Bytes>,
 }
@@ -188,6 +198,10 @@ impl Hub {
                 progress,
                 at: Instant::now(),
             });
+        }
+        let has_panicked = self.scanner.has_panicked();
+        if self.panicked.send_replace(has_panicked) != has_panicked {
+            self.sighted.send_modify(|_| ());
         }
         if let Some(ended) = self.first_boot.feed(piece) {
             self.tell.send_replace(Some(ended));
@@ -354,5 +368,21 @@ mod tests {
             others.push(hub.join().await.unwrap());
         }
         assert_eq!(soon(oldest.output.recv()).await, None);
+    }
+
+    #[tokio::test]
+    async fn a_panic_during_the_boot_is_told_until_a_login_comes() {
+        let (_dir, hub, mut guest) = hub();
+        let mut viewer = hub.join().await.unwrap();
+        for (written, has_panicked) in [
+            ("[    0.05] Kernel pan", false),
+            ("ic - not syncing: IO-APIC + timer doesn't work!\r\n", true),
+            ("web-1 login:", false),
+            ("# cat old.log\r\nKernel panic - not syncing\r\n", false),
+        ] {
+            guest.write_all(written.as_bytes()).await.unwrap();
+            soon(viewer.output.recv()).await.unwrap();
+            assert_eq!(hub.has_panicked(), has_panicked, "{written}");
+        }
     }
 }

@@ -8,11 +8,14 @@ use api::Progress;
 const LINE_BYTES_MAX: usize = 256;
 /// What a login prompt ends with.
 const PROMPT: &[u8] = b"login:";
+/// What Linux says when it gives up. Early in a boot it has no driver yet by which it could tell its engine.
+const PANIC: &[u8] = b"Kernel panic - not syncing";
 
 /// Reads console bytes as they come.
 #[derive(Debug, Clone)]
 pub struct ConsoleScanner {
     progress: Progress,
+    has_panicked: bool,
     line: Vec<u8>,
 }
 
@@ -21,6 +24,7 @@ impl ConsoleScanner {
     pub fn new(progress: Progress) -> Self {
         Self {
             progress,
+            has_panicked: false,
             line: Vec::with_capacity(LINE_BYTES_MAX),
         }
     }
@@ -28,6 +32,11 @@ impl ConsoleScanner {
     /// How far the guest has come.
     pub fn progress(&self) -> Progress {
         self.progress
+    }
+
+    /// Whether its kernel has panicked, and no login has come since.
+    pub fn has_panicked(&self) -> bool {
+        self.has_panicked && self.progress != Progress::Ready
     }
 
     /// Takes the next bytes; returns the progress when they changed it. Progress never goes back.
@@ -43,6 +52,7 @@ impl ConsoleScanner {
                 _ => {}
             }
             self.progress = self.progress.max(Progress::Booting);
+            self.has_panicked |= self.line.ends_with(PANIC);
             if self.line.ends_with(PROMPT) {
                 self.progress = Progress::Ready;
                 break;

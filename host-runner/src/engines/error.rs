@@ -51,10 +51,10 @@ pub enum EngineError {
         port: u16,
     },
     /// A port of the machine cannot be published.
-    #[error("cannot publish port {port} on the machine")]
+    #[error("cannot publish the instance's port {guest} on the machine")]
     Port {
-        /// The port; 0 where the machine was to choose.
-        port: u16,
+        /// The port, as the guest has it.
+        guest: u16,
         /// What the system said.
         #[source]
         err: io::Error,
@@ -123,6 +123,11 @@ pub enum EngineError {
          if this stays"
     )]
     CutOff,
+    /// The guest's kernel has given up during its boot, and its engine runs on.
+    #[error(
+        "the guest's kernel has panicked while it booted; its console says why. Stop it by force, and start it again"
+    )]
+    Panicked,
     /// The guest runs, and its engine cannot be told anything.
     #[error(
         "the guest cannot be asked to shut down: its engine's control socket is gone, as a cleaner or a logout may take it. Shut it down from \
@@ -175,6 +180,14 @@ impl EngineError {
             Self::PortTaken { port } => {
                 ApiError::new(ErrorCode::PortTaken, message).with("port", u32::from(*port))
             }
+            Self::Port { err, .. } if err.kind() == io::ErrorKind::AddrNotAvailable => {
+                let remedy = "bring the machine's 127.0.0.1 up: `sudo ip link set lo up`";
+                failed(format!("{message}; {remedy}")).with("remedy", remedy)
+            }
+            Self::Port { err, .. } if err.kind() == io::ErrorKind::PermissionDenied => {
+                let remedy = "choose a port of the machine from 1024 on, or leave the choice to it";
+                failed(format!("{message}; {remedy}")).with("remedy", remedy)
+            }
             Self::TimedOut { deadline_ms, .. } => {
                 ApiError::new(ErrorCode::TimedOut, message).with("deadline_ms", *deadline_ms)
             }
@@ -188,6 +201,7 @@ impl EngineError {
             | Self::Refused { .. }
             | Self::Foreign { .. }
             | Self::CutOff
+            | Self::Panicked
             | Self::OutOfReach
             | Self::Hidden { .. } => failed(message),
         }
@@ -209,6 +223,7 @@ impl EngineError {
             | Self::Foreign { .. }
             | Self::DiskFull { .. }
             | Self::CutOff
+            | Self::Panicked
             | Self::OutOfReach
             | Self::Hidden { .. }
             | Self::File(_) => false,
@@ -235,6 +250,7 @@ impl EngineError {
             | Self::Port { .. }
             | Self::Foreign { .. }
             | Self::DiskFull { .. }
+            | Self::Panicked
             | Self::OutOfReach
             | Self::Hidden { .. }
             | Self::File(_) => None,

@@ -68,12 +68,12 @@ pub fn choose_ports(
             Some(listener) => listener,
             None => bind(asked).map_err(|err| match err.kind() {
                 io::ErrorKind::AddrInUse => EngineError::PortTaken { port: asked },
-                _ => EngineError::Port { port: asked, err },
+                _ => EngineError::Port { guest, err },
             })?,
         };
         let address = listener
             .local_addr()
-            .map_err(|err| EngineError::Port { port: asked, err })?;
+            .map_err(|err| EngineError::Port { guest, err })?;
         published.push(PublishedPort {
             guest,
             host: address.port(),
@@ -218,5 +218,17 @@ mod tests {
         assert_eq!((chosen.host, chosen.open), (guest, true));
         let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, guest)).unwrap();
         assert_ne!(choose(&wanted, &[]).unwrap()[0].host, guest);
+    }
+
+    #[test]
+    fn a_port_that_cannot_be_published_is_named_with_the_remedy() {
+        for (kind, remedy) in [
+            (io::ErrorKind::AddrNotAvailable, "lo up"),
+            (io::ErrorKind::PermissionDenied, "1024"),
+        ] {
+            let err = kind.into();
+            let said = EngineError::Port { guest: 80, err }.to_api().message;
+            assert!(said.contains("port 80") && said.contains(remedy), "{said}");
+        }
     }
 }

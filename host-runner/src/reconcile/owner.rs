@@ -508,7 +508,8 @@ impl Owner {
     }
 
     fn lack(&self, state: RunState) -> Option<EngineError> {
-        let error = self.guest.as_ref()?.trouble()?;
+        let has_panicked = self.hub.as_ref().is_some_and(|hub| hub.has_panicked());
+        let error = (self.guest.as_ref()?.trouble()).or(has_panicked.then_some(EngineError::Panicked))?;
         let counts = match state {
             RunState::Running | RunState::Paused => true,
             // One that is asked to stop lacks nothing any more, unless it cannot be asked.

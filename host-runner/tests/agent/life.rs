@@ -280,6 +280,29 @@ async fn a_killed_engine_is_a_failure_with_a_reason_and_can_be_started_again() {
 }
 
 #[tokio::test]
+async fn a_kernel_that_panics_during_its_boot_is_told() {
+    let agent = Agent::start(Options {
+        qemu: Some(
+            "#!/bin/sh\ncase \"$*\" in *-uuid*) set -- \"$@\" -append 'console=ttyS0 quiet rdinit=/none';; esac\nexec /usr/bin/qemu-system-x86_64 \"$@\"\n",
+        ),
+        ..Options::with_tiny()
+    })
+    .await;
+    let id = Uuid::now_v7();
+    agent
+        .create(id, &tiny("rootless"))
+        .await
+        .expect::<Instance>(StatusCode::CREATED);
+    let failure = eventually("it is told", BOOT, async || agent.instance(id).await.failure).await;
+    assert!(
+        failure.message.contains("panicked while it booted"),
+        "{failure:?}"
+    );
+    agent.stop(id, &StopInstance::force()).await;
+    assert_eq!(agent.instance(id).await.failure, None);
+}
+
+#[tokio::test]
 async fn an_engine_that_does_not_start_is_a_failure_with_its_last_words() {
     let agent = Agent::start(Options {
         qemu: Some(

@@ -15,7 +15,7 @@ export function Journey({ instance }: { instance: Instance }) {
   const now = useNow(500, moving);
   if (!steps) return null;
   const since = Date.parse(instance.started_at ?? instance.created_at);
-  const why = moving && phaseOf(instance) === 'booting' ? whyStillBooting(instance, now - since) : undefined;
+  const why = moving && !instance.failure && phaseOf(instance) === 'booting' ? whyStillBooting(instance, now - since) : undefined;
   return (
     <Section title={words.t('journey.title')}>
       <ol className={styles.steps}>
