@@ -165,6 +165,7 @@ async fn where_somebody_elses_filter_drops_what_guests_send_they_share_the_machi
 async fn an_instance_has_an_address_of_the_machines_own_network_and_nobody_takes_its_mac() {
     const BEYOND: &str = "10.214.77.1";
     const GUEST: &str = "10.214.77.9";
+    const UNUSED: &str = "10.214.77.10";
     let scene = Scene::new();
     let refused = scene
         .create_as("early-1", |spec| spec.networks.push(on_lan()))
@@ -192,7 +193,7 @@ async fn an_instance_has_an_address_of_the_machines_own_network_and_nobody_takes
     std::fs::write(&leases, "").expect("written");
     let mut server = Command::new("busybox");
     server.args(["udhcpd", "-f", "-S"]).arg(&file);
-    let _server =
+    let server =
         Process::start("udhcpd", &mut server, &settings.path().join("log")).expect("a server of addresses");
     scene.there("ip", &["route", "add", "default", "dev", "eth0"]);
     let id = scene
@@ -207,11 +208,27 @@ async fn an_instance_has_an_address_of_the_machines_own_network_and_nobody_takes
     let page =
         run(Command::new("curl").args(["-s", "-m", "10", &format!("http://{GUEST}/")])).expect("a page");
     assert!(page.contains("<h1>web-1</h1>"), "{page}");
-    let shown = wait_until_async("its address is shown", SOON, async || {
-        let seen = scene.client.instance(&scene.context, id).await.ok()?;
-        seen.lan_address.map(|address| address.to_string())
-    });
-    assert_eq!(shown.await.expect("shown"), GUEST);
+    let shows = |address: &'static str| move |seen: &Instance| seen.lan_address == address.parse().ok();
+    until(&scene, id, "its address is shown", shows(GUEST)).await;
+
+    // Many a system takes an address, and sends nothing from it.
+    drop(server);
+    let mut router = Command::new("dnsmasq");
+    router.args([
+        "--no-daemon",
+        "--conf-file=/dev/null",
+        "--port=0",
+        "--no-ping",
+        "--leasefile-ro",
+        "--bind-interfaces",
+    ]);
+    router.args([
+        format!("--interface={cable}"),
+        format!("--dhcp-range={UNUSED},{UNUSED}"),
+    ]);
+    let _router = Process::start("dnsmasq", &mut router, &settings.path().join("log")).expect("a router");
+    output(&mut guest, "udhcpc -f -q -i eth1 -s /bin/true").await;
+    until(&scene, id, "the one that it was given is shown", shows(UNUSED)).await;
 
     let other = "ip link set eth1 down; ip link set eth1 address 02:00:00:00:00:77; ip link set eth1 up";
     let stolen = output(&mut guest, &format!("{other}; ping -c 1 -W 2 {BEYOND}")).await;

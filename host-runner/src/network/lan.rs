@@ -29,6 +29,8 @@ const TWIN: &str = "pondm-";
 const NUMBERED: &str = "pondv-";
 /// Of interfaces that carry Ethernet's frames. Source: Linux, `include/uapi/linux/if_arp.h`.
 const ETHERNET: &str = "1";
+/// A DHCP server's answer that is sent to the address which it gives out: a guest may never send from there by itself. Source: RFC 2131, 4.1.
+const LEASE: &str = "ip daddr != 255.255.255.255 udp sport 67 udp dport 68";
 
 /// A guest's card on the machine's own network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -236,7 +238,8 @@ fn rules(cards: &BTreeSet<LanCard>, has_twin: impl Fn(&LanCard) -> bool) -> Stri
             [
                 format!("    fwd to \"{twin}\"\n"),
                 format!(
-                    "  chain to-{tap} {{\n    type filter hook ingress device \"{twin}\" priority 0; policy accept;\n    fwd to \"{tap}\"\n  }}\n"
+                    "  chain to-{tap} {{\n    type filter hook ingress device \"{twin}\" priority 0; policy accept;\n    \
+                     ether daddr {mac} {LEASE} update @seen {{ ether daddr . ip daddr }}\n    fwd to \"{tap}\"\n  }}\n"
                 ),
             ]
         } else {
