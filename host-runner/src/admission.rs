@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 
 use api::{
-    ApiError, DiskSpec, EngineRequest, HostFacts, Image, InstanceSpec, Mib, Placement, Storage, StorageState,
+    ApiError, DiskSpec, EngineRequest, HostFacts, Image, InstanceSpec, Mib, NetworkSpec, Placement, Storage,
+    StorageState,
 };
 use planner::inventory::{self, Inventory, InventoryError, Machine, Needs, Reserved};
 use planner::placing::{self, Subject};
@@ -135,6 +136,12 @@ pub fn request(spec: &InstanceSpec, memory_held: Mib, disks_held: &[DiskSpec]) -
     let asked = InstanceSpec {
         memory_mib: spec.memory_mib.saturating_sub(memory_held),
         placement: Placement::default(),
+        // A network that is missing is told at the launch, with what is in its way.
+        networks: spec
+            .networks
+            .iter()
+            .map(|card| NetworkSpec { lan: None, ..*card })
+            .collect(),
         ..spec.clone()
     };
     let mut needs = api::seen::needs_of(&asked, &BTreeMap::new());

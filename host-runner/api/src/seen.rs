@@ -7,15 +7,20 @@ use std::net::IpAddr;
 
 use planner::ImageAvailability;
 use planner::inventory::{
-    self, Activity, Affinity, AffinityTarget, DiskNeed, MachineState, Mobility, Needs, PORTABLE, Reported,
-    Reserved, Storage, UsageSeries,
+    self, Activity, Affinity, AffinityKind, AffinityTarget, DiskNeed, MachineState, Mobility, Needs,
+    PORTABLE, Reported, Reserved, Storage, UsageSeries,
 };
 use uuid::Uuid;
 
-use crate::{EngineKind, HostFacts, HostUsage, Image, ImageState, Instance, InstanceSpec, Mib, RunState};
+use crate::{
+    EngineKind, HostFacts, HostUsage, Image, ImageState, Instance, InstanceSpec, Mib, NetworkMode, RunState,
+};
 
 /// The machine's own storage, where an agent keeps every disk that names no other.
 pub const STORAGE: &str = "default";
+
+/// The tag of a machine whose instances are on the pool's network. Only there can they have a LAN address.
+pub const POOL_NETWORK: &str = "pool-network";
 
 /// More threads than this no inventory holds.
 const THREADS_MAX: u32 = 65_536;
@@ -75,7 +80,7 @@ pub fn machine_seen(
             })
             .collect(),
         fetches: fetches.to_vec(),
-        tags: host.portable.then(|| PORTABLE.to_owned()).into_iter().collect(),
+        tags: tags(host),
         engines: host
             .engines
             .iter()
@@ -89,6 +94,14 @@ pub fn machine_seen(
             host.memory_total_mib,
         )
     }
+}
+
+fn tags(host: &HostFacts) -> Vec<String> {
+    let tags = [
+        host.portable.then_some(PORTABLE),
+        (host.network == NetworkMode::Pool).then_some(POOL_NETWORK),
+    ];
+    tags.into_iter().flatten().map(str::to_owned).collect()
 }
 
 /// The machine's own storage, and those beside it, which hold only what names them.
@@ -158,9 +171,12 @@ pub fn with_its_image(mut seen: inventory::Instance) -> inventory::Instance {
 /// Whether it can go to another machine while it runs, as far as its own one can tell.
 fn moves_running(instance: &Instance) -> bool {
     let engine = instance.engine.as_ref().map(|engine| engine.kind);
-    let has_lan = instance.spec.networks.iter().any(|network| network.lan.is_some());
     let has_clipboard = instance.has_screen && instance.spec.first_boot.is_none();
-    engine == Some(EngineKind::Qemu) && !has_lan && !has_clipboard
+    engine == Some(EngineKind::Qemu) && !has_lan(&instance.spec) && !has_clipboard
+}
+
+fn has_lan(spec: &InstanceSpec) -> bool {
+    spec.networks.iter().any(|network| network.lan.is_some())
 }
 
 /// What a spec asks of whoever holds it; `of_host` gives the pool's identity of each host that is in it.
@@ -177,6 +193,13 @@ pub fn needs_of(spec: &InstanceSpec, of_host: &BTreeMap<Uuid, Uuid>) -> Needs {
     let is_later = |wish: &&Affinity| wish.target == AffinityTarget::Unknown;
     let is_understood =
         wishes.mobility != Mobility::Unknown && !wishes.affinities.iter().any(|wish| is_later(&wish));
+    let network = has_lan(spec).then(|| Affinity {
+        kind: AffinityKind::Together,
+        target: AffinityTarget::Tag {
+            name: POOL_NETWORK.to_owned(),
+        },
+        hard: true,
+    });
     Needs {
         disks: disks.collect(),
         image: Some(spec.image.clone()),
@@ -187,6 +210,7 @@ pub fn needs_of(spec: &InstanceSpec, of_host: &BTreeMap<Uuid, Uuid>) -> Needs {
             .iter()
             .filter(|wish| !is_later(wish))
             .cloned()
+            .chain(network)
             .collect(),
         hint: in_pool(wishes.hint),
         pin,

@@ -246,9 +246,8 @@ fn no_address(world: &World) -> ApiError {
             "`host-runner doctor` says what keeps it from that; or start the instance on another machine",
         )
     };
-    let message = format!(
-        "a card on the machine's own network takes an address of the pool's, too, and this machine {why}"
-    );
+    let message =
+        format!("an instance with a LAN address needs an address of the pool's, too, and this machine {why}");
     let error = ApiError::new(ErrorCode::NoNetwork, format!("{message}; {remedy}"));
     error.with("remedy", remedy)
 }

@@ -190,3 +190,30 @@ async fn they_stay_on_linked_machines_as_long_as_all_find_a_place_there() {
         );
     }
 }
+
+#[tokio::test]
+async fn those_with_a_lan_address_go_only_where_they_get_one() {
+    let bench = bench().await;
+    let boreas = bench.with_boreas().await;
+    let mut two = batch(2, false);
+    let card = |lan| api::NetworkSpec {
+        lan,
+        ..api::NetworkSpec::default()
+    };
+    two.request.spec.networks = vec![card(None), card(Some(api::LanNetwork::default()))];
+    assert!(matches!(create(&bench, &two).await, BatchOutcome::Refused { .. }));
+
+    let mut host = boreas.script().host.clone();
+    host.network = api::NetworkMode::Pool;
+    boreas.emit(api::EventBody::HostChanged { host });
+    let picture = bench.desk.until("it has the pool's network", |picture| {
+        let host = picture.machines[1].host.as_ref();
+        host.is_some_and(|host| host.network == api::NetworkMode::Pool)
+    });
+    let able = picture.await.machines[1].id;
+    let preview = Command::BatchPreview { batch: two };
+    let BatchPreview::Places { machines } = bench.desk.ask(preview).await.expect("a preview") else {
+        panic!("two find places")
+    };
+    assert_eq!(machines, [able, able]);
+}

@@ -3,6 +3,9 @@ import type { MessageKey } from '../i18n/en';
 import { linkingOf } from './links';
 import type { Message } from './message';
 
+/** The tag of machines that can give an instance a LAN address: `POOL_NETWORK` in `api::seen`. */
+const POOL_NETWORK = 'pool-network';
+
 /** A refusal in words, with its numbers: "needs 8 GiB, castor has 2.5 GiB free". */
 export function refusalText(refusal: Refusal, machine: string): Message {
   switch (refusal.reason) {
@@ -57,7 +60,7 @@ export function refusalText(refusal: Refusal, machine: string): Message {
         values: { machine, expected: refusal.expected_percent, limit: refusal.limit_percent },
       };
     case 'tag_missing':
-      return { key: 'refusal.tag_missing', values: { machine, tag: refusal.tag } };
+      return { key: refusal.tag === POOL_NETWORK ? 'refusal.no_lan' : 'refusal.tag_missing', values: { machine, tag: refusal.tag } };
     case 'tag_forbidden':
       return { key: 'refusal.tag_forbidden', values: { machine, tag: refusal.tag } };
     case 'site_wrong':

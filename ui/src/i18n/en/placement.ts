@@ -41,6 +41,7 @@ export const placement = {
   'refusal.too_many_vcpus_promised': 'needs {{needed}} vCPUs, {{machine}} has {{left}} of {{limit}} left',
   'refusal.too_busy': '{{machine}} would be {{expected}}% busy, at most {{limit}}% is allowed',
   'refusal.tag_missing': '{{machine}} lacks the tag {{tag}}',
+  'refusal.no_lan': 'needs a LAN address, and instances get no addresses of their own on {{machine}}',
   'refusal.tag_forbidden': '{{machine}} has the tag {{tag}}, which it must avoid',
   'refusal.site_wrong': 'belongs at {{wanted}}, {{machine}} is at {{has}}',
   'refusal.site_wrong_unknown': 'belongs at {{wanted}}, and it is not known where {{machine}} is',

@@ -44,6 +44,7 @@ export const placement: InWords<typeof english> = {
   'refusal.too_many_vcpus_promised': '需要 {{needed}} 个 vCPU，{{machine}} 的 {{limit}} 个中仅剩 {{left}} 个',
   'refusal.too_busy': '{{machine}} 的 CPU 占用将达到 {{expected}}%，最多允许 {{limit}}%',
   'refusal.tag_missing': '{{machine}} 缺少标签 {{tag}}',
+  'refusal.no_lan': '需要局域网地址，但实例在 {{machine}} 上没有独立地址',
   'refusal.tag_forbidden': '{{machine}} 带有它要避开的标签 {{tag}}',
   'refusal.site_wrong': '应在 {{wanted}}，而 {{machine}} 位于 {{has}}',
   'refusal.site_wrong_unknown': '应在 {{wanted}}，而 {{machine}} 的位置未知',
