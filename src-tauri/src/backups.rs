@@ -151,8 +151,8 @@ fn others(app: &App, machine: Uuid, holder: Option<Uuid>) -> Vec<Uuid> {
     app.pool().read(|picture| {
         let is_roots =
             |id| (picture.machine(id).and_then(|one| one.host.as_ref())).is_some_and(|host| host.privileged);
-        // What root has made in a folder is closed to a user's agent. Where that has nothing to lose, it is no news.
-        if holder.is_none() && is_roots(machine) {
+        // What root has made in a folder is closed to a user's agent, which has no links either. Where that has nothing to lose, it is no news.
+        if is_roots(machine) {
             others.retain(|other| is_roots(*other) || picture.has_instances_on(*other));
         }
     });

@@ -78,6 +78,18 @@ pub async fn named(scene: &Scene, name: &str) -> Uuid {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_machine_tells_whether_its_backups_would_be_lost_with_its_own_disk() {
+    let atlas = Scene::new();
+    let key = (atlas.client.recovery_key(&atlas.context).await).expect("a key");
+    for (within, is_own) in [(atlas.machine.folder(), true), (Path::new("/dev/shm"), false)] {
+        let folder = tempfile::tempdir_in(within).expect("a folder");
+        let keep = daily(folder.path(), &key);
+        let kept = atlas.client.keep_backups(&atlas.context, &keep).await;
+        assert_eq!(kept.expect("they are made").is_on_own_disk, is_own, "{keep:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_server_comes_back_as_it_was_here_and_where_its_machine_is_lost_with_the_recovery_key() {
     let shelf = tempfile::tempdir().expect("a folder");
     let (atlas, borea) = (Scene::new(), Scene::new());

@@ -138,10 +138,15 @@ impl Backups {
         let (id, name) = (record.id, record.spec.name.clone());
         self.show_work(&name, None);
         let made = self.make(id, &name, repository).await;
+        let is_on_own_disk = made.is_ok() && self.is_on_own_disk(shelf).await;
         *held(&self.work) = None;
         if self.own().is_some_and(|now| now.shelf != *shelf) {
             // Backups are kept elsewhere by now, and there is none of it yet.
             return;
+        }
+        if made.is_ok() {
+            // Another disk may be mounted there since they began.
+            held(&self.settings).is_on_own_disk = is_on_own_disk;
         }
         match &made {
             // It was deleted meanwhile.

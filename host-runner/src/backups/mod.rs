@@ -164,6 +164,7 @@ impl Backups {
         let failed = self.failed_restores();
         Shown {
             instances,
+            is_on_own_disk: settings.keep.is_some() && settings.is_on_own_disk,
             keep: settings.keep,
             work: returning.or_else(|| held(&self.work).clone()),
             problem: failed.last().map(|last| last.problem.clone()),
@@ -238,7 +239,9 @@ impl Backups {
         let owner = serde_json::to_vec_pretty(&owner).map_err(|error| BackupError::Key(error.to_string()))?;
         self.write_notes(&shelf, vec![(PASSWORD, sealed), (OWNER, owner)])
             .await?;
+        let is_on_own_disk = self.is_on_own_disk(&shelf).await;
         self.change(|settings| {
+            settings.is_on_own_disk = is_on_own_disk;
             if !is_same {
                 settings.stands.clear();
                 settings.begun_at = now();

@@ -47,6 +47,9 @@ pub struct Settings {
     pub keep: Option<KeepBackups>,
     /// The repository's password. It stays when backups end: they may begin again.
     pub password: String,
+    /// Whether the folder was on the state directory's file system when it was last written to.
+    #[serde(default)]
+    pub is_on_own_disk: bool,
     /// When it began.
     pub begun_at: Timestamp,
     /// When old backups were removed last.
@@ -80,6 +83,7 @@ impl Settings {
             version: 1,
             keep: None,
             password: URL_SAFE_NO_PAD.encode(rand::random::<[u8; 24]>()),
+            is_on_own_disk: false,
             begun_at: now(),
             tidied_at: now(),
             stands: BTreeMap::new(),

@@ -1,6 +1,7 @@
 //! Where the backups of a machine are: in a folder, or with another machine of the pool. Either has a repository and the same few notes beside it.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -85,6 +86,16 @@ impl Shelf {
 }
 
 impl Backups {
+    /// Whether a shelf is known to be on the file system of the state directory.
+    pub(super) async fn is_on_own_disk(&self, shelf: &Shelf) -> bool {
+        let Shelf::Folder(place) = shelf else {
+            return false;
+        };
+        let folders = [place.clone(), self.state_dir.clone()];
+        let devices = answers(move || folders.map(|folder| fs::metadata(folder).map(|found| found.dev())));
+        matches!(devices.await, Ok([Ok(shelf), Ok(own)]) if shelf == own)
+    }
+
     /// What there is on a shelf.
     ///
     /// # Errors

@@ -220,7 +220,7 @@ async fn a_sleeping_machine_that_is_to_take_an_instance_is_woken_first() {
 }
 
 #[tokio::test]
-async fn an_agent_of_a_user_without_instances_is_not_sent_to_the_folder_of_roots_backups() {
+async fn an_agent_of_a_user_without_instances_is_not_sent_to_where_roots_backups_are() {
     let bench = bench().await;
     let agent = ScriptedAgent::start(bench.folder.path(), "boreas", 2);
     agent.script().host.privileged = true;
@@ -229,16 +229,20 @@ async fn an_agent_of_a_user_without_instances_is_not_sent_to_the_folder_of_roots
     added.expect("it joins");
     let machine = bench.desk.connected("boreas").await.id;
     let here = bench.desk.this_computer().await.id;
-    let others = async || {
-        let kept = bench.desk.ask::<BackupStanding>(keep_on_nas(machine, true, None));
+    let others = async |holder| {
+        let kept = bench
+            .desk
+            .ask::<BackupStanding>(keep_on_nas(machine, true, holder));
         let others = kept.await.expect("asked").others;
         others.iter().map(|other| other.machine).collect::<Vec<Uuid>>()
     };
-    assert_eq!(others().await, Vec::<Uuid>::new());
+    for holder in [None, Some(Uuid::max())] {
+        assert_eq!(others(holder).await, Vec::<Uuid>::new());
+    }
     bench
         .desk
         .ask::<Instance>(create(Some(here)))
         .await
         .expect("made");
-    assert_eq!(others().await, [here], "now it has something to lose");
+    assert_eq!(others(None).await, [here], "now it has something to lose");
 }

@@ -230,6 +230,7 @@ it.each([
   session = opened;
   await waitFor(() => expect(session.pool.getState().read).toBe(true));
   act(() => session.view.getState().openDialog({ kind: 'backups', machine: idOf(on), lost: idOf(901) }));
+  await user.selectOptions(await screen.findByRole('combobox', { name: 'Backups' }), 'Any machine’s, kept in a folder');
   await user.type(await screen.findByLabelText('Folder'), '/mnt/nas{Enter}');
   const choice = await screen.findByLabelText('Comes back as');
   expect(choice).toHaveValue(as);
@@ -267,6 +268,7 @@ it('shows a restore that is under way in the place of the button that has begun 
   });
   await user.click(await screen.findByRole('button', { name: /^files, / }));
   await user.click(await screen.findByRole('button', { name: 'Bring back on borea from a backup…' }));
+  await user.selectOptions(await screen.findByRole('combobox', { name: 'Backups' }), 'Any machine’s, kept in a folder');
   await user.type(await screen.findByLabelText('Folder'), '/mnt/nas{Enter}');
   await screen.findByLabelText('As it was');
   await user.click(screen.getByRole('button', { name: 'Bring it back' }));

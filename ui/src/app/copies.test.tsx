@@ -7,7 +7,7 @@ import '../features/several/KeepCopies';
 import type { HostFailover, PoolPicture } from '../api/generated/contract';
 import { poolOf } from '../domain/pool';
 import { startWords } from '../i18n';
-import { refusalFrom } from '../platform/platform';
+import { type Platform, refusalFrom } from '../platform/platform';
 import { idOf, instanceOf, type InstanceSketch, pictureOf } from '../platform/testing/scenes';
 import type { Session } from '../session';
 import { openScene } from '../testing/openScene';
@@ -101,9 +101,30 @@ async function noteOf(picture: PoolPicture, line: string, said: RegExp) {
 }
 
 it('tells those that have backups from those that have nothing', async () => {
-  const said = /But tiny-2 has no second copy there.* There is no backup either\. tiny-1 has backups, but no second copy/;
+  const said = /But tiny-2 has no second copy there.* The present machine has made no backup either\. tiny-1 has backups, but no second copy/;
   const { note } = await noteOf(pictureOf(LINKED, [tiny(1, 1), tiny(2, 2), LEFTOVER]), '2 instances have no second copy', said);
   expect(note.getByRole('button', { name: 'Second copies…' })).toBeVisible();
+});
+
+it('counts on no backup that is on the machine’s own disk, wherever it speaks of one', async () => {
+  const { platform, user } = await open(pictureOf(PCS, [tiny(1, 1)]));
+  const call = platform.call.bind(platform);
+  const { backups } = await (platform as Platform).call('machine_backups', { machine: idOf(1), action: { kind: 'look' } });
+  const standing = { backups: { ...backups, is_on_own_disk: true } };
+  vi.spyOn(platform, 'call').mockImplementation(async (name, args) => (name === 'machine_backups' ? (standing as never) : call(name, args)));
+  act(() => session.view.getState().openDialog({ kind: 'backups', machine: idOf(1) }));
+  expect(await screen.findByText(/^They are on this machine’s own disk, and are lost with it/)).toBeVisible();
+  act(() => session.view.getState().openDialog(undefined));
+  act(() => session.view.getState().select({ kind: 'instance', id: instanceOf(tiny(1, 1)).id, tab: 'overview' }));
+  expect(await screen.findByText(/^Last good one: .* and lost with it/)).toBeVisible();
+  await user.click(await screen.findByRole('button', { name: '1 instance has no second copy' }, { timeout: 10_000 }));
+  expect(await screen.findByText(/^The backups of tiny-1 are on its machine’s own disk/)).not.toHaveTextContent('brings it back');
+});
+
+it('looks for a lost instance’s backups on the linked machine that makes none of its own', async () => {
+  await open(pictureOf(LINKED, [tiny(1, 1)]));
+  act(() => session.view.getState().openDialog({ kind: 'backups', machine: idOf(2), lost: instanceOf(tiny(1, 1)).id }));
+  expect(await screen.findByRole('combobox', { name: 'Backups' })).toHaveDisplayValue('Of other machines, kept on this one');
 });
 
 it('leads to backups where no second copy can be made', async () => {

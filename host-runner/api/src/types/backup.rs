@@ -139,6 +139,10 @@ pub struct Backups {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub untidy: Option<ApiError>,
+    /// Whether their folder is on the file system of the machine's own storage: they are lost with it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    pub is_on_own_disk: bool,
 }
 
 /// Body of `POST /v1/backups/find`. Without a folder and a machine the machine's own backups are meant.

@@ -408,7 +408,11 @@ failed?: Array<FailedRestore>,
 /**
  * Why old backups cannot be removed.
  */
-untidy?: ApiError, };
+untidy?: ApiError, 
+/**
+ * Whether their folder is on the file system of the machine's own storage: they are lost with it.
+ */
+is_on_own_disk?: boolean, };
 
 /**
  * Several instances of one kind, wanted together.

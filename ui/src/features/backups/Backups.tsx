@@ -10,7 +10,7 @@ import { NO_INSTANCES, type Pool } from '../../domain/pool';
 import { useWords, type Words } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
 import { Dialog } from '../../primitives/Dialog';
-import { Actions } from '../../primitives/Panel';
+import { Actions, Notice } from '../../primitives/Panel';
 import { Progress } from '../../primitives/Progress';
 import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
@@ -91,8 +91,9 @@ export function Backups({ machine: id, lost, made }: BackupsProps) {
         {backups && <Work machine={id} backups={backups} standing={standing} />}
         {backups && keep && <Servers machine={id} backups={backups} />}
         <Refusal error={standing.refusal} />
-        <Others others={standing.others} />
+        <Others first={id} others={standing.others} />
         {keep && <p>{place}</p>}
+        {backups?.is_on_own_disk && <Notice tone="warn">{words.t('backups.own_disk')}</Notice>}
         {keep && <p>{words.t('backups.often.is', { every: everyText(keep.every_hours, words) })}</p>}
         {backups && (
           <Ways machine={machine} standing={standing} keep={keep} onChange={() => setPage('change')} onRestore={() => setPage('restore')} />

@@ -5,6 +5,7 @@ import { poolAddressOf } from '../../domain/address';
 import { linkedMachines, serversIn } from '../../domain/backups';
 import { formatDate } from '../../domain/format';
 import { hostNamer } from '../../domain/hosts';
+import type { Message } from '../../domain/message';
 import { machineNamer } from '../../domain/naming';
 import { findInstance } from '../../domain/pool';
 import { isRecoveryKey } from '../../domain/recoveryKey';
@@ -27,6 +28,8 @@ const OWN = 'own';
 const FOLDER = 'folder';
 const ALL = 'all';
 
+const NONE_FOUND: Readonly<Record<string, Message['key']>> = { [OWN]: 'backups.restore.none.own', [FOLDER]: 'backups.restore.none.folder' };
+
 interface BringBackProps {
   machine: PoolMachine;
   standing: Standing;
@@ -45,9 +48,11 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
   const words = useWords();
   const pool = session.pool((state) => state.pool);
   const nameOf = hostNamer(pool, words);
-  /** This machine's own, a folder, or a machine that keeps others' backups, by what its agent calls it. */
-  const [from, setFrom] = useState(hasOwn && lost === undefined ? OWN : FOLDER);
   const holders = linkedMachines(machine);
+  // The machine that keeps the others' backups is the one that was left without any of its own.
+  const likely = lost !== undefined && !hasOwn && holders.length > 0 ? machine.host?.id : undefined;
+  /** This machine's own, a folder, or a machine that keeps others' backups, by what its agent calls it. */
+  const [from, setFrom] = useState(hasOwn && lost === undefined ? OWN : (likely ?? FOLDER));
   const [folder, setFolder] = useState(standing.backups?.keep?.folder ?? '');
   const [key, setKey] = useState('');
   const [isKeyShown, setKeyShown] = useState(false);
@@ -215,7 +220,7 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
           </Button>
         </>
       )}
-      {looked && servers.length === 0 && <p>{words.t(from === OWN ? 'backups.restore.none.own' : 'backups.restore.none')}</p>}
+      {looked && servers.length === 0 && <p>{words.t(NONE_FOUND[from] ?? 'backups.restore.none', { machine: machineNamer(words).within(machine) })}</p>}
       {servers.length > 0 && (
         <Choice
           label={words.t('backups.restore.server')}

@@ -3,6 +3,7 @@ import { useState } from 'react';
 import type { KeepBackups as Kept, PoolMachine } from '../../api/generated/contract';
 import { BACKUP_HOURS, BACKUP_HOURS_USUAL, KEPT, keptFor, linkedMachines, type AskedBackups, type KeptFor } from '../../domain/backups';
 import { hostNamer } from '../../domain/hosts';
+import { unlinkedText } from '../../domain/links';
 import { useWords, type Words } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
 import { Check, Choice } from '../../primitives/Field';
@@ -46,6 +47,7 @@ export function KeepBackups({ title, machine, standing, kept, asked, onAsk, onDo
   const hasOthers = [...pool.machines.values()].some(({ id, link }) => id !== machine.id && link.state === 'connected');
   // Servers change their machines, and should not lose their backups with that.
   const [everywhere, setEverywhere] = useState(kept === undefined);
+  const couldLink = others.length === 0 && unlinkedText(pool.machines.values(), machine).key === 'links.blocked.open';
   const isWhole = holder !== '' || folder.trim().startsWith('/');
   const isNothing = only !== undefined && only.instances.length + only.groups.length === 0;
   const why = standing.isBusy
@@ -87,7 +89,7 @@ export function KeepBackups({ title, machine, standing, kept, asked, onAsk, onDo
           onValue={setHolder}
         />
       )}
-      {holder === '' && <FolderField machine={machine} hint={words.t('backups.folder.hint')} value={folder} onValue={setFolder} />}
+      {holder === '' && <FolderField machine={machine} hint={words.row(words.t('backups.folder.hint'), couldLink ? words.t('backups.place.unlinked') : undefined)} value={folder} onValue={setFolder} />}
       <Choice
         label={words.t('backups.often')}
         value={String(hours)}

@@ -78,13 +78,14 @@ function Line({ machine, instance }: { machine: PoolMachine; instance: string })
   );
 }
 
-function lastText({ keep, instances }: Backups, instance: string, machine: string, now: number, words: Words): string {
+function lastText({ keep, instances, is_on_own_disk: isOnOwnDisk }: Backups, instance: string, machine: string, now: number, words: Words): string {
   if (!keep) return words.t('backups.unset', { machine });
   const { taken_at: taken, is_late: isLate = false, is_left_out: isLeftOut = false } = instances.find((one) => one.instance === instance) ?? {};
   return [
     ...(isLeftOut ? [words.t('backups.left.out')] : []),
     ...(taken === undefined ? [] : [words.t('backups.last', { age: formatAge(new Date(taken), new Date(now), words.locale) })]),
     ...(taken === undefined && !isLeftOut ? [words.t('backups.never')] : []),
+    ...(taken !== undefined && isOnOwnDisk ? [words.t('backups.own_disk.short')] : []),
     ...(isLate ? [words.t('backups.late')] : []),
   ].join(' · ');
 }

@@ -4,16 +4,18 @@ import { useWords } from '../../i18n/useWords';
 import { useSession } from '../../session';
 import { Refusal } from './Refusal';
 
-/** How it went on the other machines that were to make backups in the same way. */
-export function Others({ others }: { others: readonly MachineOutcome[] }) {
+/** How it went on the other machines that were to make backups in the same way; and, given the `first` one, which were not asked. */
+export function Others({ first, others }: { first?: string; others: readonly MachineOutcome[] }) {
   const words = useWords();
   const machines = useSession().pool((state) => state.pool.machines);
   const namer = machineNamer(words);
   const done = others.filter(({ error }) => error === null);
   const names = done.flatMap(({ machine }) => machines.get(machine) ?? []).map(namer.within);
+  const unasked = [...machines.values()].filter(({ id }) => id !== first && !others.some(({ machine }) => machine === id)).map(namer.within);
   return (
     <>
       {names.length > 0 && <p>{words.t('backups.others', { machines: namesText(names, words) })}</p>}
+      {first !== undefined && others.length > 0 && unasked.length > 0 && <p>{words.t('backups.others.not', { machines: namesText(unasked, words) })}</p>}
       {others.map(({ machine: id, error }) => {
         const machine = machines.get(id);
         return error !== null && <Refusal key={id} error={error} title={machine && namer.title(machine)} />;

@@ -1,6 +1,6 @@
 import { useEffect, useState } from 'react';
 
-import type { Backups, Instance } from '../../api/generated/contract';
+import type { Backups, Instance, PoolMachine } from '../../api/generated/contract';
 import { unlinkedText } from '../../domain/links';
 import { waysFrom } from '../../domain/moves';
 import { knownAs, namesText } from '../../domain/naming';
@@ -73,10 +73,11 @@ export function Uncopied() {
   const lacking = uncopied.filter(({ id }) => !backed.has(id)).length;
   // Who cannot have a second copy can still have a backup.
   const isBare = homes.every((home) => told.get(home.id) !== undefined && waysFrom({ machines }, home).length === 0);
+  const isOnOwnDisk = (machine: PoolMachine) => told.get(machine.id)?.is_on_own_disk === true;
   const text =
-    lacking === 0
+    lacking === 0 && !homes.some(isOnOwnDisk)
       ? words.t('moves.uncopied.backed', { count: uncopied.length })
-      : isBare
+      : lacking > 0 && isBare
         ? words.t('moves.uncopied.bare', { count: lacking })
         : words.t('recovery.any.lost', { count: uncopied.length });
 
@@ -84,7 +85,7 @@ export function Uncopied() {
     const { pool } = session.pool.getState();
     const { show, dismiss } = session.toasts.getState();
     const all = placedIn(pool);
-    const about = (key: 'recovery.disks' | `moves.uncopied.note.${'backed' | 'unknown'}` | 'top.uncopied.shared', those: readonly { readonly instance: Instance }[]) => {
+    const about = (key: 'recovery.disks' | `moves.uncopied.note.${'backed' | 'own_disk' | 'unknown'}` | 'top.uncopied.shared', those: readonly { readonly instance: Instance }[]) => {
       const names = namesText(those.map(({ instance }) => knownAs(instance, sharedNotes(pool))), words);
       return those.length === 0 ? undefined : words.t(key, { names, count: those.length });
     };
@@ -92,13 +93,15 @@ export function Uncopied() {
     const atStake = all.filter(({ isShared }) => !isShared);
     const unbacked = atStake.filter(({ instance }) => !backed.has(instance.id));
     const bare = unbacked.filter(({ machine }) => told.get(machine.id) !== undefined);
+    const withBackups = atStake.filter(({ instance }) => backed.has(instance.id));
     const copyable = all.filter(({ hasWay }) => hasWay).map(({ instance }) => instance.id);
     const why = copyable.length === 0 && all[0] ? unlinkedText(pool.machines.values(), all[0].machine) : undefined;
     const sentences = words.row(
       about('recovery.disks', bare),
       bare.length > 0 ? words.t('moves.uncopied.note.bare') : undefined,
       about('moves.uncopied.note.unknown', unbacked.filter(({ machine }) => told.get(machine.id) === undefined)),
-      about('moves.uncopied.note.backed', atStake.filter(({ instance }) => backed.has(instance.id))),
+      about('moves.uncopied.note.backed', withBackups.filter(({ machine }) => !isOnOwnDisk(machine))),
+      about('moves.uncopied.note.own_disk', withBackups.filter(({ machine }) => isOnOwnDisk(machine))),
       about('top.uncopied.shared', all.filter(({ isShared }) => isShared)),
       why && words.t('moves.uncopied.note.no_way', { why: words.say(why) }),
     );
