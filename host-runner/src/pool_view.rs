@@ -142,9 +142,9 @@ pub fn inventory(snapshots: &[Snapshot], willing: impl Fn(&Snapshot) -> bool) ->
 }
 
 /// Each instance with its machine, by id. At the end of a move both machines tell of it: it is on the one where it has moved more often.
-fn each_once<'a>(
-    held: impl Iterator<Item = (Uuid, &'a Instance)>,
-) -> impl Iterator<Item = (Uuid, &'a Instance)> {
+pub fn each_once<'a, M: Copy>(
+    held: impl Iterator<Item = (M, &'a Instance)>,
+) -> impl Iterator<Item = (M, &'a Instance)> {
     let mut by_id = BTreeMap::new();
     for (machine, instance) in held {
         let known = by_id.entry(instance.id).or_insert((machine, instance));

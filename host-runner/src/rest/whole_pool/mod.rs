@@ -32,7 +32,7 @@ use super::tokens::digest;
 use super::upgrade;
 use crate::instance_error::InstanceError;
 use crate::ledger::now;
-use crate::pool_view::place;
+use crate::pool_view::{each_once, place};
 use crate::sleepers;
 
 /// What leads into an instance, with the protocol that is spoken there.
@@ -209,20 +209,17 @@ impl Whole {
             let member = pool.as_ref()?.member(machine)?;
             Some(member.name.clone())
         };
-        let mut all = Vec::new();
-        for said in self.api.view.snapshots().await {
-            let (machine, hostname) = (said.host.id, said.host.hostname);
-            let machine_name = name(machine).unwrap_or(hostname);
-            let own = said
-                .instances
-                .into_iter()
-                .filter(|instance| is_for(token, group_of(instance)) && filter.takes(instance));
-            all.extend(own.map(|instance| PooledInstance {
-                machine,
-                machine_name: machine_name.clone(),
-                instance,
-            }));
-        }
+        let snapshots = self.api.view.snapshots().await;
+        let held =
+            (snapshots.iter()).flat_map(|said| said.instances.iter().map(|instance| (&said.host, instance)));
+        let mut all: Vec<_> = each_once(held)
+            .filter(|(_, instance)| is_for(token, group_of(instance)) && filter.takes(instance))
+            .map(|(host, instance)| PooledInstance {
+                machine: host.id,
+                machine_name: name(host.id).unwrap_or_else(|| host.hostname.clone()),
+                instance: instance.clone(),
+            })
+            .collect();
         all.sort_by_key(|one| (one.instance.created_at, one.instance.id));
         all
     }
@@ -453,10 +450,10 @@ fn id_of(id: &str) -> Result<Uuid, Failure> {
 
 /// An instance and its machine.
 fn find(told: &[Snapshot], id: Uuid) -> Option<(Uuid, &Instance)> {
-    let mut all = told
+    let all = told
         .iter()
         .flat_map(|said| said.instances.iter().map(move |one| (said.host.id, one)));
-    all.find(|(_, one)| one.id == id)
+    each_once(all.filter(|(_, one)| one.id == id)).next()
 }
 
 fn check_group(token: &PoolToken, group: Option<&str>) -> Result<(), Failure> {
