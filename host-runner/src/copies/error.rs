@@ -159,7 +159,8 @@ impl CopyError {
                 let remedy = "link the machines first: Link machines… in the pool's panel";
                 ApiError::new(ErrorCode::CopyFailed, format!("{message}; {remedy}")).with("remedy", remedy)
             }
-            Self::NotFound { .. } | Self::Guarded => ApiError::new(ErrorCode::Unreachable, message),
+            Self::NotFound { .. } => ApiError::new(ErrorCode::Unreachable, message),
+            Self::Guarded => ApiError::new(ErrorCode::Unreachable, message).with("why", "guarded"),
             Self::Silent(error) => {
                 ApiError::new(ErrorCode::Unreachable, format!("{message}: {}", error.to_api()))
             }

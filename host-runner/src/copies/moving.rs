@@ -158,6 +158,12 @@ impl Copies {
             // Else the pool might start it from its copy while it is on its way.
             return self.wait_for(id, &CopyError::Guarded).await;
         }
+        if moving.problem.is_some() && moving.step != MoveStep::HandingOver {
+            // What it has waited for is there, and the step may take minutes.
+            self.change(id, end_wait).await;
+            tokio::time::sleep(LOOK).await;
+            return Ok(());
+        }
         let next = match moving.step {
             MoveStep::Copying => {
                 if record.live.out_of_reach {
@@ -306,6 +312,18 @@ fn whose(there: InstanceHere, moves: u32, heard: Option<u32>) -> Whose {
     }
 }
 
+/// Forgets why a move has waited; not why one has failed.
+fn end_wait(record: &mut Record) {
+    if let Some(moving) = record
+        .intent
+        .moving
+        .as_mut()
+        .filter(|moving| moving.step != MoveStep::Failed)
+    {
+        moving.problem = None;
+    }
+}
+
 /// Ends a move: the instance is as it was. With a `problem` people are told.
 fn stay(record: &mut Record, problem: Option<ApiError>) {
     record.live.sent_percent = None;
@@ -381,5 +399,19 @@ mod tests {
         assert_eq!(record.moves_to(), None, "it has ended");
         let problem = record.intent.moving.and_then(|moving| moving.problem);
         assert!(problem.is_some());
+    }
+
+    #[test]
+    fn a_move_that_goes_on_tells_of_its_wait_no_more() {
+        for (step, is_told) in [(MoveStep::Carrying, false), (MoveStep::Failed, true)] {
+            let mut record = moving(step);
+            record.intent.moving.as_mut().unwrap().problem = Some(CopyError::Guarded.to_api());
+            end_wait(&mut record);
+            assert_eq!(
+                record.intent.moving.unwrap().problem.is_some(),
+                is_told,
+                "{step:?}"
+            );
+        }
     }
 }

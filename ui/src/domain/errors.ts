@@ -74,7 +74,7 @@ const FACTS: Readonly<Record<ErrorCode, readonly string[]>> = {
 };
 
 /** Reasons whose sentences need none of their code's facts: an address that is taken lies in no range, and a connection that breaks names none. */
-const WITHOUT_FACTS: readonly string[] = ['address_taken', 'broken', 'key_not_kept', 'key_not_enough'];
+const WITHOUT_FACTS: readonly string[] = ['address_taken', 'broken', 'guarded', 'key_not_kept', 'key_not_enough'];
 
 /** Codes whose English message tells more than the code. */
 const TELLS_MORE: readonly ErrorCode[] = [

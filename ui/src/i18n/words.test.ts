@@ -83,6 +83,15 @@ describe('an error', () => {
     });
   });
 
+  it.each(['host', 'user', 'site', 'source', 'title'])('about a %s does not give the rule of instances’ names', (field) => {
+    expect(errorWords({ code: 'invalid_name', message: 'no', details: { field, rule: 'some' } }, english).remedy).not.toContain('a–z');
+  });
+
+  it('of a move that waits for the pool does not ask whether a machine is on', () => {
+    const { cause, remedy } = errorWords({ code: 'unreachable', message: 'no', details: { why: 'guarded' } }, english);
+    expect([cause, remedy]).toEqual([en['error.unreachable.guarded'], en['error.unreachable.guarded.remedy']]);
+  });
+
   it('that lacks a fact is told in its host’s words, as sentences', () => {
     const missing = { code: 'no_engine', message: 'passt is not installed', details: { remedy: 'install passt' } } as const;
     expect(errorWords(missing, english)).toEqual({
