@@ -267,3 +267,10 @@ export function failedOf(pool: Pool): number {
   for (const list of pool.instances.values()) failed += countsOf(list).failed;
   return failed;
 }
+
+/** How many instances the machine with the most of them has. */
+export function mostOnOneMachine({ instances }: Pick<Pool, 'instances'>): number {
+  let most = 0;
+  for (const { length } of instances.values()) most = Math.max(most, length);
+  return most;
+}

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { layBlocks, marks, scaleFor, vesselHeight, waterLevel, type Floating, type Room } from './vessel';
+import { layBlocks, marks, scaleFor, vesselHeight, waterLevel, type Floating, type Room, widestAmong } from './vessel';
 
 /** The map of a window of 1280 by 800. */
 const MAP = { width: 712, height: 687 };
@@ -146,4 +146,15 @@ describe('blocks', () => {
     const some = [...blocks(5, 512), ...blocks(2, 4096).map((block) => ({ ...block, id: `${block.id}x` }))];
     expect(layBlocks([...some].reverse(), ROOM, 32_768, LEAST)).toEqual(layBlocks(some, ROOM, 32_768, LEAST));
   });
+});
+
+it('no vessel stands higher than one with more instances of the same size', () => {
+  const [room, least] = [{ width: 130, height: 246 }, { width: 60, height: 25 }];
+  for (let most = 2; most <= 16; most += 1) {
+    const tops = Array.from({ length: most }, (_, fewer) => {
+      const blocks = Array.from({ length: fewer + 1 }, (__, rank) => ({ id: String(rank), rank, memoryMib: 128, afloat: true }));
+      return Math.max(...layBlocks(blocks, room, 21_000, least, widestAmong(most, room, least)).map(({ bottom }) => bottom));
+    });
+    expect(tops).toEqual([...tops].sort((one, other) => one - other));
+  }
 });

@@ -187,7 +187,7 @@ const NAME_WIDTH = 150;
 
 /**
  * Packs blocks in rows from the bottom, areas in proportion to memory, none below the least size, and as wide as their names where there is
- * room. What would stand above the rim is drawn smaller until it fits. Pure and stable: large first, then by
+ * room, up to `widest`. What would stand above the rim is drawn smaller until it fits. Pure and stable: large first, then by
  * rank.
  */
 export function layBlocks(
@@ -195,6 +195,7 @@ export function layBlocks(
   room: Room,
   offered: Mib,
   least: BlockMinimum,
+  widest = NAME_WIDTH,
 ): readonly PlacedBlock[] {
   const ordered = [...blocks].sort(
     (a, b) =>
@@ -203,7 +204,7 @@ export function layBlocks(
       a.rank - b.rank,
   );
   const areaPerMib = offered > 0 ? (room.width * room.height) / offered : 0;
-  for (const width of nameWidths(room.width, least.width)) {
+  for (const width of nameWidths(room.width, least.width).filter((one) => one <= widest)) {
     const named = pack(ordered, room, areaPerMib, { ...least, width });
     if (named.height <= room.height) return named.placed;
   }
@@ -227,6 +228,12 @@ function nameWidths(room: number, least: number): number[] {
     if (across === 1 || width < NAME_WIDTH) widths.push(Math.min(width, NAME_WIDTH));
   }
   return widths;
+}
+
+/** How wide small blocks may be where a vessel has so many. All vessels keep to that of the fullest, or one with fewer would stand higher. */
+export function widestAmong(count: number, room: Room, least: BlockMinimum): number {
+  const blocks = Array.from({ length: count }, (_, rank) => ({ id: '', rank, memoryMib: 0, afloat: true }));
+  return nameWidths(room.width, least.width).find((width) => pack(blocks, room, 0, { ...least, width }).height <= room.height) ?? least.width;
 }
 
 /** Less room than this above the blocks is none. */

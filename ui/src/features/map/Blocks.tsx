@@ -7,8 +7,8 @@ import { holdsMemory, isMoving, loadOf, phaseOf } from '../../domain/lifecycle';
 import { diskOf } from '../../domain/limits';
 import { isUnderWay } from '../../domain/moves';
 import { namedWithNote } from '../../domain/naming';
-import { findInstance, sharedNotes } from '../../domain/pool';
-import { layBlocks, layGhosts, type Floating, type PlacedBlock, type Scale } from '../../domain/vessel';
+import { findInstance, mostOnOneMachine, sharedNotes } from '../../domain/pool';
+import { layBlocks, layGhosts, widestAmong, type Floating, type PlacedBlock, type Scale } from '../../domain/vessel';
 import { useWords, type Words } from '../../i18n/useWords';
 import { Icon } from '../../primitives/Icon';
 import { Menu } from '../../primitives/Menu';
@@ -50,6 +50,8 @@ export const Blocks = memo(function Blocks(props: BlocksProps) {
     () => ({ width: scale.vesselWidth - 2 * inset - 3 - scale.marks, height: height - 2 * inset }),
     [scale, inset, height],
   );
+  const most = session.pool((state) => mostOnOneMachine(state.pool));
+  const widest = useMemo(() => widestAmong(most, { ...room, height: scale.heightMax - 2 * inset }, scale.block), [most, room, scale, inset]);
   const { arriving: moving, departing, stranded, tried } = usePlanned(machine);
   const { members } = useHeldStack(machine);
   const arriving = useMemo(() => {
@@ -68,7 +70,7 @@ export const Blocks = memo(function Blocks(props: BlocksProps) {
       memoryMib: instance.spec.memory_mib,
       afloat: holdsMemory(phaseOf(instance)),
     }));
-    const lay = (all: readonly Floating[]) => layBlocks(all, room, offered, scale.block);
+    const lay = (all: readonly Floating[]) => layBlocks(all, room, offered, scale.block, widest);
     const blocks = lay(floating);
     const above = layGhosts(arriving, blocks, room, offered, scale.block);
     // What somebody has put there is to be seen: where there is no room above them, the others draw together, what leaves most.
@@ -76,7 +78,7 @@ export const Blocks = memo(function Blocks(props: BlocksProps) {
     const together = tried && above.length < arriving.length ? lay([...floating.map(leaving), ...arriving]) : undefined;
     const isArriving = ({ id }: PlacedBlock) => arriving.some((one) => one.id === id);
     return [new Map((together ?? blocks).map((block) => [block.id, block])), together?.filter(isArriving) ?? above] as const;
-  }, [labelled, arriving, departing, tried, room, offered, scale]);
+  }, [labelled, arriving, departing, tried, room, offered, scale, widest]);
 
   const selected = session.view(({ selection }) => (selection.kind === 'instance' ? selection.id : undefined));
   const [menu, setMenu] = useState<OpenMenu | undefined>(undefined);
