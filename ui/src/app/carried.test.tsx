@@ -1,5 +1,5 @@
 import { act, screen, waitFor, within } from '@testing-library/react';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 
 // Read with this file: what waits for it would wait for a busy computer.
 import '../features/failover/Aftermath';
@@ -8,6 +8,7 @@ import '../features/plans/PoolPlans';
 import '../features/several/ActOn';
 import type { CarriedMove, CarriedPlan } from '../api/generated/contract';
 import { carriedIn, percentCarried } from '../domain/carried';
+import { pendingMoves } from '../domain/carried';
 import { startWords } from '../i18n';
 import { idOf, instanceOf, type InstanceSketch, pictureOf } from '../platform/testing/scenes';
 import type { Session } from '../session';
@@ -45,6 +46,24 @@ it.each([
   expect(dialog.getByText(/^web is still to move to another machine.* The plan stops at that point/)).toBeVisible();
   await user.click(dialog.getByRole('button', { name: yes }));
   expect(await screen.findByText('The move of web was not made.')).toBeVisible();
+});
+
+it('names the moves, too, that were dropped as the first reset stopped their plan', async () => {
+  const others = [1, 2, 3].map((number) => ({ ...WEB, number, name: `other-${String(number)}` }));
+  const all = [WEB, ...others, MAIL];
+  const { user, platform } = await open(all, 'waiting');
+  const stopped = [...session.pool.getState().pool.machines.values()].map((one) => ({ ...one, plans: one.plans.map((plan) => ({ ...plan, progress: 'stopped' as const })) }));
+  const call = platform.call.bind(platform);
+  vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
+    if (name === 'instance_act') {
+      platform.change({ machines: stopped });
+      await vi.waitFor(() => expect(pendingMoves(session.pool.getState().pool).size).toBe(0));
+    }
+    return call(name, args);
+  });
+  act(() => session.view.getState().openDialog({ kind: 'act_on', action: 'reset', ids: all.map((one) => instanceOf(one).id) }));
+  await user.click(await screen.findByRole('button', { name: 'Reset 5' }));
+  expect(await screen.findByText(/^The moves of (web and mail|mail and web) were not made/)).toBeVisible();
 });
 
 it('says nothing of a move before a stop, which leaves it as it is', async () => {

@@ -105,6 +105,11 @@ describe('a plan', () => {
     const inLan = { ...web.instance, spec: { ...web.instance.spec, networks: [{}, { lan: {} }] } };
     act(() => platform.change({ instances: [{ machine: borea.id, instance: inLan }] }));
     expect(await screen.findByText(warning)).toAppearBefore(back);
+    const emptied = machines.filter(({ id }) => id === atlas.id);
+    act(() => platform.change({ machines: emptied.map((one) => ({ ...one, link: { state: 'connecting' } })) }));
+    await waitFor(() => expect(back).toHaveAttribute('aria-disabled', 'true'));
+    act(() => platform.change({ machines: emptied }));
+    await waitFor(() => expect(back).not.toHaveAttribute('aria-disabled', 'true'));
     // That is what a machine is mostly emptied for.
     await user.click(screen.getByRole('button', { name: 'Restart atlas…' }));
     await user.click(within(await screen.findByRole('dialog', { name: 'Restart atlas?' })).getByRole('button', { name: 'Cancel' }));

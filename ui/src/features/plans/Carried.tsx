@@ -37,6 +37,7 @@ export function Carried({ carried }: { carried: CarriedBy }) {
   };
   const goesOn = isOpen(plan);
   const mayGoBack = !goesOn && done > 0 && plan.purpose !== 'undo';
+  const notYet = away && away.link.state !== 'connected' ? words.t('carried.back.not_yet', { machine: machineNamer(words).within(away) }) : undefined;
   return (
     <Section title={words.find(`plan.title.${plan.purpose}`) ?? words.t('plan.region')}>
       <Stack>
@@ -65,7 +66,7 @@ export function Carried({ carried }: { carried: CarriedBy }) {
           )}
           {left > 0 && <Button onClick={tryLeft}>{words.t('carried.left', { count: left })}</Button>}
           {mayGoBack && (
-            <Button icon="rewind" onClick={() => void takeBack(session, carried)}>
+            <Button icon="rewind" why={notYet} onClick={() => void takeBack(session, carried)}>
               {words.t(away ? 'carried.back' : 'carried.undo')}
             </Button>
           )}

@@ -52,12 +52,15 @@ export function ActOn({ action, ids }: { action: InstanceAction; ids: readonly s
     setAsked(all);
     setStage({ at: 'working', done: 0 });
     const unmoved: string[] = [];
+    // The first move that is dropped stops its plan, and the others are pending no more.
+    const planned = pendingMoves(session.pool.getState().pool);
     const act = async ({ machine: before, instance }: Placed) => {
       // It may have moved while it waited for its turn.
       const { pool } = session.pool.getState();
       const machine = pool.places.get(instance.id) ?? before;
       const now = await session.platform.call('instance_act', { machine, instance: instance.id, action });
-      if (ends(action) && pendingMoves(pool).has(instance.id)) unmoved.push(namedWithNote(instance.spec));
+      const move = pendingMoves(pool).get(instance.id) ?? planned.get(instance.id);
+      if (ends(action) && move && move.to !== pool.machines.get(machine)?.host?.id) unmoved.push(namedWithNote(instance.spec));
       const { selection, select } = session.view.getState();
       // What was reset has another id.
       if (now && selection.kind === 'instance' && selection.id === instance.id) select({ ...selection, id: now.id });
