@@ -11,6 +11,12 @@ export function linkingOf({ host, link }: PoolMachine): Linking {
   return host.network === 'pool' ? 'ready' : 'no_addresses';
 }
 
+/** Why a machine gives instances no addresses: something is in its agent's way, or that is not the machine's own service. */
+export function withoutAddresses({ host }: PoolMachine): 'hindered' | 'user' | 'chosen' {
+  if (host?.capabilities.some(({ name, state }) => name === 'network' && state === 'limited')) return 'hindered';
+  return host?.privileged ? 'chosen' : 'user';
+}
+
 /** Whether there are machines that can be linked now: one needs another. */
 export function canLink(machines: Iterable<PoolMachine>): boolean {
   const all = [...machines].map(linkingOf);

@@ -3,7 +3,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import type { HostFacts } from '../../api/generated/contract';
 import { startWords } from '../../i18n';
-import { SCENES } from '../../platform/testing/scenes';
+import { pictureOf, SCENES } from '../../platform/testing/scenes';
 import type { Session } from '../../session';
 import { openScene } from '../../testing/openScene';
 
@@ -25,4 +25,13 @@ it.each<[Partial<HostFacts>, string]>([
   const dialog = within(await screen.findByRole('dialog'));
   expect(dialog.getByText('loft').closest('li')).toHaveTextContent(remedy);
   expect(dialog.getByRole('button', { name: 'Link machines' })).toHaveAccessibleDescription(/^Whoever is root/);
+});
+
+it('says in the pool’s panel why there is nothing to link, where something is in the way on every machine', async () => {
+  const scene = pictureOf([1, 2].map((number) => ({ number, name: `pc${String(number)}`, gib: 16 })), []);
+  const facts: Partial<HostFacts> = { privileged: true, network: 'user', capabilities: [{ name: 'network', state: 'limited', finding: 'ufw drops it', remedy: 'let it pass' }] };
+  const machines = scene.machines.map((one) => ({ ...one, host: one.host && { ...one.host, ...facts } }));
+  session = openScene('one', { picture: { ...scene, machines } }).session;
+  act(() => session.view.getState().select({ kind: 'pool' }));
+  expect(await screen.findByText(/^pc2: Instances get no addresses there/)).toBeVisible();
 });

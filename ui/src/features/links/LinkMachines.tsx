@@ -3,7 +3,7 @@ import { useState } from 'react';
 import type { ApiError, PoolMachine } from '../../api/generated/contract';
 import { errorWords } from '../../domain/errors';
 import { formatList } from '../../domain/format';
-import { linkingOf, linkRemedy } from '../../domain/links';
+import { linkingOf, linkRemedy, withoutAddresses } from '../../domain/links';
 import { machineNamer, nameOfMachine } from '../../domain/naming';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
@@ -87,12 +87,6 @@ export function LinkMachines() {
       })}
     </FormDialog>
   );
-}
-
-/** Why a machine gives instances no addresses: something is in its agent's way, or that is not the machine's own service. */
-function withoutAddresses({ host }: PoolMachine): 'hindered' | 'user' | 'chosen' {
-  if (host?.capabilities.some(({ name, state }) => name === 'network' && state === 'limited')) return 'hindered';
-  return host?.privileged ? 'chosen' : 'user';
 }
 
 /** What a machine lacks, and what brings it; its own words behind that. */

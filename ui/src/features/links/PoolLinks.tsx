@@ -1,5 +1,5 @@
 import { formatList } from '../../domain/format';
-import { canLink, linkingOf, linksText, unaddedNames } from '../../domain/links';
+import { canLink, linkingOf, linksText, unaddedNames, withoutAddresses } from '../../domain/links';
 import { machineNamer } from '../../domain/naming';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
@@ -13,7 +13,9 @@ export function PoolLinks() {
   const words = useWords();
   const machines = [...session.pool((state) => state.pool.machines).values()];
   const unadded = unaddedNames(machines);
-  if (machines.map(linkingOf).filter((linking) => linking === 'linked' || linking === 'ready').length + unadded.length < 2) return null;
+  const hindered = machines.filter((machine) => linkingOf(machine) === 'no_addresses' && machine.host?.privileged && withoutAddresses(machine) === 'hindered');
+  const able = machines.map(linkingOf).filter((linking) => linking === 'linked' || linking === 'ready');
+  if (able.length + hindered.length + unadded.length < 2) return null;
   const sentences = linksText(machines, (some) => formatList(some.map(machineNamer(words).within), words.locale));
   return (
     <div className={styles.links}>
@@ -31,6 +33,11 @@ export function PoolLinks() {
           )}
           {sentences.map((sentence) => (
             <p key={sentence.key}>{words.say(sentence)}</p>
+          ))}
+          {hindered.map((machine) => (
+            <Notice key={machine.id} tone="warn">
+              {words.t('links.failed', { machine: machineNamer(words).title(machine), why: words.t('links.why.hindered') })}
+            </Notice>
           ))}
           {canLink(machines) && (
             <Actions>

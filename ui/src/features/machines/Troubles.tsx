@@ -11,7 +11,10 @@ import styles from './MachinePanel.module.css';
 export function Troubles({ machine }: { machine: PoolMachine }) {
   const session = useSession();
   const words = useWords();
-  const troubles = troublesOf(machine, words.locale);
+  const instances = session.pool((state) => state.pool.instances.get(machine.id));
+  // The machine looks at itself once a minute, and tells of its instances at once.
+  const isFailed = (instance: string) => instances?.some(({ id, state }) => id === instance && state === 'failed');
+  const troubles = troublesOf(machine, words.locale).filter(({ instance }) => instance === undefined || isFailed(instance));
   if (troubles.length === 0) return null;
   const stop = (instance: string) =>
     void session.platform.call('instance_act', { machine: machine.id, instance, action: 'stop' }).catch((thrown: unknown) => tellRefusal(session.toasts, thrown));
