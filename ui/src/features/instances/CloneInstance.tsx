@@ -14,6 +14,7 @@ import { useCloseDialog } from '../../session/useCloseDialog';
 export function CloneInstance({ id, snapshot: chosen }: { id: string; snapshot: string }) {
   const session = useSession();
   const words = useWords();
+  const close = useCloseDialog();
   const machine = session.pool((state) => findInstance(state.pool, id)?.machine.id);
   const instance = session.pool((state) => findInstance(state.pool, id)?.instance);
   const [ready] = useState(() => copyOf(instance?.spec.name ?? '', namesTaken(session.pool.getState().pool)));
@@ -22,7 +23,6 @@ export function CloneInstance({ id, snapshot: chosen }: { id: string; snapshot: 
   if (machine === undefined || !instance || !snapshot) return null;
   const given = typed === '' ? ready : typed;
   const name = isInstanceName(given) ? given : calledLike(given);
-  const close = useCloseDialog();
   const clone = async () => {
     close();
     try {

@@ -15,6 +15,7 @@ import { useCloseDialog } from '../../session/useCloseDialog';
 export function GoBack({ id, snapshot: chosen }: { id: string; snapshot: string }) {
   const session = useSession();
   const words = useWords();
+  const close = useCloseDialog();
   const machine = session.pool((state) => findInstance(state.pool, id)?.machine);
   const instance = session.pool((state) => findInstance(state.pool, id)?.instance);
   const [wanted, setWanted] = useState(true);
@@ -25,7 +26,6 @@ export function GoBack({ id, snapshot: chosen }: { id: string; snapshot: string 
   const keeps = wanted && !full;
   const blocked = snapshotsBlocked(instance, machine.link);
   const at = formatDate(new Date(snapshot.taken_at), words.locale);
-  const close = useCloseDialog();
   return (
     <FormDialog
       title={words.t('go_back.title', { name: instance.spec.name, snapshot: snapshot.name })}

@@ -11,10 +11,10 @@ import { useCloseDialog } from '../../session/useCloseDialog';
 export function SendFile({ id }: { id: string }) {
   const session = useSession();
   const words = useWords();
+  const close = useCloseDialog();
   const spec = session.pool((state) => findInstance(state.pool, id)?.instance.spec);
   const [path, setPath] = useState('');
   if (!spec) return null;
-  const close = useCloseDialog();
   const why = path.trim() === '' ? words.t('file.path.none') : undefined;
   return (
     <FormDialog

@@ -19,6 +19,7 @@ import { useCloseDialog } from '../../session/useCloseDialog';
 export function KeepCopy({ id }: { id: string }) {
   const session = useSession();
   const words = useWords();
+  const close = useCloseDialog();
   const pool = session.pool((state) => state.pool);
   const placed = findInstance(pool, id);
   const copy = placed?.instance.copy;
@@ -34,7 +35,6 @@ export function KeepCopy({ id }: { id: string }) {
   const reached = chosen ? reachedAt(pool, instance, chosen, words) : [];
   const blocked = travelBlocked(pool, machine, instance);
   const why = blocked && words.say(blocked);
-  const close = useCloseDialog();
   const { name } = instance.spec;
   const keep = async (to: string) => {
     close();

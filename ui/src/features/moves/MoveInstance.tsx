@@ -24,6 +24,7 @@ const TO_PASS_ON_MS = 30_000;
 export function MoveInstance({ id, to }: { id: string; to: string | undefined }) {
   const session = useSession();
   const words = useWords();
+  const close = useCloseDialog();
   const pool = session.pool((state) => state.pool);
   const [wanted, setWanted] = useState(to);
   const placed = findInstance(pool, id);
@@ -45,7 +46,6 @@ export function MoveInstance({ id, to }: { id: string; to: string | undefined })
         : words.t('moves.line.pauses', { time: formatDuration(pause, words.locale) });
   const storages = [...new Set(instance.spec.disks.flatMap(({ storage }) => storage ?? []))];
   const reached = chosen ? formatList(reachedAt(pool, instance, chosen, words), words.locale) : '';
-  const close = useCloseDialog();
   const move = async (target: string) => {
     close();
     const { selection, follow } = session.view.getState();

@@ -22,6 +22,7 @@ const NEXT_MS = 60_000;
 export function StartAgain({ machine: id }: { machine: string }) {
   const session = useSession();
   const words = useWords();
+  const close = useCloseDialog();
   const now = useNow(10_000);
   const pool = session.pool((state) => state.pool);
   const [isBusy, setBusy] = useState(false);
@@ -45,7 +46,6 @@ export function StartAgain({ machine: id }: { machine: string }) {
     if (storage !== undefined) return words.t('lost.from.shared', { ...values, storage, lost: namer.within(machine) });
     return words.t('lost.from', { ...values, age: formatAge(new Date(instance.copy?.taken_at ?? now), new Date(now), words.locale) });
   };
-  const close = useCloseDialog();
   const start = async () => {
     setBusy(true);
     const failed: string[] = [];

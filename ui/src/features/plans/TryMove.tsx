@@ -15,6 +15,7 @@ import { useCloseDialog } from '../../session/useCloseDialog';
 export function TryMove({ id, to }: { id: string; to: string | undefined }) {
   const session = useSession();
   const words = useWords();
+  const close = useCloseDialog();
   const pool = session.pool((state) => state.pool);
   const tried = session.trial.store((state) => state.moves.find(({ instance }) => instance === id)?.to);
   const [wanted, setWanted] = useState(to ?? tried);
@@ -39,7 +40,6 @@ export function TryMove({ id, to }: { id: string; to: string | undefined }) {
   const namer = machineNamer(words);
   const chosen = pool.machines.get(wanted ?? '') ?? home;
   const refusal = preview?.verdicts.find(({ machine }) => machine === chosen.id)?.refusals[0];
-  const close = useCloseDialog();
   const why = preview ? refusal && words.say(refusalText(refusal, namer.within(chosen))) : words.t('drag.asking');
   return (
     <FormDialog
