@@ -158,3 +158,8 @@ it('no vessel stands higher than one with more instances of the same size', () =
     expect(tops).toEqual([...tops].sort((one, other) => one - other));
   }
 });
+
+it('a block that is alone keeps the room for its name, however full another vessel is', () => {
+  const [alone] = layBlocks([{ id: 'printer', rank: 0, memoryMib: 128, afloat: true }], { width: 130, height: 246 }, 21_000, { width: 60, height: 25 }, 60);
+  expect(alone?.width).toBe(130);
+});

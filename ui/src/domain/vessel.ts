@@ -204,7 +204,8 @@ export function layBlocks(
       a.rank - b.rank,
   );
   const areaPerMib = offered > 0 ? (room.width * room.height) / offered : 0;
-  for (const width of nameWidths(room.width, least.width).filter((one) => one <= widest)) {
+  // One alone stands no higher for being wide.
+  for (const width of nameWidths(room.width, least.width).filter((one) => one <= widest || blocks.length === 1)) {
     const named = pack(ordered, room, areaPerMib, { ...least, width });
     if (named.height <= room.height) return named.placed;
   }
