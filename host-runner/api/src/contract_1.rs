@@ -447,6 +447,7 @@ fn code(code: ErrorCode) -> ErrorCode {
         ErrorCode::ImageInUse | ErrorCode::StorageInUse | ErrorCode::PowerFailed | ErrorCode::LinkFailed => {
             ErrorCode::WrongState
         }
+        ErrorCode::GuestPanicked => ErrorCode::EngineFailed,
         ErrorCode::NoNetwork => ErrorCode::NoEngine,
         ErrorCode::CopyFailed | ErrorCode::MayRunElsewhere | ErrorCode::BackupFailed => ErrorCode::WrongState,
         ErrorCode::SnapshotNotFound => ErrorCode::InstanceNotFound,

@@ -61,6 +61,8 @@ pub enum ErrorCode {
     PlacementRule,
     /// The engine refused or died. Details: `engine`, `log`.
     EngineFailed,
+    /// The guest's kernel has panicked during its boot, and its engine runs on.
+    GuestPanicked,
     /// A published port is taken. Details: `port`.
     PortTaken,
     /// The machine's disk is full. Details: `path`.
@@ -164,7 +166,12 @@ impl ErrorCode {
             Self::EventsLost => 410,
             Self::BodyTooLarge => 413,
             Self::InvalidName | Self::OutOfRange | Self::NoImage | Self::StorageUnfit => 422,
-            Self::EngineFailed | Self::Internal | Self::Storage | Self::BadLocalFile | Self::Unknown => 500,
+            Self::EngineFailed
+            | Self::GuestPanicked
+            | Self::Internal
+            | Self::Storage
+            | Self::BadLocalFile
+            | Self::Unknown => 500,
             Self::Unreachable
             | Self::DownloadFailed
             | Self::NotificationFailed

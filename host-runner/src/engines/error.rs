@@ -194,6 +194,7 @@ impl EngineError {
             Self::DiskFull { path } => {
                 ApiError::new(ErrorCode::DiskFull, message).with("path", path.display().to_string())
             }
+            Self::Panicked => ApiError::new(ErrorCode::GuestPanicked, message),
             Self::File(error) => error.to_api(),
             Self::Spawn { .. }
             | Self::Port { .. }
@@ -201,7 +202,6 @@ impl EngineError {
             | Self::Refused { .. }
             | Self::Foreign { .. }
             | Self::CutOff
-            | Self::Panicked
             | Self::OutOfReach
             | Self::Hidden { .. } => failed(message),
         }

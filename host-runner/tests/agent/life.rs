@@ -294,10 +294,7 @@ async fn a_kernel_that_panics_during_its_boot_is_told() {
         .await
         .expect::<Instance>(StatusCode::CREATED);
     let failure = eventually("it is told", BOOT, async || agent.instance(id).await.failure).await;
-    assert!(
-        failure.message.contains("panicked while it booted"),
-        "{failure:?}"
-    );
+    assert_eq!(failure.code, ErrorCode::GuestPanicked, "{failure:?}");
     agent.stop(id, &StopInstance::force()).await;
     assert_eq!(agent.instance(id).await.failure, None);
 }

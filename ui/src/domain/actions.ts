@@ -1,5 +1,5 @@
 import type { Instance, InstanceAction, Link } from '../api/generated/contract';
-import { phaseOf, type Phase } from './lifecycle';
+import { phaseOf, type Phase, type PhaseFacts } from './lifecycle';
 import type { Message } from './message';
 
 /** The actions in the order in which they are offered. */
@@ -8,17 +8,17 @@ export const ACTIONS: readonly InstanceAction[] = ['start', 'stop', 'restart', '
 /** In which phases the host accepts each action. Of a phase that this window does not know the host is the judge. */
 const PERMITTED: Readonly<Record<InstanceAction, readonly Phase[]>> = {
   start: ['stopped', 'failed', 'unknown'],
-  stop: ['starting', 'booting', 'ready', 'paused', 'unknown'],
-  restart: ['booting', 'ready', 'paused', 'unknown'],
-  force_stop: ['starting', 'booting', 'ready', 'paused', 'stopping', 'unknown'],
-  reset: ['stopped', 'starting', 'booting', 'ready', 'paused', 'stopping', 'failed', 'unknown'],
-  delete: ['creating', 'stopped', 'starting', 'booting', 'ready', 'paused', 'stopping', 'failed', 'unknown'],
+  stop: ['starting', 'booting', 'crashed', 'ready', 'paused', 'unknown'],
+  restart: ['booting', 'crashed', 'ready', 'paused', 'unknown'],
+  force_stop: ['starting', 'booting', 'crashed', 'ready', 'paused', 'stopping', 'unknown'],
+  reset: ['stopped', 'starting', 'booting', 'crashed', 'ready', 'paused', 'stopping', 'failed', 'unknown'],
+  delete: ['creating', 'stopped', 'starting', 'booting', 'crashed', 'ready', 'paused', 'stopping', 'failed', 'unknown'],
 };
 
 /** Why an action cannot be done now, in words that a tooltip can show; undefined means go ahead. */
 export function blocked(
   action: InstanceAction,
-  instance: Pick<Instance, 'state' | 'progress'>,
+  instance: PhaseFacts,
   link: Link,
 ): Message | undefined {
   if (link.state !== 'connected') return { key: 'blocked.link' };
@@ -28,10 +28,10 @@ export function blocked(
 }
 
 /** Why the console cannot be opened now; undefined means go ahead. */
-export function consoleBlocked(instance: Pick<Instance, 'state' | 'progress'>, link: Link): Message | undefined {
+export function consoleBlocked(instance: PhaseFacts, link: Link): Message | undefined {
   if (link.state !== 'connected') return { key: 'blocked.link' };
   const phase = phaseOf(instance);
-  return ['starting', 'booting', 'ready', 'paused', 'stopping'].includes(phase)
+  return ['starting', 'booting', 'crashed', 'ready', 'paused', 'stopping'].includes(phase)
     ? undefined
     : { key: `blocked.console.${phase === 'creating' ? 'creating' : 'off'}` };
 }

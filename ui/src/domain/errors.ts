@@ -66,6 +66,7 @@ const FACTS: Readonly<Record<ErrorCode, readonly string[]>> = {
   no_network: [],
   backup_failed: [],
   copy_failed: [],
+  guest_panicked: [],
   may_run_elsewhere: [],
   not_allowed: [],
   storage: [],

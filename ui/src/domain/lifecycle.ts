@@ -5,6 +5,8 @@ export type Phase =
   | 'creating'
   | 'starting'
   | 'booting'
+  /** It is switched on, and its kernel has given up. */
+  | 'crashed'
   | 'ready'
   | 'paused'
   | 'stopping'
@@ -14,9 +16,13 @@ export type Phase =
   /** A state of a later agent's. */
   | 'unknown';
 
+/** What a phase is made from. */
+export type PhaseFacts = Pick<Instance, 'state' | 'progress'> & Partial<Pick<Instance, 'failure'>>;
+
 /** An instance's phase. A running guest boots until its login prompt is up. */
-export function phaseOf(instance: Pick<Instance, 'state' | 'progress'>): Phase {
+export function phaseOf(instance: PhaseFacts): Phase {
   if (instance.state !== 'running') return instance.state;
+  if (instance.failure?.code === 'guest_panicked') return 'crashed';
   return instance.progress === 'ready' ? 'ready' : 'booting';
 }
 
@@ -54,7 +60,7 @@ export type StepState = 'done' | 'now' | 'ahead' | 'failed';
  * A failure is shown at the step that the instance had reached when it failed.
  */
 export function journeyOf(
-  instance: Pick<Instance, 'state' | 'progress' | 'engine' | 'wanted_running'>,
+  instance: PhaseFacts & Pick<Instance, 'engine' | 'wanted_running'>,
 ): readonly StepState[] | undefined {
   const phase = phaseOf(instance);
   switch (phase) {
@@ -64,6 +70,8 @@ export function journeyOf(
       return ['done', 'now', 'ahead', 'ahead'];
     case 'booting':
       return ['done', 'done', 'now', 'ahead'];
+    case 'crashed':
+      return ['done', 'done', 'failed', 'ahead'];
     case 'ready':
       return ['done', 'done', 'done', 'done'];
     case 'failed':

@@ -163,10 +163,10 @@ export function sharedNotes({ instances }: Pick<Pool, 'instances'>): readonly st
 }
 
 const countsOf = once((list) => ({
-  running: list.filter(({ state }) => state === 'running').length,
+  running: list.filter((instance) => ['booting', 'ready'].includes(phaseOf(instance))).length,
   booting: list.filter((instance) => phaseOf(instance) === 'booting').length,
   starting: list.filter(({ state, wanted_running: runs }) => state === 'starting' || (state === 'creating' && runs)).length,
-  failed: list.filter(({ state }) => state === 'failed').length,
+  failed: list.filter((instance) => ['crashed', 'failed'].includes(phaseOf(instance))).length,
 }));
 
 /** Sums over the machines that have been seen, for the gauges. CPU is weighted by threads. */

@@ -58,3 +58,11 @@ it('uses no more than all of its vCPUs, whatever its engine takes besides', asyn
   become({ usage: { cpu_percent: 6500, memory_mib: 100 } });
   expect(await within(panel).findByText(/^100% of \d+ vCPU/)).toBeVisible();
 });
+
+it('calls a guest whose kernel has panicked crashed, and nowhere booting', async () => {
+  const { panel, become } = await openPanel();
+  become({ progress: 'booting', failure: { code: 'guest_panicked', message: '', log: '', at: new Date().toISOString() } });
+  expect(await within(panel).findByText('crashed')).toBeVisible();
+  expect(panel).toHaveTextContent('Choose “Force stop”');
+  expect(document.body).not.toHaveTextContent(/booting|so far/);
+});

@@ -96,7 +96,7 @@ export function InstancePanel({ id, tab, console, screen, internet, backups }: I
   );
 }
 
-const TONES = { ready: 'ok', failed: 'no', booting: 'accent', starting: 'accent', creating: 'accent' } as const;
+const TONES = { ready: 'ok', failed: 'no', crashed: 'no', booting: 'accent', starting: 'accent', creating: 'accent' } as const;
 
 function StateLine({ instance, machine }: { instance: Instance; machine: PoolMachine }) {
   const words = useWords();
@@ -211,6 +211,16 @@ function FailureNotice({ instance }: { instance: Instance }) {
   const { failure } = instance;
   // What is left of another instance rests on purpose, and its panel says so in people's own language.
   if (!failure || (instance.left_of !== undefined && failure.code === 'may_run_elsewhere')) return null;
+  if (phaseOf(instance) === 'crashed') {
+    return (
+      <Section title={words.t('instance.failed')}>
+        <Notice tone="no">
+          <b>{words.t('error.guest_panicked')}</b>
+          <p>{words.t('error.guest_panicked.remedy')}</p>
+        </Notice>
+      </Section>
+    );
+  }
   // One that is held, or runs without its network, has not failed.
   const failed = instance.state === 'failed';
   return (

@@ -119,6 +119,8 @@ export const errors = {
   'error.no_network': 'The machine has no network for one of its cards.',
   'error.backup_failed': 'The backups cannot be used.',
   'error.copy_failed': 'The instance is not copied to another machine.',
+  'error.guest_panicked': 'Its system has crashed while it booted.',
+  'error.guest_panicked.remedy': 'Its console says why. Choose “Force stop”, and start it again.',
   'error.not_allowed': 'The token does not allow that.',
   'error.may_run_elsewhere': 'It may run on another machine.',
   'error.storage': 'The app could not save to its own database.',

@@ -130,6 +130,7 @@ export const instances = {
   'blocked.creating': 'It is still being created.',
   'blocked.starting': 'It is starting.',
   'blocked.booting': 'It is already running.',
+  'blocked.crashed': 'It has crashed, and is still switched on.',
   'blocked.ready': 'It is already running.',
   'blocked.paused': 'It is paused.',
   'blocked.stopping': 'It is stopping.',

@@ -102,6 +102,7 @@ export const map = {
   'phase.creating': 'being created',
   'phase.starting': 'starting',
   'phase.booting': 'booting',
+  'phase.crashed': 'crashed',
   'phase.ready': 'running',
   'phase.paused': 'paused',
   'phase.stopping': 'stopping',

@@ -133,6 +133,7 @@ export const instances: InWords<typeof english> = {
   'blocked.creating': '仍在创建中。',
   'blocked.starting': '正在启动。',
   'blocked.booting': '已在运行。',
+  'blocked.crashed': '已崩溃，但仍处于开机状态。',
   'blocked.ready': '已在运行。',
   'blocked.paused': '已暂停。',
   'blocked.stopping': '正在停止。',

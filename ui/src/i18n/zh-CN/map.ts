@@ -103,6 +103,7 @@ export const map: InWords<typeof english> = {
   'phase.creating': '正在创建',
   'phase.starting': '正在启动',
   'phase.booting': '正在引导',
+  'phase.crashed': '已崩溃',
   'phase.ready': '运行中',
   'phase.paused': '已暂停',
   'phase.stopping': '正在停止',
