@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use api::{CreateInstance, Instance};
+use api::{CreateInstance, Instance, Recovered};
 use uuid::Uuid;
 
 use crate::instances::{InstanceError, Instances, check_id, deleting, wrong_state};
@@ -112,6 +112,10 @@ impl Instances {
         });
         // Who has moved keeps an address that another machine gave out.
         record.intent.moves = before.intent.moves;
+        record.intent.recovered = (before.intent.recovered).map(|recovered| Recovered {
+            is_reset: true,
+            ..recovered
+        });
         record.intent.copy = (before.intent.copy.as_ref()).map(|copy| CopyOrder::new(copy.keep));
         record
     }

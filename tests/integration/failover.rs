@@ -175,6 +175,14 @@ async fn a_server_whose_machine_is_cut_off_ends_there_and_is_found_elsewhere_at_
         false,
     )
     .await;
+
+    // A reset does not make it at home where it is.
+    let anew = borea.client.reset(&borea.context, server, Uuid::now_v7()).await;
+    let recovered = anew.expect("it begins anew").recovered.expect("it is displaced");
+    assert_eq!(
+        (recovered.from, recovered.is_reset),
+        (atlas.facts().await.id, true)
+    );
 }
 
 /// Has the pool keep an address, after two that are somebody's.

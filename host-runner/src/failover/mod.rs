@@ -392,6 +392,7 @@ impl Failover {
             from: lost,
             at: now(),
             copied_at: known.value.copied_at,
+            is_reset: false,
         };
         tracing::warn!(instance = %id, name = known.value.name, %lost, "its machine is lost; it starts here from its copy");
         let Err(error) = self.copies.recover(id, recovered).await else {

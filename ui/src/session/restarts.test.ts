@@ -44,6 +44,11 @@ it('says which server has started elsewhere, once, and nothing of what was so be
   expect(said(restarted, restarted)).toEqual([]);
 });
 
+it('does not say it again of the one that a reset puts in its place', () => {
+  const reset = ({ recovered, ...instance }: Instance): Instance => ({ ...instance, id: 'anew', ...(recovered && { recovered: { ...recovered, is_reset: true } }) });
+  expect(said(restarted, first(reset))).toEqual([]);
+});
+
 it('says where people find it since, as that is another machine’s address', () => {
   const published = (instance: Instance): Instance => ({ ...restarted(instance), ports: [{ guest: 80, host: 8080, open: true }] });
   const [body] = said(atRest, first(published));

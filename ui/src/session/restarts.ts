@@ -71,7 +71,7 @@ export function restartWatch({ pool, toasts, nameOf, words }: Watched): { readon
           const values = { name: called(instance), machine: nameOf(machine.id), taken, port };
           tellPort(`${instance.id} ${String(taken)}`, values.name, { key: 'failover.port_given_up', values });
         }
-        if (!instance.recovered || !isNews(`${instance.id} ${instance.recovered.at}`)) continue;
+        if (!instance.recovered || instance.recovered.is_reset || !isNews(`${instance.id} ${instance.recovered.at}`)) continue;
         const addresses = formatList(reachedAt(now, instance, machine, words()), words().locale);
         const values = { name: called(instance), machine: nameOf(machine.id), addresses };
         const key = addresses === '' ? 'failover.recovered.said' : 'failover.recovered.said.reached';

@@ -58,4 +58,9 @@ pub struct Recovered {
     pub at: Timestamp,
     /// The moment that its disks show: what was written after that is not here.
     pub copied_at: Timestamp,
+    /// Whether it was reset since: it is here for the same reason, and has new disks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    #[schema(required = false)]
+    pub is_reset: bool,
 }

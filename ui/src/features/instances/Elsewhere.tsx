@@ -54,7 +54,7 @@ export function Elsewhere({ machine, instance }: ElsewhereProps) {
   return (
     <Section title={words.t('moves.title')}>
       <Stack>
-        {recovered && <Recovery recovered={recovered} name={nameOf(recovered.from)} reached={formatList(reachedAt(pool, instance, machine, words), words.locale)} />}
+        {recovered && !recovered.is_reset && <Recovery recovered={recovered} name={nameOf(recovered.from)} reached={formatList(reachedAt(pool, instance, machine, words), words.locale)} />}
         {copy ? (
           <Copy
             copy={copy}
