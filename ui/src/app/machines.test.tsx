@@ -37,6 +37,8 @@ it('asks before it forgets a machine, and says what becomes of its servers', asy
   expect(dialog).toHaveTextContent('web and files stay on it as they are');
   expect(dialog).toHaveTextContent('One of them can start again on another machine, from its second copy. Do that first');
   expect(dialog).toHaveTextContent('can then run twice');
+  expect(dialog).toHaveTextContent('Its links to the other machines end.');
+  expect(dialog).not.toHaveTextContent('the pool’s address');
   await user.click(within(dialog).getByRole('button', { name: 'Cancel' }));
   expect(isRemoved()).toBe(false);
   await user.click(within(await ask()).getByRole('button', { name: 'Remove it' }));

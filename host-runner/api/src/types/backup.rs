@@ -75,7 +75,7 @@ pub struct InstanceBackup {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub taken_at: Option<Timestamp>,
-    /// What the last good one has added to the folder.
+    /// What the last good one has added to the folder, before compression.
     pub added_mib: Mib,
     /// What the last good one holds: what it takes to bring it back.
     #[serde(default)]

@@ -1,5 +1,6 @@
 import { useState } from 'react';
 
+import { linkedMachines } from '../../domain/backups';
 import { refusalText } from '../../domain/errors';
 import { FAILOVER_MACHINES_MIN, failoverOf } from '../../domain/failover';
 import { lostOn } from '../../domain/moves';
@@ -28,6 +29,12 @@ export function RemoveMachine({ id }: { id: string }) {
   const close = useCloseDialog();
   if (!machine) return null;
   const name = machineNamer(words).within(machine);
+  const isLinked = linkedMachines(machine).length > 0;
+  const onReturn = words.row(
+    words.t('machine.remove.returns'),
+    isLinked ? words.t('machine.remove.returns.links') : undefined,
+    machine.host?.pool_address && words.t('machine.remove.returns.address'),
+  );
   const remove = async () => {
     setBusy(true);
     setProblem(undefined);
@@ -45,7 +52,7 @@ export function RemoveMachine({ id }: { id: string }) {
   return (
     <FormDialog
       title={words.t('machine.remove.title', { machine: name })}
-      line={words.t('machine.remove.line')}
+      line={words.row(isLinked ? words.t('machine.remove.links') : undefined, words.t('machine.remove.line'))}
       closeLabel={words.t('dialog.close')}
       cancel={words.t('dialog.cancel')}
       submit={{ label: words.t('machine.remove.yes'), icon: 'bin', why: isBusy ? words.t('machine.remove.busy') : undefined }}
@@ -59,7 +66,7 @@ export function RemoveMachine({ id }: { id: string }) {
       )}
       {/* Once the pool has forgotten them, nobody is offered to start them from their copies. */}
       {machine.link.state === 'unreachable' && saved > 0 && <Notice tone="warn">{words.t('machine.remove.saved', { count: saved })}</Notice>}
-      {machine.link.state === 'unreachable' && <Notice tone="warn">{words.t('machine.remove.returns')}</Notice>}
+      {machine.link.state === 'unreachable' && <Notice tone="warn">{onReturn}</Notice>}
       {isNeeded && <Notice tone="warn">{words.t('machine.remove.needed', { count: FAILOVER_MACHINES_MIN - 1 })}</Notice>}
       {problem !== undefined && (
         <Notice tone="no">

@@ -36,7 +36,7 @@ export const activity = {
   'activity.refused.start': 'Could not start {{instance}}',
   'activity.refused.start_on': 'Could not start {{instance}} on {{machine}}',
   'activity.refused.change': 'Could not change {{instance}}',
-  'activity.refused.machine': 'Could not change {{machine}}',
+  'activity.refused.machine': 'A request for {{machine}} has failed',
   'activity.refused.because': '{{what}}. {{cause}}',
   'activity.someone': 'A machine',
   'activity.something': 'An instance',

@@ -118,7 +118,7 @@ export const errors = {
   'error.link_failed.linked.remedy': 'End its links first.',
   'error.no_network': 'The machine has no network for one of its cards.',
   'error.backup_failed': 'The backups cannot be used.',
-  'error.copy_failed': 'The instance is not copied to another machine.',
+  'error.copy_failed': 'Copying between machines did not work.',
   'error.guest_panicked': 'Its system has crashed while it booted.',
   'error.guest_panicked.remedy': 'Its console says why. Choose “Force stop”, and start it again.',
   'error.not_allowed': 'The token does not allow that.',

@@ -39,7 +39,7 @@ export const activity: InWords<typeof english> = {
   'activity.refused.start': '无法启动 {{instance}}',
   'activity.refused.start_on': '无法在 {{machine}} 上启动 {{instance}}',
   'activity.refused.change': '无法更改 {{instance}}',
-  'activity.refused.machine': '无法更改 {{machine}}',
+  'activity.refused.machine': '对 {{machine}} 的操作未能完成',
   'activity.refused.because': '{{what}}。{{cause}}',
   'activity.someone': '某台机器',
   'activity.something': '某个实例',

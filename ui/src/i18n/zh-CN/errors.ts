@@ -120,7 +120,7 @@ export const errors: InWords<typeof english> = {
   'error.link_failed.linked.remedy': '请先断开互联。',
   'error.no_network': '这台机器没有可供其中一块网卡使用的网络。',
   'error.backup_failed': '无法使用备份。',
-  'error.copy_failed': '实例没有复制到另一台机器。',
+  'error.copy_failed': '机器之间的复制没有成功。',
   'error.guest_panicked': '它的系统在引导时崩溃了。',
   'error.guest_panicked.remedy': '原因见控制台。请先“强制停止”，再重新启动。',
   'error.not_allowed': '这个令牌不允许这样做。',
