@@ -1654,7 +1654,7 @@ export type EngineRequest = "auto" | "qemu" | "microvm" | "unknown";
  *
  * Codes of the host, of the link to it, and of the desktop share one enum, so that a window has one place to translate them.
  */
-export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "notification_failed" | "power_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "may_run_elsewhere" | "not_allowed" | "storage" | "cancelled" | "unknown";
+export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "notification_failed" | "power_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "may_run_elsewhere" | "not_allowed" | "storage" | "cancelled" | "unknown";
 
 /**
  * A place in a host's event stream: which run of the agent, and how many events of it have passed.
@@ -2483,7 +2483,7 @@ name: string,
  */
 taken_at?: Timestamp, 
 /**
- * What the last good one has added to the folder.
+ * What the last good one has added to the folder, before compression.
  */
 added_mib: Mib, 
 /**
@@ -4118,7 +4118,11 @@ at: Timestamp,
 /**
  * The moment that its disks show: what was written after that is not here.
  */
-copied_at: Timestamp, };
+copied_at: Timestamp, 
+/**
+ * Whether it was reset since: it is here for the same reason, and has new disks.
+ */
+is_reset?: boolean, };
 
 /**
  * Whether every single machine's failure could be recovered on the others, and if not, which could not.
