@@ -191,6 +191,10 @@ pub struct DrainPlan {
     /// The machine to empty, by name or id
     #[arg(long, value_name = "MACHINE")]
     pub machine: String,
+
+    /// Empty it even if the other machines then get too busy
+    #[arg(long)]
+    pub overcommit_cpu: bool,
 }
 
 /// Options of `plan balance`.

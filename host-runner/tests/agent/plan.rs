@@ -117,6 +117,23 @@ fn a_drain_moves_everything_off_the_machine_and_says_why_and_what_the_pool_is_af
 }
 
 #[test]
+fn a_drain_for_which_the_others_are_too_busy_names_the_option_that_makes_it_all_the_same() {
+    let mut busy = serde_json::to_value(inventory()).unwrap();
+    for machine in busy["machines"].as_array_mut().unwrap() {
+        let full = vec![machine["threads"].clone(); 12];
+        machine["usage"] =
+            serde_json::json!({"last_at_s": inventory().taken_at_s, "step_s": 300, "values": full});
+    }
+    let file = file_of(&busy.to_string());
+    let drain = ["drain", "--machine", "atlas"];
+    let refused = plan_from(file.path(), &drain);
+    assert_eq!(refused.status.code(), Some(STRANDED), "{refused:?}");
+    assert!(text(&refused).contains("--overcommit-cpu"), "{refused:?}");
+    let made = plan_from(file.path(), &[&drain[..], &["--overcommit-cpu"]].concat());
+    assert!(made.status.success(), "{made:?}");
+}
+
+#[test]
 fn a_machine_may_be_named_by_its_id() {
     let by_name = json(&["drain", "--machine", "atlas"], 0);
     let by_id = json(&["drain", "--machine", &id_of("atlas")], 0);

@@ -36,12 +36,15 @@ pub(super) fn drain(asked: &DrainPlan) -> Result<Answer, PlanCommandError> {
     let inventory = inventory(&asked.asking)?;
     let machine = source::machine(&inventory, &asked.machine)?.id;
     let policy = asked.asking.policy.unwrap_or(PolicyChoice::Spread);
-    let options = DrainOptions {
+    let mut options = DrainOptions {
         how: how(&asked.asking),
         wake: policy != PolicyChoice::Pack,
         sleep: policy == PolicyChoice::SavePower,
         ..DrainOptions::default()
     };
+    if asked.overcommit_cpu {
+        options.cpu.load_max = None;
+    }
     let pool = pool_of(&inventory)?;
     answer(&inventory, || plans::drain(&pool, machine, &options))
 }

@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 use std::fmt::Write as _;
 
-use planner::Mib;
 use planner::inventory::Mobility;
 use planner::plans::{
     DisksAtStake, LeftOut, MachineDisks, Move, Plan, PlanKind, PlanReport, PoolState, PowerChange, Solver,
     SolverUsed,
 };
+use planner::{Mib, Refusal};
 use uuid::Uuid;
 
 use super::super::table::{Align, Table};
@@ -35,6 +35,11 @@ pub(super) fn plan(report: &PlanReport, names: &Names) -> String {
             .iter()
             .map(|stranded| reasons::of_stranded(stranded, names)),
     );
+    let is_busy = |refusal: &Refusal| matches!(refusal, Refusal::TooBusy { .. });
+    let lacks_cpu = plan.stranded.iter().flat_map(|one| &one.refusals).any(is_busy);
+    if lacks_cpu && matches!(plan.kind, PlanKind::Drain { .. }) {
+        text.push_str("  --overcommit-cpu leaves out of account how busy the others get.\n");
+    }
     section(
         &mut text,
         "Lost, unless the machine comes back: what is on these disks, but for what a shared storage, a copy or a backup has",
