@@ -282,3 +282,8 @@ it('offers the folder in which another machine keeps its backups', async () => {
   await user.click(await screen.findByRole('button', { name: /^\/.*, as on this computer$/ }));
   expect(screen.getByLabelText('Folder')).toHaveValue(backups?.keep?.folder);
 });
+
+it('says before “Back up now” that what was saved a moment ago may be missing', async () => {
+  const { dialog } = await backupsOf(/^This computer: /);
+  expect(await within(dialog).findByText(/may be missing from it/)).toAppearBefore(within(dialog).getByRole('button', { name: 'Back up now' }));
+});

@@ -95,6 +95,7 @@ export function Backups({ machine: id, lost, made }: BackupsProps) {
         {keep && <p>{place}</p>}
         {backups?.is_on_own_disk && <Notice tone="warn">{words.t('backups.own_disk')}</Notice>}
         {keep && <p>{words.t('backups.often.is', { every: everyText(keep.every_hours, words) })}</p>}
+        {keep && <p>{words.t('backups.unflushed')}</p>}
         {backups && (
           <Ways machine={machine} standing={standing} keep={keep} onChange={() => setPage('change')} onRestore={() => setPage('restore')} />
         )}

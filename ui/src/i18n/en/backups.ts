@@ -47,6 +47,7 @@ export const backups = {
   'backups.own_disk': 'They are on this machine’s own disk, and are lost with it. Choose another disk, a network share, or a linked machine.',
   'backups.own_disk.short': 'on the machine’s own disk, and lost with it',
   'backups.now': 'Back up now',
+  'backups.unflushed': 'What a running instance has saved in the last minute before a backup may be missing from it, as after a power cut. Wait a minute, or install qemu-guest-agent in the instance.',
   'backups.end': 'End backups',
   'backups.ended': 'There will be no more backups of {{machine}}. Those that there are stay.',
   'backups.taken': 'As it was {{age}}',

@@ -17,7 +17,7 @@ export const moves = {
   'moves.copy.end': 'End the copies',
   'moves.copy.open': 'Keep a second copy…',
   'moves.copy.ask': 'Keep a second copy of {{name}}?',
-  'moves.copy.line': 'If its machine is lost, it can start again on the other one. What it has written since the last copy is then missing.',
+  'moves.copy.line': 'If its machine is lost, it can start again on the other one. What had not reached its disk by the last copy is then missing.',
   'moves.copies.reached': 'What others in the network use is at the address of that machine once it starts there.',
   'moves.copy.reached': 'If it starts there, others in its network reach it at {{addresses}} from then on.',
   'moves.copy.yes': 'Keep copies',

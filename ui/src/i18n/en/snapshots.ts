@@ -1,7 +1,7 @@
 /** Words of snapshots, which an instance can go back to. */
 export const snapshots = {
   'snapshots.title': 'Snapshots',
-  'snapshots.none': 'A snapshot keeps all files as they are at that moment. If something goes wrong later, you can go back to it.',
+  'snapshots.none': 'A snapshot keeps its disks as they are, so that you can go back if something goes wrong. What was saved in the last minute may not be on them yet.',
   'snapshots.name': 'Name',
   'snapshots.take': 'Take a snapshot',
   'snapshots.with_memory': 'With its memory',

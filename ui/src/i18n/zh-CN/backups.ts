@@ -50,6 +50,7 @@ export const backups: InWords<typeof english> = {
   'backups.own_disk': '备份就在这台机器自己的磁盘上，会随它一起丢失。请改用另一块磁盘、网络共享或已互联的机器。',
   'backups.own_disk.short': '在本机自己的磁盘上，会随它一起丢失',
   'backups.now': '立即备份',
+  'backups.unflushed': '运行中的实例在备份前一分钟内保存的内容可能不在备份中，如同突然断电。请等一分钟再备份，或在实例中安装 qemu-guest-agent。',
   'backups.end': '停止备份',
   'backups.ended': '不再备份 {{machine}}。已有的备份会保留。',
   'backups.taken': '{{age}}的状态',

@@ -20,7 +20,7 @@ export const moves: InWords<typeof english> = {
   'moves.copy.end': '不再保存副本',
   'moves.copy.open': '保存第二份副本…',
   'moves.copy.ask': '要保存 {{name}} 的第二份副本吗？',
-  'moves.copy.line': '如果它所在的机器损坏，它可以在另一台机器上重新启动。最后一次复制之后写入的内容会缺失。',
+  'moves.copy.line': '如果它所在的机器损坏，它可以在另一台机器上重新启动。最后一次复制时还没有写到磁盘上的内容会缺失。',
   'moves.copies.reached': '如果实例在那里启动，网络中的其他人要通过那台机器的地址访问它。',
   'moves.copy.reached': '如果它在那里启动，此后网络中的其他人通过 {{addresses}} 访问它。',
   'moves.copy.yes': '保存副本',

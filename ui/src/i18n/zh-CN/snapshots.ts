@@ -4,7 +4,7 @@ import type { InWords } from '../en';
 /** Words of snapshots, which an instance can go back to. */
 export const snapshots: InWords<typeof english> = {
   'snapshots.title': '快照',
-  'snapshots.none': '快照会保存磁盘在那一刻的状态。以后如果出了问题，可以恢复到那时。',
+  'snapshots.none': '快照会保存磁盘在那一刻的状态，以后出了问题可以恢复。最近一分钟内保存的内容可能还没有写到磁盘上。',
   'snapshots.name': '名称',
   'snapshots.take': '创建快照',
   'snapshots.with_memory': '包含内存',
