@@ -101,8 +101,8 @@ async function noteOf(picture: PoolPicture, line: string, said: RegExp) {
 }
 
 it('tells those that have backups from those that have nothing', async () => {
-  const said = /But tiny-2 has no second copy there.* The present machine has made no backup either\. tiny-1 has backups, but no second copy/;
-  const { note } = await noteOf(pictureOf(LINKED, [tiny(1, 1), tiny(2, 2), LEFTOVER]), '2 instances have no second copy', said);
+  const said = /^tiny-2 has no second copy.* No backup was made on pc\d either\. tiny-1 has backups, but no second copy/;
+  const { note } = await noteOf(pictureOf(LINKED, [tiny(1, 1), tiny(2, 2), LEFTOVER]), '1 instance gets no copy or backup', said);
   expect(note.getByRole('button', { name: 'Second copies…' })).toBeVisible();
 });
 
@@ -121,14 +121,18 @@ it('counts on no backup that is on the machine’s own disk, wherever it speaks 
   expect(await screen.findByText(/^The backups of tiny-1 are on its machine’s own disk/)).not.toHaveTextContent('brings it back');
 });
 
-it('looks for a lost instance’s backups on the linked machine that makes none of its own', async () => {
-  await open(pictureOf(LINKED, [tiny(1, 1)]));
+it('looks for a lost instance’s backups on the linked machine that makes none of its own, and says that they end there', async () => {
+  const { user } = await open(pictureOf(LINKED, [tiny(1, 1)]));
   act(() => session.view.getState().openDialog({ kind: 'backups', machine: idOf(2), lost: instanceOf(tiny(1, 1)).id }));
   expect(await screen.findByRole('combobox', { name: 'Backups' })).toHaveDisplayValue('Of other machines, kept on this one');
+  await user.click(screen.getByRole('button', { name: 'Look for backups' }));
+  await screen.findByLabelText('As it was');
+  await user.click(screen.getByRole('button', { name: 'Bring it back' }));
+  expect(await screen.findByText(/It gets no new backups there/)).toBeInTheDocument();
 });
 
 it('leads to backups where no second copy can be made', async () => {
-  const { user, note } = await noteOf(pictureOf(PCS, [tiny(2, 2)]), '1 instance has no copy or backup', /No second copy can be made now\./);
+  const { user, note } = await noteOf(pictureOf(PCS, [tiny(2, 2)]), '1 instance gets no copy or backup', /No second copy can be made now\./);
   await user.click(note.getByRole('button', { name: 'Backups…' }));
   expect(session.view.getState().dialog).toEqual({ kind: 'backups', machine: idOf(2) });
 });

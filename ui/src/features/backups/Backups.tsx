@@ -57,7 +57,8 @@ export function Backups({ machine: id, lost, made }: BackupsProps) {
       return;
     }
     // A machine without backups of its own has nothing to show here, and what was lost is looked for on the map.
-    session.toasts.getState().show({ kind: 'said', message: { key: 'backups.restore.begun' } }, { ms: BEGUN_MS });
+    const values = { machine: machineNamer(words).within(machine) };
+    session.toasts.getState().show({ kind: 'said', message: { key: keep ? 'backups.restore.begun' : 'backups.restore.unset', values } }, { ms: BEGUN_MS });
     close();
   };
   // Its form begins with the folder that this machine's own are in.

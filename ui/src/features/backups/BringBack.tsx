@@ -264,7 +264,6 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
             />
           )}
           {comesAs === 'new' && <Field label={words.t('backups.restore.name')} value={name} onValue={setTyped} />}
-          {standing.backups && !standing.backups.keep && <p>{words.t('backups.restore.unset', { machine: machineNamer(words).within(machine) })}</p>}
         </>
       )}
     </FormDialog>

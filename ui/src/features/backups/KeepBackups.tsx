@@ -34,7 +34,8 @@ interface KeepBackupsProps {
 /** Where a machine's backups go, how often they are made, and how long each stays. */
 export function KeepBackups({ title, machine, standing, kept, asked, onAsk, onDone, onClose, onRestore }: KeepBackupsProps) {
   const words = useWords();
-  const pool = useSession().pool((state) => state.pool);
+  const session = useSession();
+  const pool = session.pool((state) => state.pool);
   const nameOf = hostNamer(pool, words);
   const before = kept ?? asked;
   const [folder, setFolder] = useState(before?.folder ?? '');
@@ -90,6 +91,11 @@ export function KeepBackups({ title, machine, standing, kept, asked, onAsk, onDo
         />
       )}
       {holder === '' && <FolderField machine={machine} hint={words.row(words.t('backups.folder.hint'), couldLink ? words.t('backups.place.unlinked') : undefined)} value={folder} onValue={setFolder} />}
+      {couldLink && (
+        <Actions>
+          <Button onClick={() => session.view.getState().openDialog({ kind: 'link_machines' })}>{words.t('links.open')}</Button>
+        </Actions>
+      )}
       <Choice
         label={words.t('backups.often')}
         value={String(hours)}

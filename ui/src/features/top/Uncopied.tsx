@@ -3,7 +3,7 @@ import { useEffect, useState } from 'react';
 import type { Backups, Instance, PoolMachine } from '../../api/generated/contract';
 import { unlinkedText } from '../../domain/links';
 import { waysFrom } from '../../domain/moves';
-import { knownAs, namesText } from '../../domain/naming';
+import { knownAs, machineNamer, namesText } from '../../domain/naming';
 import { findInstance, type Pool, sharedNotes, uncopiedIn } from '../../domain/pool';
 import { sharedBetween } from '../../domain/storages';
 import { useWords } from '../../i18n/useWords';
@@ -11,8 +11,10 @@ import { tip } from '../../primitives/Tips';
 import { useSession } from '../../session';
 import styles from './TopLine.module.css';
 
-/** A backup comes once an hour at most, but the first one is waited for. */
+/** A backup comes once an hour at most. */
 const LOOK_MS = 60_000;
+/** One that is under way is waited for. */
+const WORK_MS = 3000;
 /** How long the whole answer stays. */
 const NOTE_MS = 20_000;
 
@@ -34,7 +36,7 @@ function useBackupsOf(machines: readonly string[]): ReadonlyMap<string, Backups 
       const answers = await Promise.all(asked.split(' ').filter(Boolean).map(ask));
       if (!isOpen) return;
       setTold(new Map(answers));
-      timer = setTimeout(() => void look(), LOOK_MS);
+      timer = setTimeout(() => void look(), answers.some(([, backups]) => backups?.work) ? WORK_MS : LOOK_MS);
     };
     void look();
     return () => {
@@ -71,14 +73,15 @@ export function Uncopied() {
   const kept = [...told.values()].flatMap((backups) => (backups?.keep ? backups.instances : []));
   const backed = new Set(kept.filter((one) => one.taken_at !== undefined && !one.is_left_out).map(({ instance }) => instance));
   const lacking = uncopied.filter(({ id }) => !backed.has(id)).length;
-  // Who cannot have a second copy can still have a backup.
-  const isBare = homes.every((home) => told.get(home.id) !== undefined && waysFrom({ machines }, home).length === 0);
+  const covered = new Set(kept.filter((one) => !one.is_left_out).map(({ instance }) => instance));
+  const uncovered = uncopied.filter(({ id }) => !covered.has(id)).length;
+  const isKnown = homes.every((home) => told.get(home.id) !== undefined);
   const isOnOwnDisk = (machine: PoolMachine) => told.get(machine.id)?.is_on_own_disk === true;
   const text =
     lacking === 0 && !homes.some(isOnOwnDisk)
       ? words.t('moves.uncopied.backed', { count: uncopied.length })
-      : lacking > 0 && isBare
-        ? words.t('moves.uncopied.bare', { count: lacking })
+      : uncovered > 0 && isKnown
+        ? words.t('moves.uncopied.bare', { count: uncovered })
         : words.t('recovery.any.lost', { count: uncopied.length });
 
   const more = () => {
@@ -98,7 +101,7 @@ export function Uncopied() {
     const why = copyable.length === 0 && all[0] ? unlinkedText(pool.machines.values(), all[0].machine) : undefined;
     const sentences = words.row(
       about('recovery.disks', bare),
-      bare.length > 0 ? words.t('moves.uncopied.note.bare') : undefined,
+      bare.length > 0 ? words.t('moves.uncopied.note.bare', { machines: namesText([...new Set(bare.map(({ machine }) => machineNamer(words).within(machine)))], words) }) : undefined,
       about('moves.uncopied.note.unknown', unbacked.filter(({ machine }) => told.get(machine.id) === undefined)),
       about('moves.uncopied.note.backed', withBackups.filter(({ machine }) => !isOnOwnDisk(machine))),
       about('moves.uncopied.note.own_disk', withBackups.filter(({ machine }) => isOnOwnDisk(machine))),

@@ -4,10 +4,8 @@ export const map = {
   'health.well_other': 'All {{count}} machines well',
   'health.failed_one': '1 instance has failed',
   'health.failed_other': '{{count}} instances have failed',
-  'recovery.disks_one':
-    'Whichever machine fails, its instances find room on the others. But {{names}} has no second copy there: what is on that machine’s own disk is lost if it does not come back.',
-  'recovery.disks_other':
-    'Whichever machine fails, its instances find room on the others. But {{names}} have no second copy there: what is on their machine’s own disk is lost if it does not come back.',
+  'recovery.disks_one': '{{names}} has no second copy: if its machine is lost, so is its disk.',
+  'recovery.disks_other': '{{names}} have no second copy: if their machine is lost, so are their disks.',
   'recovery.copies': 'Disks have second copies on other machines: only what was written since the last copy would be missing.',
   'health.storage': '{{name}} cannot be reached',
   'health.service': 'The service {{name}} needs attention',
