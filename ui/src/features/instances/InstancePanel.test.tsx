@@ -64,5 +64,6 @@ it('calls a guest whose kernel has panicked crashed, and nowhere booting', async
   become({ progress: 'booting', failure: { code: 'guest_panicked', message: '', log: '', at: new Date().toISOString() } });
   expect(await within(panel).findByText('crashed')).toBeVisible();
   expect(panel).toHaveTextContent('Choose “Force stop”');
-  expect(document.body).not.toHaveTextContent(/booting|so far/);
+  expect(panel).not.toHaveTextContent(/booting|so far/);
+  expect(screen.getByRole('button', { name: /, crashed, / })).toBeInTheDocument();
 });

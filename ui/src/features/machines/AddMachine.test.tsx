@@ -1,4 +1,4 @@
-import { screen } from '@testing-library/react';
+import { screen, within } from '@testing-library/react';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 // Read with this file: what waits for it would wait for a busy computer.
@@ -33,4 +33,15 @@ it('sends the password of one machine to the next only on a press, and offers it
   await screen.findByText('This password was refused.');
   expect(sent().at(-1)).toEqual({ 'ada@pc2:22': 'secret' });
   expect(screen.queryByRole('button', { name: /^Try the same/ })).toBeNull();
+});
+
+it('offers the rest of a pool as soon as one of its machines has joined', async () => {
+  const machine = machineOf({ number: 2, name: 'pc1', gib: 8, linkedWith: [{ machine: 'unadded', name: 'cellar', state: 'up' }] });
+  const { user, ...opened } = openScene('one', { adding: [{ outcome: 'added', machine }, asks('cellar')] });
+  session = opened.session;
+  await user.click(await screen.findByRole('button', { name: /^Add a machine/ }));
+  await user.type(await screen.findByLabelText('Host'), 'pc1{Enter}');
+  await user.click(await within(screen.getByRole('dialog')).findByRole('button', { name: 'Add the rest…' }));
+  await screen.findByLabelText('Password');
+  expect(opened.platform.asked.filter(({ name }) => name === 'machine_add').at(-1)).toMatchObject({ args: { request: { address: { host: 'cellar' } } } });
 });

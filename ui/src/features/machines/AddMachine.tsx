@@ -12,7 +12,8 @@ import type {
   PoolMachine,
 } from '../../api/generated/contract';
 import { errorWords } from '../../domain/errors';
-import { canLink } from '../../domain/links';
+import { formatList } from '../../domain/format';
+import { canLink, unaddedNames } from '../../domain/links';
 import { targetOf, nameOfMachine } from '../../domain/naming';
 import { useWords } from '../../i18n/useWords';
 import { CommandRefused } from '../../platform';
@@ -132,8 +133,8 @@ export function AddMachine({ again, upgrade }: { again: MachineAddress | undefin
     setLater(others);
     return first;
   };
-  const next = () => {
-    const request = addressRequest(takeFirst(later));
+  const next = (hosts: readonly string[]) => {
+    const request = addressRequest(takeFirst(hosts));
     if (request) void attempt(request, 'address');
     else back();
   };
@@ -250,7 +251,7 @@ export function AddMachine({ again, upgrade }: { again: MachineAddress | undefin
             onRetry={() => (upgraded ? begin.current() : answer((answers) => answers, stage.during))}
           />
         )}
-        {stage.at === 'added' && <Added machine={stage.machine} later={later} onNext={next} onClose={close} />}
+        {stage.at === 'added' && <Added machine={stage.machine} later={later} suggestions={suggestions} onNext={next} onClose={close} />}
       </div>
     </Dialog>
   );
@@ -383,14 +384,16 @@ function AddressStep({ form, suggestions, later, isGivenUp, onForm, onList, onCa
 
 /** Machines that could be added; none until they are known, and where nobody can tell. */
 function useSuggestions(): readonly MachineSuggestion[] {
-  const { platform } = useSession();
+  const { platform, pool } = useSession();
+  // A machine that has joined tells of those that it is linked with.
+  const unadded = pool((state) => unaddedNames([...state.pool.machines.values()]).length);
   const [suggestions, setSuggestions] = useState<readonly MachineSuggestion[]>([]);
   useEffect(() => {
     platform
       .call('machine_suggest', {})
       .then(setSuggestions)
       .catch(() => undefined);
-  }, [platform]);
+  }, [platform, unadded]);
   return suggestions;
 }
 
@@ -562,15 +565,18 @@ function Failed({ error, title, onBack, onRetry }: FailedProps) {
 interface AddedProps {
   machine: PoolMachine;
   later: readonly string[];
-  onNext: () => void;
+  suggestions: readonly MachineSuggestion[];
+  onNext: (hosts: readonly string[]) => void;
   onClose: () => void;
 }
 
-function Added({ machine, later, onNext, onClose }: AddedProps) {
+function Added({ machine, later, suggestions, onNext, onClose }: AddedProps) {
   const session = useSession();
   const words = useWords();
   const name = nameOfMachine(machine, words.t('machine.this_computer'));
   const mayLink = session.pool((state) => canLink(state.pool.machines.values()));
+  const unadded = unaddedNames([...session.pool((state) => state.pool.machines).values()]);
+  const rest = suggestions.filter((one) => one.source === 'pool' && unadded.includes(one.name)).map(({ host }) => host);
   const target = machine.address.kind === 'ssh' ? targetOf(machine.address) : undefined;
   return (
     <div className={styles.added}>
@@ -585,12 +591,23 @@ function Added({ machine, later, onNext, onClose }: AddedProps) {
       )}
       {target !== undefined && target !== name && <p className={styles.quiet}>{target}</p>}
       {later[0] !== undefined && (
-        <Button kind="primary" icon="arrow" onClick={onNext}>
+        <Button kind="primary" icon="arrow" onClick={() => onNext(later)}>
           {words.t('add.next', { name: later[0] })}
         </Button>
       )}
+      {later.length === 0 && rest.length > 0 && (
+        <>
+          <p className={styles.quiet}>{words.t('links.unadded', { machines: formatList(unadded, words.locale) })}</p>
+          <Button icon="plus" onClick={() => onNext(rest)}>
+            {words.t('links.unadded.open')}
+          </Button>
+        </>
+      )}
       {later.length === 0 && mayLink && (
-        <Button onClick={() => session.view.getState().openDialog({ kind: 'link_machines' })}>{words.t('links.open')}</Button>
+        <>
+          <p className={styles.quiet}>{words.t('links.apart')}</p>
+          <Button onClick={() => session.view.getState().openDialog({ kind: 'link_machines' })}>{words.t('links.open')}</Button>
+        </>
       )}
       <Button
         kind={later.length > 0 ? 'quiet' : 'primary'}

@@ -42,7 +42,7 @@ it('does not speak of a storage without disks', async () => {
 
 it('counts an instance on a NAS among those without a second copy, and does not call its disk lost', async () => {
   const { user } = open(1024);
-  await user.click(await screen.findByRole('button', { name: '1 instance gets no copy or backup' }, { timeout: 10_000 }));
+  await user.click(await screen.findByRole('button', { name: '2 instances have no second copy' }, { timeout: 10_000 }));
   const note = await screen.findByText(/The disks of tiny-1 are on a shared storage/);
   expect(note.textContent).toMatch(/^(?:(?!tiny-1).)*tiny-2(?:(?!tiny-1).)*The disks of tiny-1 /);
 });

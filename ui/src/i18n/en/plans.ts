@@ -95,7 +95,7 @@ export const plans = {
   'plan.steps.line_other': '{{count}} moves; copying takes at least {{duration}}, and longer on busy machines',
   'plan.step.together': '{{count}} in any order',
   'plan.how.live': 'keeps running, {{duration}} or more',
-  'plan.how.cold': 'stops and starts again, {{duration}} or more',
+  'plan.how.cold': 'stops for {{duration}} or more, then boots',
   'plan.how.fixed': 'it cannot move',
   'plan.how.unknown': 'in a way that this app does not know',
   'plan.reason.recover': 'starts there again',

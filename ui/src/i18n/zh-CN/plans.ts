@@ -98,7 +98,7 @@ export const plans: InWords<typeof english> = {
   'plan.steps.line_other': '移动 {{count}} 次，复制至少需要 {{duration}}，机器繁忙时更久',
   'plan.step.together': '{{count}} 个，顺序不限',
   'plan.how.live': '保持运行，至少 {{duration}}',
-  'plan.how.cold': '停止后重新启动，至少 {{duration}}',
+  'plan.how.cold': '停机至少 {{duration}}，然后重新引导',
   'plan.how.fixed': '不能移动',
   'plan.how.unknown': '以本应用不认识的方式移动',
   'plan.reason.recover': '在那里重新启动',
