@@ -56,7 +56,7 @@ afterEach(() => session.end());
 describe('the snapshots of an instance', () => {
   it('begin with a press, or with a name and Enter, and stand with the newest first', async () => {
     const { user, section, asked } = await open('web-copy');
-    expect(section).toHaveTextContent('A snapshot keeps all files as they are at that moment.');
+    expect(section).toHaveTextContent('What was saved in the last minute may not be on them yet.');
     await user.click(within(section).getByRole('button', { name: 'Take a snapshot' }));
     await user.type(within(section).getByLabelText('Name'), 'Before the update{Enter}');
     expect(asked('instance_snapshot')).toMatchObject([
