@@ -558,6 +558,26 @@ mod long {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn servers_that_are_reset_together_keep_their_ports_each_time() {
+        let (atlas, _borea) = two_machines().await;
+        let has_started = |seen: &Instance| seen.started_at.is_some();
+        let keeps_its_ports = async |number: u8| {
+            let mut server = atlas.create(&format!("pupil-{number}"), None).await;
+            let first = until(&atlas, server, "it starts", has_started).await;
+            assert!(!first.ports.is_empty());
+            for _ in 0..5 {
+                let anew = Uuid::now_v7();
+                let reset = atlas.client.reset(&atlas.context, server, anew).await;
+                reset.expect("reset");
+                server = anew;
+                let after = until(&atlas, server, "it starts anew", has_started).await;
+                assert_eq!(after.ports, first.ports);
+            }
+        };
+        futures::future::join_all((1..=6).map(keeps_its_ports)).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn a_server_whose_machine_is_lost_comes_up_though_its_ports_are_taken_and_says_which() {
         let (atlas, borea) = two_machines().await;
         let asked = [(80, 8080), (81, 8081), (82, 8082)].map(|(guest, host)| PortRequest {

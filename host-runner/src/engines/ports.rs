@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::TcpListener;
 
 use api::{PortRequest, PublishedPort};
 
 use super::EngineError;
-use crate::network::published_at;
+use crate::network::HeldPort;
 
 /// Where ports are chosen: below those that Linux gives to connections, which would take them while their instance is stopped.
 const CHOSEN_FROM: std::ops::RangeInclusive<u16> = 20_000..=29_999;
@@ -49,7 +48,7 @@ pub fn choose_ports(
             if others.have.contains(&port) {
                 return Err(io::ErrorKind::AddrInUse.into());
             }
-            TcpListener::bind((published_at(open), port))
+            HeldPort::bind(port, open)
         };
         // People know it by that number.
         let usual = Some(guest).filter(|port| open && !others.had.contains(port));
@@ -71,12 +70,12 @@ pub fn choose_ports(
                 _ => EngineError::Port { guest, err },
             })?,
         };
-        let address = listener
-            .local_addr()
+        let host = listener
+            .number()
             .map_err(|err| EngineError::Port { guest, err })?;
         published.push(PublishedPort {
             guest,
-            host: address.port(),
+            host,
             open,
             pool: None,
         });
@@ -87,7 +86,7 @@ pub fn choose_ports(
 
 #[cfg(test)]
 mod tests {
-    use std::net::Ipv4Addr;
+    use std::net::{Ipv4Addr, TcpListener};
 
     use api::ErrorCode;
 

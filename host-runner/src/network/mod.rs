@@ -22,6 +22,7 @@ mod beyond;
 pub(crate) mod command;
 mod filters;
 mod generation;
+mod held_ports;
 mod lan;
 mod names;
 mod others;
@@ -29,7 +30,7 @@ mod port;
 mod walls;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, Ipv6Addr, TcpListener};
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -42,11 +43,13 @@ use uuid::Uuid;
 
 pub use self::address::{LINK, MACHINE6, NETWORK6, PoolAddress, Range, first6, network as pool_of};
 pub use self::beyond::{Behind, Beyond, DoorWay, LinkEnd};
+pub use self::held_ports::HeldPort;
 pub use self::lan::{LanCard, lan_mtu};
 pub use self::others::Standing;
 pub use self::port::{has_ipv6, is_of_containers};
 
 use self::address::leads_elsewhere;
+use self::held_ports::HeldPorts;
 use crate::files::FileError;
 use crate::ledger::Record;
 use crate::mac_address::MacAddress;
@@ -168,8 +171,7 @@ pub struct PoolNetwork {
     registry: Arc<Registry>,
     /// Addresses of launches that the ledger may not have yet.
     promised: Mutex<BTreeMap<Uuid, Ipv4Addr>>,
-    /// Held where guests' ports are published, which the kernel leads past them: so no other program can have one by mistake.
-    published: Mutex<BTreeMap<u16, (Uuid, TcpListener)>>,
+    held: Mutex<HeldPorts>,
     /// Not known before the links have spoken: until then the walls stay as the last agent has left them.
     beyond: Mutex<Option<Beyond>>,
     /// What was last made of it; `None` where that is not known. Changes take turns: each is made of several programs' work.
@@ -222,7 +224,7 @@ impl PoolNetwork {
             folder: runtime_dir.join("network"),
             registry: Arc::clone(registry),
             promised: Mutex::default(),
-            published: Mutex::default(),
+            held: Mutex::default(),
             beyond: Mutex::default(),
             made: tokio::sync::Mutex::default(),
             wake: Notify::new(),
@@ -338,34 +340,16 @@ impl PoolNetwork {
     }
 
     /// Lets go of the ports that were published for an instance's last guest, and for all others that have gone since the last look, so that its next one can
-    /// have them.
-    pub async fn release(&self, instance: Uuid) {
-        let release = |records: &Records| {
-            let is_up = |id: &Uuid| records.get(id).and_then(Card::of).is_some_and(|card| card.is_up);
-            self.held()
-                .retain(|_, (held_for, _)| *held_for != instance && is_up(held_for));
-        };
-        self.registry.read(release).await;
+    /// have them. They stay free for as long as the caller has the `records`.
+    pub fn release(&self, instance: Uuid, records: &Records) {
+        self.hold(records.values().filter(|record| record.id != instance));
     }
 
-    fn held(&self) -> MutexGuard<'_, BTreeMap<u16, (Uuid, TcpListener)>> {
-        self.published.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn hold(&self, plan: &Plan) {
-        let wanted: BTreeMap<u16, (Uuid, bool)> = plan
-            .up()
-            .flat_map(|card| (card.ports.iter()).map(|port| (port.host, (card.instance, port.open))))
-            .collect();
-        let mut held = self.held();
-        held.retain(|port, (instance, _)| wanted.get(port).is_some_and(|(wants, _)| wants == instance));
-        for (port, (instance, open)) in wanted {
-            if !held.contains_key(&port)
-                && let Ok(listener) = TcpListener::bind((published_at(open), port))
-            {
-                held.insert(port, (instance, listener));
-            }
-        }
+    /// Holds these instances' ports, and no others. Never by a [`Plan`], which is seconds old when it is made: by then a port may be the next guest's.
+    fn hold<'a>(&self, records: impl Iterator<Item = &'a Record>) {
+        let wanted = (records.filter_map(Card::of))
+            .flat_map(|card| card.ports.into_iter().map(move |port| (card.instance, port)));
+        (self.held.lock().unwrap_or_else(PoisonError::into_inner)).set(wanted);
     }
 
     /// Says that an instance has come or gone in a way that cannot wait.
@@ -481,7 +465,7 @@ impl PoolNetwork {
         } else {
             names::stop(&self.folder).await;
         }
-        self.hold(&plan);
+        self.registry.read(|records| self.hold(records.values())).await;
         *made = Some(plan);
         Ok(())
     }

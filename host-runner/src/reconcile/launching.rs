@@ -178,7 +178,6 @@ impl Launching<'_> {
         }
         let mut refused = Vec::new();
         loop {
-            world.network.release(record.id).await;
             order.group = self.group.renew(&world.limits, record.id, budget);
             // Forgotten first, written down second, made third: whatever the agent dies between, the next pass can tell.
             engine.prepare(record.id).map_err(NotMade::Engine)?;
@@ -201,7 +200,6 @@ impl Launching<'_> {
                     error = &error as &dyn std::error::Error,
                     "the instance gets no port of its own; it shares the machine's address"
                 );
-                world.network.release(record.id).await;
                 address = None;
                 order.networks = networks(record, None);
                 let Some(ports) = write_down(world, record, &choice, &order, None, &refused).await? else {
@@ -306,6 +304,7 @@ async fn write_down(
         let Some(mut held) = records.get(&record.id).filter(is_asked_for).cloned() else {
             return Ok(None);
         };
+        world.network.release(record.id, records);
         let known = ports::known(&held, &world.left_ports);
         let mut others = ports::of_others(&held, records, &world.boot_id);
         others.have.extend(refused);

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::fs::{self, File};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -34,6 +34,7 @@ use crate::distribution::Program;
 use crate::engines::cap_log;
 use crate::files::{FileError, failed, private_dir, remove_if_there, rename, write_private};
 use crate::host::hex;
+use crate::network::HeldPort;
 use crate::users;
 
 const HAPROXY: Program = Program {
@@ -514,7 +515,7 @@ fn with_ports(backends: Vec<Backend>, held: &BTreeSet<String>) -> (Vec<Backend>,
         // Two machines may have been asked for the same port at once.
         if let Some(holder) = ports.get(&port).cloned() {
             refused.insert(id, ServiceError::PortOfOther { port, holder });
-        } else if !held.contains(&frontend) && TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).is_err() {
+        } else if !held.contains(&frontend) && HeldPort::bind(port, true).is_err() {
             refused.insert(id, ServiceError::PortTaken { port });
         } else {
             ports.insert(port, backend.name.clone());
@@ -584,6 +585,8 @@ impl From<FileError> for ServiceError {
 
 #[cfg(test)]
 mod tests {
+    use std::net::{Ipv4Addr, TcpListener};
+
     use super::*;
 
     #[test]

@@ -20,7 +20,6 @@ mod state;
 mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -43,6 +42,7 @@ use self::waiting::WaitingRooms;
 use crate::host::PresentFacts;
 use crate::instances::Instances;
 use crate::links::Links;
+use crate::network::HeldPort;
 use crate::pool_view::PoolView;
 use crate::registry::Records;
 use crate::service_book::{ServiceBook, ServiceError, check};
@@ -197,7 +197,7 @@ impl Services {
             return Err(ServiceError::PortOfOther { port, holder });
         }
         let has_port = held.is_some_and(|held| held.spec.port == Some(port));
-        if !has_port && TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).is_err() {
+        if !has_port && HeldPort::bind(port, true).is_err() {
             return Err(ServiceError::PortTaken { port });
         }
         Ok(service)

@@ -3,13 +3,12 @@
 use std::ffi::OsString;
 use std::fs;
 use std::io;
-use std::net::TcpListener;
 use std::os::fd::RawFd;
 
 use api::PublishedPort;
 
 use crate::engines::EngineError;
-use crate::network::published_at;
+use crate::network::{HeldPort, published_at};
 
 /// The addresses that QEMU's user-mode network has: a guest finds the same network on both engines.
 const GUEST: &str = "10.0.2.15";
@@ -27,8 +26,7 @@ pub fn refusal(log: String, ending: String, ports: &[PublishedPort]) -> EngineEr
 
 /// Whether somebody has a port where it is to be published.
 fn is_taken(port: PublishedPort) -> bool {
-    TcpListener::bind((published_at(port.open), port.host))
-        .is_err_and(|err| err.kind() == io::ErrorKind::AddrInUse)
+    HeldPort::bind(port.host, port.open).is_err_and(|err| err.kind() == io::ErrorKind::AddrInUse)
 }
 
 /// What passt is told, in a way that each of its releases since 2023 takes:

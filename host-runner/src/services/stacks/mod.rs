@@ -6,7 +6,6 @@ pub mod roles;
 mod template;
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, TcpListener};
 
 use api::{NetworkMode, PlannedMember, RoleTemplate, Service, SetService, SetStack, Snapshot, StackPlan};
 use uuid::Uuid;
@@ -14,6 +13,7 @@ use uuid::Uuid;
 use self::roles::role_of;
 use super::placing::{member_spec, place};
 use super::{Services, ended};
+use crate::network::HeldPort;
 use crate::pool_view::Placer;
 use crate::service_book::ServiceError;
 
@@ -118,7 +118,7 @@ impl Services {
         let is_free = |port: &u16| {
             !all.iter().any(|other| other.spec.port == Some(*port))
                 && !of_instances.contains_key(port)
-                && TcpListener::bind((Ipv4Addr::UNSPECIFIED, *port)).is_ok()
+                && HeldPort::bind(*port, true).is_ok()
         };
         near.find(is_free).unwrap_or(wanted)
     }

@@ -1,0 +1,96 @@
+//! The machine's ports that the agent listens on, so that no other program takes one.
+//!
+//! The kernel leads a published port to its guest past any listener. A program that had bound it would wait in vain, and not be told.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::TcpListener;
+
+use api::PublishedPort;
+use rustix::net::{Shutdown, shutdown};
+use uuid::Uuid;
+
+use super::published_at;
+
+/// A port that nobody else can have, and that is free the moment this is dropped.
+#[derive(Debug)]
+pub struct HeldPort(TcpListener);
+
+impl HeldPort {
+    /// Takes a port; for 0, one that the system names.
+    ///
+    /// # Errors
+    /// It is taken, or not to be had by this user.
+    pub fn bind(port: u16, open: bool) -> io::Result<Self> {
+        TcpListener::bind((published_at(open), port)).map(Self)
+    }
+
+    /// Its number.
+    ///
+    /// # Errors
+    /// The system does not say.
+    pub fn number(&self) -> io::Result<u16> {
+        Ok(self.0.local_addr()?.port())
+    }
+}
+
+impl Drop for HeldPort {
+    fn drop(&mut self) {
+        // Closing is not enough: a child that another thread is starting has a copy of the socket until its `exec`.
+        if let Err(error) = shutdown(&self.0, Shutdown::Read) {
+            tracing::debug!(%error, "a port may stay taken for a moment");
+        }
+    }
+}
+
+/// The ports that are held, each for an instance.
+#[derive(Debug, Default)]
+pub(super) struct HeldPorts(BTreeMap<u16, (Uuid, HeldPort)>);
+
+impl HeldPorts {
+    /// Holds these, as far as they are free, and no others.
+    pub fn set(&mut self, wanted: impl Iterator<Item = (Uuid, PublishedPort)>) {
+        let wanted: BTreeMap<_, _> = wanted.map(|(id, port)| (port.host, (id, port.open))).collect();
+        (self.0).retain(|port, (instance, _)| wanted.get(port).is_some_and(|(wants, _)| wants == instance));
+        for (port, (instance, open)) in wanted {
+            if !self.0.contains_key(&port)
+                && let Ok(held) = HeldPort::bind(port, open)
+            {
+                self.0.insert(port, (instance, held));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_is_free_once_it_is_let_go_though_a_child_still_has_its_socket() {
+        let held = HeldPort::bind(0, true).unwrap();
+        let port = held.number().unwrap();
+        let _of_the_child = held.0.try_clone().unwrap();
+        assert!(HeldPort::bind(port, true).is_err());
+        drop(held);
+        HeldPort::bind(port, true).unwrap();
+    }
+
+    #[test]
+    fn a_port_is_held_for_as_long_as_an_instance_wants_it() {
+        let host = HeldPort::bind(0, false).unwrap().number().unwrap();
+        let port = PublishedPort {
+            guest: 80,
+            host,
+            open: false,
+            pool: None,
+        };
+        let mut held = HeldPorts::default();
+        for instance in [1, 2].map(Uuid::from_u128) {
+            held.set([(instance, port)].into_iter());
+            assert!(HeldPort::bind(host, false).is_err());
+        }
+        held.set(std::iter::empty());
+        HeldPort::bind(host, false).unwrap();
+    }
+}
