@@ -210,10 +210,10 @@ impl<'a> Placer<'a> {
                 let draining = self.snapshots.iter().map(|said| &said.host);
                 let draining =
                     draining.filter(|host| host.draining == Some(true) && Some(host.id) != none.nearest);
-                let message = draining
-                    .fold(format!("no machine can take {what}: {none}"), |message, host| {
-                        format!("{message}; {} takes no new instances", host.id)
-                    });
+                let message = draining.fold(
+                    format!("there is no place for {what}: {none}"),
+                    |message, host| format!("{message}; {} takes no new instances", host.id),
+                );
                 let message = self.snapshots.iter().fold(message, |message, said| {
                     message.replace(&said.host.id.to_string(), &said.host.hostname)
                 });

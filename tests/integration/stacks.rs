@@ -123,7 +123,7 @@ async fn roles_start_in_their_order_a_primary_has_the_work_and_only_people_repla
         .replace("members = 2", "members = 50")
         .replace("= 128", "= 4096");
     let said = stack(&atlas, "apply -", &too_large);
-    assert!(said.contains("no machine can take shop-db-"), "{said}");
+    assert!(said.contains("there is no place for shop-db-"), "{said}");
     let services = atlas.client.services(&atlas.context).await;
     assert_eq!(services.expect("a list"), [], "none of it is made");
 

@@ -104,4 +104,14 @@ mod tests {
             assert_eq!(refused(&json).field.as_deref(), field, "{json}");
         }
     }
+
+    #[test]
+    fn a_name_in_the_place_of_an_id_is_told_what_an_id_is() {
+        let read = from_slice::<std::collections::BTreeMap<String, uuid::Uuid>>(br#"{"to":"atlas"}"#);
+        let reason = read.unwrap_err().reason;
+        assert!(
+            reason.starts_with("to: an id is expected, a UUID such as "),
+            "{reason}"
+        );
+    }
 }

@@ -50,7 +50,14 @@ fn missing(field: &str) -> String {
 
 impl de::Error for Fault {
     fn custom<T: Display>(what: T) -> Self {
-        Self::new(what.to_string())
+        let what = what.to_string();
+        // The library speaks of a character's place, where most often a name stands for an id.
+        if what.starts_with("UUID parsing failed") {
+            return Self::new(
+                "an id is expected, a UUID such as 0198c0de-0000-7000-8000-000000000000; a name does not do here".to_owned(),
+            );
+        }
+        Self::new(what)
     }
 
     fn invalid_type(found: Unexpected<'_>, expected: &dyn Expected) -> Self {

@@ -234,7 +234,7 @@ mod tests {
             .to_api();
         assert_eq!(refusal.code, ErrorCode::InsufficientMemory);
         assert!(
-            refusal.message.starts_with("no machine can take shop-db-2"),
+            refusal.message.starts_with("there is no place for shop-db-2"),
             "{refusal}"
         );
     }
