@@ -205,7 +205,7 @@ function Dialogs() {
     case 'power':
       return <SwitchMachine id={dialog.machine} action={dialog.action} />;
     case 'link_machines':
-      return <LinkMachines />;
+      return <LinkMachines from={dialog.from} />;
     case 'end_failover':
       return <EndFailover />;
     case 'begin_failover':

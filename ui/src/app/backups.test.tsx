@@ -161,11 +161,8 @@ it('says in a server’s own panel how old its last good backup is, and leads to
   const dialog = await screen.findByRole('dialog', { name: 'Backups of this computer' });
   await user.click(await within(dialog).findByRole('button', { name: 'End backups' }));
   await screen.findByText(/^There will be no more backups/);
-  act(() => session.view.getState().openDialog(undefined));
-  expect(await screen.findByText('None are made on this computer.')).toBeVisible();
-  // A key is shown when they have just been set.
-  act(() => session.view.getState().openDialog({ kind: 'recovery_key', machine: idOf(1), key: 'key', problem: undefined }));
-  expect(screen.getByText('None are made on this computer.')).not.toBeVisible();
+  // Beside the dialog, which is still open.
+  expect(await screen.findByText('None are made on this computer.', {}, { timeout: 10_000 })).toBeVisible();
 });
 
 it('prints the recovery key', async () => {

@@ -173,3 +173,32 @@ it('acts on an instance where it is by then, though it has moved since it was ch
   await user.click(dialog.getByRole('button', { name: /^Restart/ }));
   expect(platform.asked.find(({ name }) => name === 'instance_act')).toMatchObject({ args: { machine: idOf(3) } });
 });
+
+it('stops saying that there are no backups while the dialog that has set them is still open', async () => {
+  const { platform } = await open(pictureOf(PCS, [tiny(1, 1)]));
+  const call = platform.call.bind(platform);
+  const unset = vi.spyOn(platform, 'call').mockImplementation(async (name, args) => (name === 'machine_backups' ? ({ backups: { instances: [] } } as never) : call(name, args)));
+  act(() => session.view.getState().openDialog({ kind: 'backups', machine: idOf(1) }));
+  await screen.findByText('1 instance gets no copy or backup', {}, { timeout: 10_000 });
+  unset.mockRestore();
+  expect(await screen.findByText('1 instance has only backups', {}, { timeout: 10_000 })).toBeInTheDocument();
+  expect(screen.getByRole('dialog')).toBeVisible();
+});
+
+it('comes back to the backups from the question whether to link machines for them', async () => {
+  const { user } = await open(pictureOf(PCS.map((pc) => ({ ...pc, linkedWith: [] })), [tiny(2, 2)]));
+  act(() => session.view.getState().openDialog({ kind: 'backups', machine: idOf(2) }));
+  await screen.findByLabelText('How often');
+  await user.click(within(screen.getByRole('dialog')).getByRole('button', { name: /^Link/ }));
+  await user.click(within(await screen.findByRole('dialog', { name: /^Link/ })).getByRole('button', { name: 'Cancel' }));
+  expect(await screen.findByLabelText('How often')).toBeVisible();
+});
+
+it('does not offer the same for all others where the only other one holds the backups', async () => {
+  const { user } = await open(pictureOf(LINKED.slice(0, 2), [tiny(2, 2)]));
+  act(() => session.view.getState().openDialog({ kind: 'backups', machine: idOf(2) }));
+  const offer = await screen.findByRole('checkbox', { name: /^The same on all other/ });
+  await user.selectOptions(screen.getByLabelText('Where'), 'On pc1');
+  expect(offer).not.toBeInTheDocument();
+  expect(screen.getByLabelText('Where')).toHaveAccessibleDescription(/Instances on pc1 itself need another place/);
+});

@@ -14,7 +14,7 @@ it('says once that an instance is back, when its machine is done with it', async
     .fn()
     .mockResolvedValueOnce({ backups: { instances: [], work: { name: 'web', is_restore: true } } })
     .mockRejectedValueOnce(new Error('away'))
-    .mockResolvedValue({ backups: { instances: [] } });
+    .mockResolvedValue({ backups: { instances: [], keep: { folder: '/mnt/nas' } } });
   const toasts = toastStore();
   restoreWatch({ call }, toasts).follow(restore);
   await vi.advanceTimersByTimeAsync(4000);
@@ -26,4 +26,8 @@ it('says once that an instance is back, when its machine is done with it', async
 it('calls nothing back that did not come', () => {
   expect(endOfRestore(restore, { instances: [], problem: failure('').problem }).key).toBe('backups.restore.failed');
   expect(endOfRestore(restore, { instances: [], failed: [failure('web')] }).key).toBe('backups.restore.failed.named');
+});
+
+it('says that backups have ended where the new machine makes none', () => {
+  expect(endOfRestore(restore, { instances: [] }).key).toBe('backups.restore.done.unset');
 });

@@ -34,11 +34,11 @@ export interface Restores {
 }
 
 /** How a restore has ended, by what its machine says afterwards: it forgets earlier failures when one begins. */
-export function endOfRestore({ name }: Restore, { failed, problem }: Backups): Message {
+export function endOfRestore({ name }: Restore, { failed, problem, keep }: Backups): Message {
   // An older agent says it of the last one alone.
   const notBack = failed?.[0] ?? (problem && { name: '' });
   if (notBack) return notBack.name === '' ? { key: 'backups.restore.failed' } : { key: 'backups.restore.failed.named', values: { name: notBack.name } };
-  return name === undefined ? { key: 'backups.restore.done' } : { key: 'backups.restore.done.named', values: { name } };
+  return name === undefined ? { key: 'backups.restore.done' } : { key: keep ? 'backups.restore.done.named' : 'backups.restore.done.unset', values: { name } };
 }
 
 /** Says how restores end, also where their dialog was closed long before. */

@@ -29,8 +29,8 @@ export type OpenDialog =
   | { readonly kind: 'remove_machine'; readonly machine: string }
   /** A machine is to be switched off, to sleep, or to restart. */
   | { readonly kind: 'power'; readonly machine: string; readonly action: PowerAction }
-  /** Machines are to be linked with each other. */
-  | { readonly kind: 'link_machines' }
+  /** Machines are to be linked with each other; `from` is a dialog that needs that, and comes back afterwards. */
+  | { readonly kind: 'link_machines'; readonly from?: OpenDialog | undefined }
   | { readonly kind: 'begin_failover' }
   | { readonly kind: 'end_failover' }
   | { readonly kind: 'make_service'; readonly id: string }

@@ -161,7 +161,7 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
   return (
     <FormDialog
       title={words.t('backups.restore.title')}
-      line={words.t('backups.restore.line', { machine: machineNamer(words).within(machine) })}
+      line={words.row(words.t('backups.restore.line', { machine: machineNamer(words).within(machine) }), standing.backups && !hasOwn ? words.t('backups.restore.line.unset') : undefined)}
       closeLabel={words.t('dialog.close')}
       cancel={words.t('backups.back')}
       submit={{ label: words.t('backups.restore.yes'), icon: 'rewind', why }}

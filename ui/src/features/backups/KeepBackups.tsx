@@ -45,7 +45,8 @@ export function KeepBackups({ title, machine, standing, kept, asked, onAsk, onDo
   const known = kept && keptFor(kept);
   const [chosen, setChosen] = useState<KeptFor | 'other'>(before ? (keptFor(before) ?? 'other') : 'months');
   const [only, setOnly] = useState(before?.only);
-  const hasOthers = [...pool.machines.values()].some(({ id, link }) => id !== machine.id && link.state === 'connected');
+  // The holder cannot do the same, nor can a machine without a link to it.
+  const hasOthers = holder !== '' ? others.length > 1 : [...pool.machines.values()].some(({ id, link }) => id !== machine.id && link.state === 'connected');
   // Servers change their machines, and should not lose their backups with that.
   const [everywhere, setEverywhere] = useState(kept === undefined);
   const couldLink = others.length === 0 && unlinkedText(pool.machines.values(), machine).key === 'links.blocked.open';
@@ -86,14 +87,14 @@ export function KeepBackups({ title, machine, standing, kept, asked, onAsk, onDo
             { value: '', label: words.t('backups.place.folder') },
             ...others.map((other) => ({ value: other.machine, label: words.t('backups.place.machine', { machine: nameOf(other.machine, other.name) }) })),
           ]}
-          {...(holder !== '' && { hint: words.t('backups.place.machine.hint') })}
+          {...(holder !== '' && { hint: words.t('backups.place.machine.hint', { machine: nameOf(holder, '') }) })}
           onValue={setHolder}
         />
       )}
       {holder === '' && <FolderField machine={machine} hint={words.row(words.t('backups.folder.hint'), couldLink ? words.t('backups.place.unlinked') : undefined)} value={folder} onValue={setFolder} />}
       {couldLink && (
         <Actions>
-          <Button onClick={() => session.view.getState().openDialog({ kind: 'link_machines' })}>{words.t('links.open')}</Button>
+          <Button onClick={() => session.view.getState().openDialog({ kind: 'link_machines', from: session.view.getState().dialog })}>{words.t('links.open')}</Button>
         </Actions>
       )}
       <Choice
@@ -128,7 +129,7 @@ export function KeepBackups({ title, machine, standing, kept, asked, onAsk, onDo
           label={words.t('backups.everywhere')}
           checked={everywhere}
           onCheck={setEverywhere}
-          hint={words.t(holder === '' ? 'backups.everywhere.hint' : 'backups.everywhere.holder', { machine: nameOf(holder, '') })}
+          hint={words.t('backups.everywhere.hint')}
         />
       )}
       {!kept && (

@@ -9,12 +9,10 @@ import { Progress } from '../../primitives/Progress';
 import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
 import styles from './Backups.module.css';
-import { useBackups } from './useBackups';
+import { useBackups, useLookMs } from './useBackups';
 
 /** A panel stays open for hours, and a backup comes once an hour at most. */
 const LOOK_MS = 15_000;
-/** Beneath a dialog nobody reads it; once that is closed, the machine is asked at once. */
-const COVERED_MS = 60_000;
 
 /** How old the last good backup of a server is, in its own panel. */
 export function LastBackup({ machine, instance }: { machine: PoolMachine; instance: Instance }) {
@@ -44,8 +42,7 @@ function Away({ machine, instance }: { machine: PoolMachine; instance: string })
 function WayBack({ on, instance }: { on: PoolMachine; instance: string }) {
   const session = useSession();
   const words = useWords();
-  const isCovered = session.view((state) => state.dialog !== undefined);
-  const work = useBackups(on.id, isCovered ? COVERED_MS : undefined).backups?.work;
+  const work = useBackups(on.id).backups?.work;
   const machine = machineNamer(words).within(on);
   if (work?.is_restore) return <Progress text={words.t('backups.away.work', { machine })} percent={work.percent ?? null} />;
   return (
@@ -59,17 +56,14 @@ function Line({ machine, instance }: { machine: PoolMachine; instance: string })
   const session = useSession();
   const words = useWords();
   const now = useNow(10_000);
-  const isCovered = session.view((state) => state.dialog !== undefined);
-  // The dialogs of backups change what this line says.
-  const isOvertaken = session.view(({ dialog }) => dialog?.kind === 'backups' || dialog?.kind === 'recovery_key');
-  const { backups, refusal } = useBackups(machine.id, isCovered ? COVERED_MS : LOOK_MS);
+  const { backups, refusal } = useBackups(machine.id, useLookMs(LOOK_MS));
   // An older agent makes none, and says so each time.
   if (!backups && refusal) return null;
   const isLate = backups?.keep !== undefined && backups.instances.some((one) => one.instance === instance && one.is_late);
   return (
     <Section title={words.t('backups.title')}>
       <div className={styles.last}>
-        <p data-late={isLate} style={{ visibility: isOvertaken ? 'hidden' : undefined }}>{backups ? lastText(backups, instance, machineNamer(words).within(machine), now, words) : words.t('backups.reading')}</p>
+        <p data-late={isLate}>{backups ? lastText(backups, instance, machineNamer(words).within(machine), now, words) : words.t('backups.reading')}</p>
         <Button kind="quiet" onClick={() => session.view.getState().openDialog({ kind: 'backups', machine: machine.id })}>
           {words.t('backups.open')}
         </Button>

@@ -21,6 +21,11 @@ export interface Standing {
   readonly act: (action: BackupAction) => Promise<boolean>;
 }
 
+/** How often to ask for what is seen beside the dialogs of backups: as often as they do while one is open, lest the two disagree. */
+export function useLookMs(usualMs: number): number {
+  return useSession().view(({ dialog }) => (dialog?.kind === 'backups' || dialog?.kind === 'recovery_key' ? LOOK_MS : usualMs));
+}
+
 /** Keeps looking for as long as it is used. */
 export function useBackups(machine: string, everyMs = LOOK_MS): Standing {
   const session = useSession();

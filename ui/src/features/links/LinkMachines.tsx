@@ -13,17 +13,18 @@ import { FormDialog } from '../../primitives/FormDialog';
 import { Actions, Disclosure, Notice, Stack } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { useCloseDialog } from '../../session/useCloseDialog';
+import type { OpenDialog } from '../../session/view';
 import styles from './Links.module.css';
 
 /** The question before machines are linked: which, what that opens, and whom it trusts. Its outcome stays until somebody has seen it. */
-export function LinkMachines() {
+export function LinkMachines({ from }: { from: OpenDialog | undefined }) {
   const session = useSession();
   const words = useWords();
   const machines = session.pool((state) => state.pool.machines);
   const [isBusy, setBusy] = useState(false);
   const [problems, setProblems] = useState<ReadonlyMap<string, ApiError>>(new Map());
   const [linked, setLinked] = useState<readonly PoolMachine[] | undefined>(undefined);
-  const close = useCloseDialog();
+  const close = useCloseDialog(from);
   const ready = [...machines.values()].filter((machine) => linkingOf(machine) === 'ready');
   const submit = async () => {
     const asking = session.view.getState().dialog;

@@ -92,7 +92,7 @@ export function MoveInstance({ id, to }: { id: string; to: string | undefined })
       {restart && <Notice tone="warn">{words.say(restart)}</Notice>}
       {why !== undefined && <Notice tone="warn">{why}</Notice>}
       {blocked?.key === 'links.blocked.open' && (
-        <Button onClick={() => session.view.getState().openDialog({ kind: 'link_machines' })}>{words.t('links.open')}</Button>
+        <Button onClick={() => session.view.getState().openDialog({ kind: 'link_machines', from: session.view.getState().dialog })}>{words.t('links.open')}</Button>
       )}
     </FormDialog>
   );

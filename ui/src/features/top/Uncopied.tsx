@@ -9,6 +9,7 @@ import { sharedBetween } from '../../domain/storages';
 import { useWords } from '../../i18n/useWords';
 import { tip } from '../../primitives/Tips';
 import { useSession } from '../../session';
+import { useLookMs } from '../backups/useBackups';
 import styles from './TopLine.module.css';
 
 /** A backup comes once an hour at most. */
@@ -18,14 +19,13 @@ const WORK_MS = 3000;
 /** How long the whole answer stays. */
 const NOTE_MS = 20_000;
 
-/** The backups of those of the machines that tell. They are asked anew once a dialog is closed, which may have changed them. */
+/** The backups of those of the machines that tell. */
 function useBackupsOf(machines: readonly string[]): ReadonlyMap<string, Backups | undefined> {
   const session = useSession();
-  const isCovered = session.view((state) => state.dialog !== undefined);
+  const everyMs = useLookMs(LOOK_MS);
   const [told, setTold] = useState<ReadonlyMap<string, Backups | undefined>>(new Map());
   const asked = machines.join(' ');
   useEffect(() => {
-    if (isCovered) return undefined;
     let timer: ReturnType<typeof setTimeout> | undefined;
     let isOpen = true;
     const ask = async (machine: string) => {
@@ -36,14 +36,14 @@ function useBackupsOf(machines: readonly string[]): ReadonlyMap<string, Backups 
       const answers = await Promise.all(asked.split(' ').filter(Boolean).map(ask));
       if (!isOpen) return;
       setTold(new Map(answers));
-      timer = setTimeout(() => void look(), answers.some(([, backups]) => backups?.work) ? WORK_MS : LOOK_MS);
+      timer = setTimeout(() => void look(), answers.some(([, backups]) => backups?.work) ? WORK_MS : everyMs);
     };
     void look();
     return () => {
       isOpen = false;
       clearTimeout(timer);
     };
-  }, [session, asked, isCovered]);
+  }, [session, asked, everyMs]);
   return told;
 }
 
