@@ -323,6 +323,7 @@ function Figures({ plan, nameOf }: { plan: PlanReport; nameOf: NameOf }) {
   return (
     <Section title={words.t(changes ? 'plan.figures' : 'plan.figures.now')}>
       <FigureTable rows={rows} />
+      <p className={styles.method}>{words.t('plan.figures.line')}</p>
       <ul className={styles.verdict}>
         {was === is ? (
           <Verdict of={plan.after} text={words.t(changes ? 'plan.recovery.same' : 'plan.recovery.now', { recovery: is ?? '' })} />
