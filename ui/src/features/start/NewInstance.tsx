@@ -145,7 +145,10 @@ export function NewInstance({ template, firstImage }: { template: Template | und
         hint={words.say(audienceHint(audience, poolAddress))}
       />
       {listed === undefined ? (
-        <Field label={words.t('start.name')} value={form.name} onValue={set('name')} hint={nameHint(form, prefix, names, words)} />
+        <div className={styles.named}>
+          <Field label={words.t('start.name')} value={form.name} onValue={set('name')} hint={nameHint(form, prefix, names, words)} />
+          <Field inputMode="numeric" label={words.t('start.count')} value={form.count} onValue={set('count')} problem={problem('count')} />
+        </div>
       ) : (
         <NameList text={list ?? ''} listed={listed} onText={setList} />
       )}
@@ -223,9 +226,6 @@ export function NewInstance({ template, firstImage }: { template: Template | und
             onValue={set('engine')}
             options={ENGINES.map((engine) => ({ value: engine, label: words.t(`start.engine.${engine}`) }))}
           />
-        )}
-        {listed === undefined && (
-          <Field inputMode="numeric" label={words.t('start.count')} value={form.count} onValue={set('count')} problem={problem('count')} />
         )}
         <Field
           label={words.t('instance.group')}
