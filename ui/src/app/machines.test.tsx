@@ -194,6 +194,7 @@ it.each([
   ['update', 'Restart mini?'],
   ['maintenance', 'Restart mini?'],
   ['sleep mini', 'Send mini to sleep?'],
+  ['nas', 'Another place for disks on mini'],
   ['switch off mini', 'Switch mini off?'],
 ])('finds “%s” in the palette, and asks before it does so', async (typed, question) => {
   const scene = pictureOf([{ number: 2, name: 'mini', gib: 8 }], []);

@@ -32,8 +32,9 @@ export function RemoveMachine({ id }: { id: string }) {
   const isLinked = linkedMachines(machine).length > 0;
   const onReturn = words.row(
     words.t('machine.remove.returns'),
-    isLinked ? words.t('machine.remove.returns.links') : undefined,
     machine.host?.pool_address && words.t('machine.remove.returns.address'),
+    words.t('machine.remove.returns.remedy'),
+    isLinked ? words.t('machine.remove.returns.links') : undefined,
   );
   const remove = async () => {
     setBusy(true);

@@ -177,17 +177,19 @@ function machineEntries(session: Session, words: Words): Entry[] {
       run: () => session.view.getState().select({ kind: 'machine', id: machine.id }),
     }),
   );
-  const backups = [...pool.machines.values()]
+  const disks = [...pool.machines.values()]
     .filter(({ link }) => link.state === 'connected')
-    .map(
-      (machine): Entry => ({
-        id: `backups-${machine.id}`,
-        icon: 'disk',
-        kind: words.t('palette.kind.machine'),
-        text: words.t('palette.backups', { machine: machineNamer(words).within(machine) }),
-        also: words.t('palette.also.backups'),
-        run: () => session.view.getState().openDialog({ kind: 'backups', machine: machine.id }),
-      }),
+    .flatMap((machine) =>
+      (['backups', 'add_storage'] as const).map(
+        (kind): Entry => ({
+          id: `${kind}-${machine.id}`,
+          icon: 'disk',
+          kind: words.t('palette.kind.machine'),
+          text: words.t(`palette.${kind}`, { machine: machineNamer(words).within(machine) }),
+          also: words.t(`palette.also.${kind}`),
+          run: () => session.view.getState().openDialog({ kind, machine: machine.id }),
+        }),
+      ),
     );
   const switches = [...pool.machines.values()].filter(canSwitch).flatMap((machine) =>
     (['restart', 'sleep', 'off'] as const).map(
@@ -201,7 +203,7 @@ function machineEntries(session: Session, words: Words): Entry[] {
       }),
     ),
   );
-  return [add, ...machines, ...backups, ...switches];
+  return [add, ...machines, ...disks, ...switches];
 }
 
 /** What the pool's panel offers, where it can be done now. */
