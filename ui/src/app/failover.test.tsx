@@ -81,3 +81,15 @@ it('leads to the panel of a lost machine once it is back, which has the way to h
   const back = within(await screen.findByRole('region', { name: 'atlas is back' }));
   expect(back.getByRole('button', { name: 'Plan to move it back' })).toBeVisible();
 });
+
+it.each(['all is tidy', 'it is lost again'] as const)('takes back that a machine has left something to tidy up once %s', async (then) => {
+  const { platform } = await guarded();
+  const { machines, instances } = session.pool.getState().pool;
+  const [atlas, borea] = [machines.get(idOf(2)), machines.get(idOf(3))];
+  const displaced = [...instances.values()].flat().find((one) => one.recovered);
+  if (!atlas || !borea || !displaced) throw new Error('the scene has changed');
+  act(() => platform.change({ machines: [{ ...atlas, link: borea.link }] }));
+  const notice = await screen.findByText(/^atlas is back\. /);
+  act(() => platform.change(then === 'all is tidy' ? { instances: [{ machine: atlas.id, instance: displaced }] } : { machines: [atlas] }));
+  await waitFor(() => expect(notice).not.toBeInTheDocument());
+});

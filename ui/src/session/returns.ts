@@ -15,17 +15,25 @@ interface Watched {
   readonly nameOf: (machine: string) => string;
 }
 
-/** Leads to the panel of a machine that was missed and is back, where there is something to put as it was. */
+/** Leads to the panel of a machine that was missed and is back, for as long as there is something to put as it was. */
 export function returnWatch({ pool, toasts, view, nameOf }: Watched): { readonly end: () => void } {
   const missed = new Set<string>();
+  /** The notice of each machine that has got one. */
+  const told = new Map<string, number>();
   const look = (now: Pool) => {
     const back = [...missed].filter((id) => now.machines.get(id)?.link.state === 'connected');
     for (const machine of now.machines.values()) if (isMissed(machine)) missed.add(machine.id);
-    if (back.length === 0) return;
+    if (back.length + told.size === 0) return;
+    const { show, dismiss } = toasts.getState();
+    const untidy = aftermathOf(now, Date.now()).map(({ machine }) => machine.id);
+    for (const [id, toast] of told) {
+      if (untidy.includes(id)) continue;
+      dismiss(toast);
+      told.delete(id);
+    }
     // Its leftovers may be told later than that it answers: it stays among the missed until there is something to say.
-    for (const { id } of aftermathOf(now, Date.now()).map(({ machine }) => machine)) {
+    for (const id of untidy) {
       if (!missed.delete(id)) continue;
-      const { show, dismiss } = toasts.getState();
       const run = () => {
         dismiss(toast);
         view.getState().select({ kind: 'machine', id });
@@ -34,6 +42,7 @@ export function returnWatch({ pool, toasts, view, nameOf }: Watched): { readonly
         { kind: 'said', message: { key: 'failover.back.said', values: { machine: nameOf(id) } } },
         { ms: TOLD_MS, act: { label: { key: 'failover.back.show' }, run } },
       );
+      told.set(id, toast);
     }
   };
   look(pool.getState().pool);
