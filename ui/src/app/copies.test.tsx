@@ -43,6 +43,11 @@ it('shows where second copies will go, and spreads those alone that are chosen',
   expect(dialog.getByLabelText('Where')).toHaveAccessibleDescription('pc1: 1 · pc2: 1');
 });
 
+it('lists those that may get a second copy by their names', async () => {
+  await open(pictureOf(LINKED, [tiny(10, 2), tiny(9, 3), tiny(1, 3)]));
+  expect((await askForAll()).getAllByText(/^tiny-\d+$/).map(({ textContent }) => textContent)).toEqual(['tiny-1', 'tiny-9', 'tiny-10']);
+});
+
 it('marks who has a second copy, and chooses the others', async () => {
   const copy = { machine: idOf(900_001), every_minutes: 15, taken_at: new Date().toISOString() };
   await open(pictureOf(LINKED, [{ ...tiny(1, 3), copy }, tiny(2, 3)]));
@@ -74,6 +79,7 @@ it('says first what a leftover is, and offers to delete it', async () => {
   expect(panel.getAllByRole('heading').slice(1, 3).map(({ textContent }) => textContent)).toEqual(['Left over from tiny-1', 'Actions']);
   await user.click(panel.getByRole('button', { name: 'Delete this leftover…' }));
   expect(session.view.getState().dialog).toEqual({ kind: 'act_on', action: 'delete', ids: [id] });
+  expect(await screen.findByText(/^This is only a leftover: /)).toBeVisible();
 });
 
 it('tells of a leftover as what it is, also where the entry comes before the instance', async () => {

@@ -97,7 +97,7 @@ describe('an even load', () => {
 
   it('is rated above 50 below the mean, and names no load that is not known', async () => {
     const why = await explained([{ name: 'evenness', value: 0.588, weight: 1 }]);
-    expect(why.getByRole('row', { name: /Spreads the load evenly/ })).toHaveTextContent(/Less is in use here than on the average machine · rated 58\.8/);
+    expect(why.getByRole('row', { name: /Spreads the load evenly/ })).toHaveTextContent(/taken together, less is in use here than on the average machine · rated 58\.8/);
   });
 
   it('speaks for a machine by the loads that are lower on it', async () => {

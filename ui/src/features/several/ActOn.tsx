@@ -176,9 +176,10 @@ function Question({ action, able, leftOut }: { action: InstanceAction; able: rea
   // A plan begins nothing after a move that has failed.
   const stopsOthers = [...pending].some(([id, { plan, waits }]) => waits && plans.has(plan) && !moving.some(({ instance }) => instance.id === id));
   const replaced = action === 'delete' ? able.filter(({ instance }) => instance.spec.placement?.keeps_data === true) : [];
+  const areLeftovers = action === 'delete' && able.every(({ instance }) => instance.left_of !== undefined && instance.state === 'stopped');
   return (
     <>
-      {able.length > lost.length && <p>{words.t(`several.${action}.line`, { count: able.length, memory })}</p>}
+      {able.length > lost.length && <p>{words.t(areLeftovers ? 'several.delete.leftovers' : `several.${action}.line`, { count: able.length, memory })}</p>}
       {able.length > 1 && <p className={styles.names}>{names(able)}</p>}
       {lost.length > 0 && <Notice tone="no">{words.t('several.delete.lost', { count: lost.length, names: names(lost) })}</Notice>}
       {moving.length > 0 && (

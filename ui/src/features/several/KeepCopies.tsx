@@ -51,6 +51,8 @@ export function KeepCopies({ ids }: { ids: readonly string[] }) {
   const namer = machineNamer(words);
   const placesOf = (those: readonly string[]) => copyPlaces(pool, those, wanted === '' ? undefined : wanted);
   const { places: all, others } = placesOf(ids);
+  const { compare } = new Intl.Collator(words.locale, { numeric: true });
+  const listed = [...all].sort((one, other) => compare(one.instance.spec.name, other.instance.spec.name));
   // Those that are spared take no room.
   const { places } = placesOf(ids.filter((id) => !spared.has(id)));
   const shares = [...pool.machines.values()].flatMap((machine) => {
@@ -105,7 +107,7 @@ export function KeepCopies({ ids }: { ids: readonly string[] }) {
           <>
             {all.length > 0 && (
               <ul className={styles.choice} aria-label={words.t('machine.instances')}>
-                {all.map(({ instance }) => (
+                {listed.map(({ instance }) => (
                   <li key={instance.id}>
                     <Check
                       label={namedWithNote(instance.spec)}

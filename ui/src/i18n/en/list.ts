@@ -53,6 +53,8 @@ export const list = {
   'several.delete.title_other': 'Delete {{count}} instances?',
   'several.delete.line_one': 'If it runs, it is switched off at once. For 7 days it can be brought back, with what is on its disk.',
   'several.delete.line_other': 'Those that run are switched off at once. For 7 days all can be brought back, with what is on their disks.',
+  'several.delete.leftovers_one': 'This is only a leftover: the instance that took its place is not touched. For 7 days it can be brought back.',
+  'several.delete.leftovers_other': 'These are only leftovers: the instances that took their places are not touched. For 7 days they can be brought back.',
   'several.delete.yes_one': 'Delete it',
   'several.delete.yes_other': 'Delete {{count}}',
   'several.delete.done_one': '1 instance was deleted.',

@@ -71,7 +71,7 @@ export const placement = {
   'why.term.disk_left': 'Disk left after',
   'why.term.disk_left.detail': '{{share}} of its disk, with all that is on it',
   'why.term.evenness': 'Spreads the load evenly',
-  'why.term.evenness.detail': 'Less is in use here than on the average machine',
+  'why.term.evenness.detail': 'With CPU, memory and disk taken together, less is in use here than on the average machine',
   'why.term.evenness.above': 'With this instance, more is in use here than on the average machine now',
   'why.term.evenness.level': 'About as much is in use here as on the average machine',
   'why.term.loaded': '{{detail}}. Afterwards: {{loads}}',

@@ -56,6 +56,8 @@ export const list: InWords<typeof english> = {
   'several.delete.title_other': '删除 {{count}} 个实例？',
   'several.delete.line_one': '运行中的实例会立即关闭。7 天内可以连同磁盘上的内容一起恢复。',
   'several.delete.line_other': '运行中的实例会立即关闭。7 天内可以连同磁盘上的内容一起恢复。',
+  'several.delete.leftovers_one': '只删除遗留的旧实例，取代它的实例不受影响。7 天内可以恢复。',
+  'several.delete.leftovers_other': '只删除遗留的旧实例，取代它们的实例不受影响。7 天内可以恢复。',
   'several.delete.yes_one': '删除',
   'several.delete.yes_other': '删除 {{count}} 个',
   'several.delete.done_one': '1 个实例已删除。',

@@ -74,7 +74,7 @@ export const placement: InWords<typeof english> = {
   'why.term.disk_left': '之后剩余的磁盘',
   'why.term.disk_left.detail': '剩余 {{share}}，已计入磁盘上的其他文件',
   'why.term.evenness': '让负载更均衡',
-  'why.term.evenness.detail': '这里的占用低于各机器的平均水平',
+  'why.term.evenness.detail': 'CPU、内存和磁盘合起来看，这里的占用低于各机器的平均水平',
   'why.term.evenness.above': '加上这个实例，占用高于各机器目前的平均水平',
   'why.term.evenness.level': '这里的占用与各机器的平均水平相当',
   'why.term.loaded': '{{detail}}。放入后：{{loads}}',
