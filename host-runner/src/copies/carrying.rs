@@ -167,8 +167,11 @@ impl Copies {
             pipes.push(lead(listener, departure.pid, far));
             departure.copy_disk(index, &name).await?;
         }
-        self.until_level(id, moving, departure, async |departure| departure.disks().await)
-            .await?;
+        let (disks, memory) = Share::of_disks_and_memory(!record.spec.disks.is_empty());
+        self.until_level(id, moving, departure, disks, async |departure| {
+            departure.disks().await
+        })
+        .await?;
         let far = client.guest_part(&context, id, GuestPart::Memory).await?;
         let pair = || {
             let (near, theirs) = StdStream::pair()?;
@@ -179,8 +182,10 @@ impl Copies {
         pipes.push(join(near, far));
         departure.send_memory(&theirs).await?;
         drop(theirs);
-        self.until_level(id, moving, departure, async |departure| departure.memory().await)
-            .await?;
+        self.until_level(id, moving, departure, memory, async |departure| {
+            departure.memory().await
+        })
+        .await?;
         // From here on the guest stands still.
         let noted = self.note_handed_over(id, moving, None);
         let (ended, is_handed_over) = tokio::join!(departure.end_disks(), noted);
@@ -224,6 +229,7 @@ impl Copies {
         id: Uuid,
         moving: &Moving,
         departure: &mut Departure,
+        mut share: Share,
         mut look: impl AsyncFnMut(&mut Departure) -> Result<Sent, EngineError>,
     ) -> Result<(), Broken> {
         let (mut last, mut since) = (None, Instant::now());
@@ -244,7 +250,7 @@ impl Copies {
             let mut goes_on = false;
             let tell = |record: &mut Record| {
                 goes_on = record.intent.moving.as_ref() == Some(moving) && record.intent.wanted_running;
-                record.live.sent_percent = Some(sent.percent);
+                record.live.sent_percent = Some(share.reach(sent.percent));
             };
             self.instances.registry.note(id, tell).await;
             if !goes_on {
@@ -255,6 +261,33 @@ impl Copies {
                 () = tokio::time::sleep(LOOK) => {}
             }
         }
+    }
+}
+
+/// The stretch of a move's percentage that one of its parts fills. The engine counts each part from 0, and less again whenever the guest writes.
+#[derive(Debug)]
+struct Share {
+    from: u8,
+    to: u8,
+    reached: u8,
+}
+
+impl Share {
+    fn of_disks_and_memory(has_disks: bool) -> (Self, Self) {
+        let between = if has_disks { 50 } else { 0 };
+        let share = |from, to| Self {
+            from,
+            to,
+            reached: from,
+        };
+        (share(0, between), share(between, 100))
+    }
+
+    /// How far the whole is once this part is at `percent`.
+    fn reach(&mut self, percent: u8) -> u8 {
+        let now = u16::from(self.from) + u16::from(self.to - self.from) * u16::from(percent) / 100;
+        self.reached = u8::try_from(now).unwrap_or(self.to).clamp(self.reached, self.to);
+        self.reached
     }
 }
 
@@ -293,5 +326,25 @@ fn join(near: UnixStream, far: GuestStream) -> Pipe {
 async fn carry(mut near: UnixStream, mut far: GuestStream) {
     if let Err(error) = copy_bidirectional_with_sizes(&mut near, &mut far, BUFFER, BUFFER).await {
         tracing::debug!(%error, "a guest's way ended");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_move_does_not_go_back_when_memory_follows_disks_or_the_guest_writes() {
+        let (mut disks, mut memory) = Share::of_disks_and_memory(true);
+        assert_eq!(
+            [0, 50, 40, 100].map(|percent| disks.reach(percent)),
+            [0, 25, 25, 50]
+        );
+        assert_eq!(
+            [3, 80, 60, 100].map(|percent| memory.reach(percent)),
+            [51, 90, 90, 100]
+        );
+        let (_, mut alone) = Share::of_disks_and_memory(false);
+        assert_eq!(alone.reach(3), 3);
     }
 }
