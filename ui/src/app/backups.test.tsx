@@ -264,7 +264,7 @@ it('shows a restore that is under way in the place of the button that has begun 
     return isBegun && name === 'machine_backups' ? ({ backups: { instances: [], work: { name: '', is_restore: true } } } as typeof answer) : answer;
   });
   await user.click(await screen.findByRole('button', { name: /^files, / }));
-  await user.click(await screen.findByRole('button', { name: 'Bring back on borea from a backup…' }));
+  await user.click(await screen.findByRole('button', { name: 'Look for a backup to bring back on borea…' }));
   await user.selectOptions(await screen.findByRole('combobox', { name: 'Backups' }), 'Any machine’s, kept in a folder');
   await user.type(await screen.findByLabelText('Folder'), '/mnt/nas{Enter}');
   await screen.findByLabelText('As it was');

@@ -107,7 +107,7 @@ async function noteOf(picture: PoolPicture, line: string, said: RegExp) {
 }
 
 it('tells those that have backups from those that have nothing', async () => {
-  const said = /^tiny-2 has no second copy.* No backup was made on pc\d either\. tiny-1 has backups, but no second copy/;
+  const said = /^tiny-2 has no second copy.* Nor is there a backup made by pc\d\. tiny-1 has backups, but no second copy/;
   const { note } = await noteOf(pictureOf(LINKED, [tiny(1, 1), tiny(2, 2), LEFTOVER]), '1 instance gets no copy or backup', said);
   expect(note.getByRole('button', { name: 'Second copies…' })).toBeVisible();
 });
@@ -207,4 +207,9 @@ it('does not offer the same for all others where the only other one holds the ba
   await user.selectOptions(screen.getByLabelText('Where'), 'On pc1');
   expect(offer).not.toBeInTheDocument();
   expect(screen.getByLabelText('Where')).toHaveAccessibleDescription(/Instances on pc1 itself need another place/);
+});
+
+it('does not count an instance whose first copy is on its way among those that get none', async () => {
+  await open(pictureOf(LINKED, [{ ...tiny(3, 2), copy: { machine: idOf(900_001), every_minutes: 15 } }, tiny(2, 2)]));
+  expect(await screen.findByText('1 instance gets no copy or backup', {}, { timeout: 10_000 })).toBeVisible();
 });

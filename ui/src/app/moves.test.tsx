@@ -98,7 +98,8 @@ it('keeps second copies of several servers with one answer', async () => {
 it('leads from a server whose machine is lost to the backups of one that answers', async () => {
   const { instance } = await served('copied', 'web');
   act(() => session.view.getState().select({ kind: 'instance', id: instance.id, tab: 'overview' }));
-  await userEvent.click(await screen.findByRole('button', { name: 'Bring back on borea from a backup…' }));
+  expect(await screen.findByText(/it is not known whether it has made backups/)).toBeVisible();
+  await userEvent.click(await screen.findByRole('button', { name: 'Look for a backup to bring back on borea…' }));
   expect(await screen.findByLabelText('Recovery key')).toBeVisible();
 });
 

@@ -456,7 +456,7 @@ function windowEntries(session: Session, words: Words): Entry[] {
   const { zoom } = session.layout;
   const zooms = session.platform.zoom
     ? [
-        look('larger', words.t('layout.larger'), () => zoom('larger')),
+        { ...look('larger', words.t('layout.larger'), () => zoom('larger')), also: words.t('palette.also.larger') },
         look('smaller', words.t('layout.smaller'), () => zoom('smaller')),
         look('usual', words.t('layout.usual'), () => zoom('usual')),
       ]

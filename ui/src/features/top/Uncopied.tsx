@@ -74,7 +74,9 @@ export function Uncopied() {
   const backed = new Set(kept.filter((one) => one.taken_at !== undefined && !one.is_left_out).map(({ instance }) => instance));
   const lacking = uncopied.filter(({ id }) => !backed.has(id)).length;
   const covered = new Set(kept.filter((one) => !one.is_left_out).map(({ instance }) => instance));
-  const uncovered = uncopied.filter(({ id }) => !covered.has(id)).length;
+  // One whose first copy is on its way has none yet, but gets one.
+  const getsCopy = ({ copy }: Instance) => copy !== undefined && [...machines.values()].some(({ host }) => host?.id === copy.machine);
+  const uncovered = uncopied.filter((one) => !covered.has(one.id) && !getsCopy(one)).length;
   const isKnown = homes.every((home) => told.get(home.id) !== undefined);
   const isOnOwnDisk = (machine: PoolMachine) => told.get(machine.id)?.is_on_own_disk === true;
   const text =

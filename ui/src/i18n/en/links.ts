@@ -34,7 +34,7 @@ export const links = {
   'links.failed': '{{machine}}: {{why}}',
   'links.command': 'To run on {{machine}}',
   'links.blocked.open': 'Its machine is not linked with another one yet. The pool’s panel has “Link machines…”.',
-  'links.blocked.away': 'None of the machines that its own is linked with answers now.',
+  'links.blocked.away': 'This needs a second linked machine, and none answers now.',
   'links.blocked.no_addresses': 'Its machine cannot be linked with others, which this needs: instances get no addresses of their own there. Its panel says why.',
   'links.blocked.nobody':
     'This needs a second machine to link with. No other one of this pool can be linked now: it does not answer, or instances get no addresses of their own there.',

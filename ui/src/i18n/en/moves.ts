@@ -45,7 +45,7 @@ export const moves = {
   'moves.uncopied.note': '{{sentences}}',
   'moves.uncopied.note.backed_one': '{{names}} has backups, but no second copy: if its machine is lost, only a backup brings it back, without what was written since.',
   'moves.uncopied.note.backed_other': '{{names}} have backups, but no second copy: if their machine is lost, only a backup brings them back, without what was written since.',
-  'moves.uncopied.note.bare': 'No backup was made on {{machines}} either.',
+  'moves.uncopied.note.bare': 'Nor is there a backup made by {{machines}}.',
   'moves.uncopied.note.own_disk_one': 'The backups of {{names}} are on its machine’s own disk, and are lost with it.',
   'moves.uncopied.note.own_disk_other': 'The backups of {{names}} are on their machine’s own disk, and are lost with it.',
   'moves.uncopied.note.unknown': 'There is no second copy of {{names}}, and nothing is known of backups now.',

@@ -15,6 +15,7 @@ export const palette = {
   'palette.also.off': 'power shut down shutdown turn',
   'palette.also.new': 'server vm create add',
   'palette.also.backups': 'daily save copy',
+  'palette.also.larger': 'zoom projector text font size',
   'palette.also.add_storage': 'storage folder share NAS NFS SMB',
   'palette.none': 'Nothing found.',
   'palette.results': 'Results',

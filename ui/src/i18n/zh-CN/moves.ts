@@ -48,7 +48,7 @@ export const moves: InWords<typeof english> = {
   'moves.uncopied.note': '{{sentences}}',
   'moves.uncopied.note.backed_one': '{{names}} 有备份，但没有第二份副本：如果所在机器损坏，只能从备份恢复，备份之后写入的内容会缺失。',
   'moves.uncopied.note.backed_other': '{{names}} 有备份，但没有第二份副本：如果所在机器损坏，只能从备份恢复，备份之后写入的内容会缺失。',
-  'moves.uncopied.note.bare': '{{machines}} 上也没有做过备份。',
+  'moves.uncopied.note.bare': '{{machines}} 也没有为其做过备份。',
   'moves.uncopied.note.own_disk_one': '{{names}} 的备份就在所在机器自己的磁盘上，会随它一起丢失。',
   'moves.uncopied.note.own_disk_other': '{{names}} 的备份就在所在机器自己的磁盘上，会随它一起丢失。',
   'moves.uncopied.note.unknown': '{{names}} 没有第二份副本，目前也不清楚是否有备份。',

@@ -18,6 +18,7 @@ export const palette: InWords<typeof english> = {
   'palette.also.off': '电源 关闭',
   'palette.also.new': '服务器 虚拟机 创建 添加',
   'palette.also.backups': '每天 保存 副本',
+  'palette.also.larger': '缩放 投影 字体 字号',
   'palette.also.add_storage': '存储 文件夹 共享 NAS NFS SMB',
   'palette.none': '没有找到。',
   'palette.results': '结果',
