@@ -33,11 +33,13 @@ pub(crate) async fn suggest(app: &App) -> Vec<MachineSuggestion> {
         })
         .collect();
     let mut found = Vec::new();
-    let connected = picture.machines.iter().find(|machine| {
+    let connected = picture.machines.iter().filter(|machine| {
         matches!(machine.link, Link::Connected { .. })
             && machine.host.as_ref().is_some_and(|host| host.pool.is_some())
     });
-    if let Some(client) = connected.and_then(|machine| app.machines().client(machine.id).ok())
+    // A linked one first: on a second desktop this computer hears of the pool only after that has joined.
+    let asked = connected.min_by_key(|machine| machine.host.as_ref().is_none_or(|host| host.links.is_none()));
+    if let Some(client) = asked.and_then(|machine| app.machines().client(machine.id).ok())
         && let Ok(pool) = client.pool(&RequestContext::generate()).await
     {
         let unknown = pool.present().filter(|member| !hosts.contains(&member.machine));
