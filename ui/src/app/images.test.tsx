@@ -120,7 +120,7 @@ describe('the images', () => {
     await user.selectOptions(await screen.findByRole('combobox', { name: 'Image' }), 'Ubuntu 24.04');
     expect(screen.getByRole('textbox', { name: 'Memory, MiB' })).toHaveValue('1024');
     expect(screen.getByRole('textbox', { name: 'Disk, MiB' })).toHaveValue('10240');
-    expect(screen.getByRole('textbox', { name: 'Log in as' })).toBeVisible();
+    expect(screen.getByRole('textbox', { name: 'Log in as' })).toHaveAccessibleDescription(/if the image has cloud-init/);
   });
 });
 

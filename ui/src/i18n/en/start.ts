@@ -90,7 +90,7 @@ export const start = {
   'start.several.undone': 'None was started, because {{machine}} refused one. Those already created were deleted again.',
   'start.several.left': 'Some could not be deleted again: {{names}}.',
   'start.user': 'Log in as',
-  'start.user.hint': 'Made by cloud-init at the first boot. Empty: the image’s own users.',
+  'start.user.hint': 'Made at the first boot if the image has cloud-init, as cloud images do. Otherwise, or if empty, the image’s own users log in.',
   'start.user.bad': 'Use a–z, 0–9, _ and -, and begin with a letter. Not root: this user may become root.',
   'start.user.needed': 'Enter a user: something is installed, and that needs one.',
   'start.keys': 'SSH keys',

@@ -93,7 +93,7 @@ export const start: InWords<typeof english> = {
   'start.several.undone': '没有启动任何实例，因为 {{machine}} 拒绝了其中一个。已创建的已被删除。',
   'start.several.left': '有些未能删除：{{names}}。',
   'start.user': '登录用户',
-  'start.user.hint': '首次启动时由 cloud-init 创建。留空则使用镜像自带的用户。',
+  'start.user.hint': '如果镜像带有 cloud-init（云镜像都带），会在首次启动时创建。否则或留空时，使用镜像自带的用户。',
   'start.user.bad': '请用 a–z、0–9、_ 和 -，以字母开头。不能是 root：该用户可以切换为 root。',
   'start.user.needed': '请填写用户：要安装内容，必须有一个用户。',
   'start.keys': 'SSH 公钥',
