@@ -8,8 +8,9 @@ import { Section, Stack } from '../../primitives/Panel';
 import { Progress } from '../../primitives/Progress';
 import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
+import { useBackupsLookMs } from '../../session/useBackupsLookMs';
 import styles from './Backups.module.css';
-import { useBackups, useLookMs } from './useBackups';
+import { useBackups } from './useBackups';
 
 /** A panel stays open for hours, and a backup comes once an hour at most. */
 const LOOK_MS = 15_000;
@@ -56,7 +57,7 @@ function Line({ machine, instance }: { machine: PoolMachine; instance: string })
   const session = useSession();
   const words = useWords();
   const now = useNow(10_000);
-  const { backups, refusal } = useBackups(machine.id, useLookMs(LOOK_MS));
+  const { backups, refusal } = useBackups(machine.id, useBackupsLookMs(LOOK_MS));
   // An older agent makes none, and says so each time.
   if (!backups && refusal) return null;
   const isLate = backups?.keep !== undefined && backups.instances.some((one) => one.instance === instance && one.is_late);

@@ -5,9 +5,7 @@ import { isRefusal } from '../../domain/backups';
 import { CommandRefused } from '../../platform';
 import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
-
-/** How often the machine is asked while somebody looks at its backups. */
-const LOOK_MS = 2000;
+import { BACKUPS_LOOK_MS } from '../../session/useBackupsLookMs';
 
 /** How a machine's backups stand, as its agent says; and what was said last against something that was asked for. */
 export interface Standing {
@@ -21,13 +19,8 @@ export interface Standing {
   readonly act: (action: BackupAction) => Promise<boolean>;
 }
 
-/** How often to ask for what is seen beside the dialogs of backups: as often as they do while one is open, lest the two disagree. */
-export function useLookMs(usualMs: number): number {
-  return useSession().view(({ dialog }) => (dialog?.kind === 'backups' || dialog?.kind === 'recovery_key' ? LOOK_MS : usualMs));
-}
-
 /** Keeps looking for as long as it is used. */
-export function useBackups(machine: string, everyMs = LOOK_MS): Standing {
+export function useBackups(machine: string, everyMs = BACKUPS_LOOK_MS): Standing {
   const session = useSession();
   const [backups, setBackups] = useState<Backups | undefined>(undefined);
   const [refusal, setRefusal] = useState<ApiError | undefined>(undefined);

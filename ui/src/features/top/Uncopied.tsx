@@ -9,7 +9,7 @@ import { sharedBetween } from '../../domain/storages';
 import { useWords } from '../../i18n/useWords';
 import { tip } from '../../primitives/Tips';
 import { useSession } from '../../session';
-import { useLookMs } from '../backups/useBackups';
+import { useBackupsLookMs } from '../../session/useBackupsLookMs';
 import styles from './TopLine.module.css';
 
 /** A backup comes once an hour at most. */
@@ -22,7 +22,7 @@ const NOTE_MS = 20_000;
 /** The backups of those of the machines that tell. */
 function useBackupsOf(machines: readonly string[]): ReadonlyMap<string, Backups | undefined> {
   const session = useSession();
-  const everyMs = useLookMs(LOOK_MS);
+  const everyMs = useBackupsLookMs(LOOK_MS);
   const [told, setTold] = useState<ReadonlyMap<string, Backups | undefined>>(new Map());
   const asked = machines.join(' ');
   useEffect(() => {
