@@ -10,10 +10,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::files::{FileError, failed, rename};
+use crate::files::FileError;
 use crate::ledger::{CopyOrder, HeldSnapshot, Intent, Launch, Live, Login, Record, Status, now};
 use crate::mac_address::MacAddress;
 use crate::spec_rules;
+use crate::state_file::{OnCorruption, StateFile};
 
 /// The file's name, in the instance's folder.
 const FILE: &str = "instance.json";
@@ -157,25 +158,21 @@ impl Description {
 
     /// Writes it into the instance's folder, in place of the one before.
     pub fn write(&self, dir: &Path) -> Result<(), FileError> {
-        let path = dir.join(FILE);
-        let half = dir.join(format!("{FILE}.new"));
-        let text = serde_json::to_vec_pretty(self).map_err(|err| failed("write", &path)(err.into()))?;
-        let written = std::fs::write(&half, text).map_err(failed("write", &half));
-        let written = written.and_then(|()| rename(&half, &path));
-        if written.is_err() {
-            let _gone = std::fs::remove_file(&half);
-        }
-        written
+        Self::file(dir).save(self)
     }
 
     /// The one in an instance's folder; `None` where there is none, or none that can be read.
     pub fn read(dir: &Path) -> Option<Self> {
-        let text = std::fs::read(dir.join(FILE)).ok()?;
-        serde_json::from_slice(&text)
-            .inspect_err(
-                |error| tracing::warn!(dir = %dir.display(), %error, "what an instance was cannot be read"),
-            )
-            .ok()
+        Self::file(dir).load().unwrap_or_else(|error| {
+            let error = &error as &dyn std::error::Error;
+            tracing::warn!(error, "cannot read an instance's description");
+            None
+        })
+    }
+
+    fn file(dir: &Path) -> StateFile<Self> {
+        let remedy = "the disks in that folder are left untouched";
+        StateFile::new(dir.join(FILE), 1, OnCorruption::Fail { remedy })
     }
 }
 

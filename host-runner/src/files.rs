@@ -81,19 +81,39 @@ pub(crate) fn private_dir(path: &Path) -> Result<(), FileError> {
         .map_err(failed("make", path))
 }
 
-/// Writes a file for the agent's user alone, whole or not at all.
-pub(crate) fn write_json(path: &Path, content: &impl Serialize) -> Result<(), FileError> {
-    let written = || {
-        let folder = path.parent().unwrap_or(Path::new("/"));
-        // Such a file is for its user alone.
-        let mut staged = tempfile::NamedTempFile::new_in(folder)?;
-        serde_json::to_writer_pretty(&mut staged, content)?;
-        staged.write_all(b"\n")?;
+/// Atomically replaces a file with one that only the agent's user can read, and flushes the file and its directory to disk.
+pub(crate) fn write_atomic(path: &Path, content: &[u8]) -> Result<(), FileError> {
+    let write = || {
+        let dir = path.parent().unwrap_or(Path::new("/"));
+        // Named after the target, so that a file left behind by a crash can be recognised.
+        let mut staged = tempfile::Builder::new()
+            .prefix(path.file_name().unwrap_or_default())
+            .suffix(".tmp")
+            .tempfile_in(dir)?;
+        staged.write_all(content)?;
         staged.as_file().sync_all()?;
         staged.persist(path).map_err(|err| err.error)?;
-        std::fs::File::open(folder)?.sync_all()
+        match std::fs::File::open(dir)?.sync_all() {
+            // Some network and FUSE file systems cannot flush a directory.
+            Err(err)
+                if matches!(
+                    err.kind(),
+                    io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported
+                ) =>
+            {
+                Ok(())
+            }
+            flushed => flushed,
+        }
     };
-    written().map_err(failed("write", path))
+    write().map_err(failed("write", path))
+}
+
+/// [`write_atomic`] for JSON. State that the agent reads back belongs in a [`StateFile`](crate::state_file::StateFile).
+pub(crate) fn write_json(path: &Path, content: &impl Serialize) -> Result<(), FileError> {
+    let mut text = serde_json::to_vec_pretty(content).map_err(|err| failed("write", path)(err.into()))?;
+    text.push(b'\n');
+    write_atomic(path, &text)
 }
 
 /// Gives a file or folder another name, on the same file system.

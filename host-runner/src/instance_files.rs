@@ -16,6 +16,7 @@ use crate::files::{FileError, failed, private_dir, remove_dir, remove_if_there, 
 use crate::images::BootFiles;
 use crate::lock;
 use crate::sparse::{self, CopyError, Watch};
+use crate::state_file::{OnCorruption, StateFile};
 use crate::storages::{SeenStorage, Storages, of_instance};
 
 /// The variables of UEFI firmware, such as which system on the disks it starts, in the instance's folder: a clone begins with them, too.
@@ -277,7 +278,7 @@ impl InstanceFiles {
             if !names.contains_key(storage) {
                 // Another instance may have had the id before, and be among the deleted ones.
                 names.insert(storage.to_owned(), format!("{id}-{:08x}", rand::random::<u32>()));
-                write_elsewhere(dir, &names)?;
+                elsewhere_file(dir).save(&names)?;
             }
         }
         let folder = self.folder_of(dir, storage)?;
@@ -676,23 +677,12 @@ pub(crate) fn storage_of_copy(dir: &Path) -> Option<String> {
 
 /// The names of the folders that disks have on other storages, of the instance whose own folder this is.
 fn elsewhere(dir: &Path) -> Result<BTreeMap<String, String>, FileError> {
-    let path = dir.join(ELSEWHERE);
-    let text = match std::fs::read(&path) {
-        Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
-        read => read.map_err(failed("read", &path))?,
-    };
-    let names: BTreeMap<String, String> =
-        serde_json::from_slice(&text).map_err(|err| failed("read", &path)(err.into()))?;
-    Ok(names)
+    Ok(elsewhere_file(dir).load()?.unwrap_or_default())
 }
 
-fn write_elsewhere(dir: &Path, names: &BTreeMap<String, String>) -> Result<(), FileError> {
-    let path = dir.join(ELSEWHERE);
-    let half = dir.join(format!("{ELSEWHERE}{STAGED}"));
-    let text = serde_json::to_vec(names).map_err(|err| failed("write", &path)(err.into()))?;
-    std::fs::write(&half, text).map_err(failed("write", &half))?;
-    rename(&half, &path)?;
-    sync_dir(dir)
+fn elsewhere_file(dir: &Path) -> StateFile<BTreeMap<String, String>> {
+    let remedy = r#"rewrite it as {"STORAGE": "FOLDER"}, with the instance's folder in millpond/instances on each storage"#;
+    StateFile::new(dir.join(ELSEWHERE), 1, OnCorruption::Fail { remedy })
 }
 
 /// Writes the disk's content, all of it on disk.

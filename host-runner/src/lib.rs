@@ -58,6 +58,7 @@ mod sleepers;
 pub mod sparse;
 pub mod spec_rules;
 pub mod starts;
+pub mod state_file;
 pub mod storages;
 mod store;
 mod upkeep;

@@ -31,7 +31,7 @@ use super::settings::Owner;
 use super::shelf::{BACKUPS, KNOWLEDGE, OWNER, PASSWORD};
 use super::way::known_by;
 use crate::apart::{Unfinished, apart};
-use crate::files::{FileError, failed, private_dir, remove_dir, remove_if_there, sync_dir};
+use crate::files::{FileError, failed, private_dir, remove_dir, remove_if_there, sync_dir, write_atomic};
 use crate::host::{disk, hex};
 
 /// The folder in the state directory.
@@ -209,7 +209,7 @@ impl HeldBackups {
             self.check_room(content.len() as u64)?;
             let place = self.place(machine);
             private_dir(&place)?;
-            super::shelf::write(&place, name, content)?;
+            write_atomic(&place.join(name), content)?;
             Ok(())
         };
         Some(kept())

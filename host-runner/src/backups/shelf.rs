@@ -16,7 +16,7 @@ use super::settings::Owner;
 use super::way::Way;
 use super::{BackupError, Backups, answers};
 use crate::copies::CopyError;
-use crate::files::{FileError, failed};
+use crate::files::{failed, write_atomic};
 
 /// The folder of all machines, in one that people name.
 pub const BACKUPS: &str = "millpond-backups";
@@ -64,13 +64,6 @@ pub struct Found {
     pub owner: Owner,
     /// Its password, sealed.
     pub password: Vec<u8>,
-}
-
-/// Writes a note whole or not at all, as far as the share can do that.
-pub fn write(place: &Path, name: &str, content: &[u8]) -> Result<(), FileError> {
-    let (path, half) = (place.join(name), place.join(format!("{name}.new")));
-    fs::write(&half, content).map_err(failed("write", &half))?;
-    fs::rename(&half, &path).map_err(failed("write", &path))
 }
 
 fn read(path: &Path) -> Option<Vec<u8>> {
@@ -153,7 +146,7 @@ impl Backups {
                 let place = place.clone();
                 let written = answers(move || {
                     let mut notes = notes.iter();
-                    notes.try_for_each(|(name, content)| write(&place, name, content))
+                    notes.try_for_each(|(name, content)| write_atomic(&place.join(name), content))
                 });
                 Ok(written.await??)
             }

@@ -9,7 +9,7 @@
 
 mod machine;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -24,9 +24,9 @@ use uuid::Uuid;
 use self::machine::{Machine, Seen};
 use crate::copies::Copies;
 use crate::events::EventLog;
-use crate::files::write_json;
 use crate::ledger::now;
 use crate::sleepers;
+use crate::state_file::{OnCorruption, StateFile};
 
 /// The file in the state directory.
 const FILE: &str = "plans.json";
@@ -53,7 +53,7 @@ struct Plans {
 /// What carries plans out.
 #[derive(Debug)]
 pub struct Controller {
-    file: PathBuf,
+    file: StateFile<Plans>,
     copies: Arc<Copies>,
     events: Arc<EventLog>,
     plans: Mutex<Plans>,
@@ -63,14 +63,8 @@ pub struct Controller {
 impl Controller {
     /// With the plans that are written down in this state directory.
     pub fn open(state_dir: &Path, copies: &Arc<Copies>, events: &Arc<EventLog>) -> Self {
-        let file = state_dir.join(FILE);
-        let read = std::fs::read(&file).ok();
-        let plans = read.and_then(|text| {
-            let plans = serde_json::from_slice(&text);
-            plans
-                .inspect_err(|error| tracing::warn!(%error, "the plans cannot be read, and are forgotten"))
-                .ok()
-        });
+        let file = StateFile::new(state_dir.join(FILE), 1, OnCorruption::SetAside);
+        let plans = file.load_or_log();
         Self {
             file,
             copies: Arc::clone(copies),
@@ -97,7 +91,7 @@ impl Controller {
             let changed = change(&mut plans.plans);
             plans.version = 1;
             let is_new = before != plans.plans;
-            if is_new && let Err(error) = write_json(&self.file, &*plans) {
+            if is_new && let Err(error) = self.file.save(&plans) {
                 tracing::warn!(
                     error = &error as &dyn std::error::Error,
                     "how far the plans are is not written down"

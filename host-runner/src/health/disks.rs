@@ -1,14 +1,14 @@
 //! How disks fill up: what was in use each hour, and the day on which they will be full if that goes on.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use api::{Mib, Timestamp};
 use planner::forecast::{Effort, History, LEVEL_DEFAULT, Method, Sampling, forecast};
 use serde::{Deserialize, Serialize};
 
-use crate::host::{Disk, read_text};
+use crate::host::Disk;
+use crate::state_file::{OnCorruption, StateFile};
 
 /// The file's name in the state folder.
 const FILE: &str = "disk-use.json";
@@ -30,7 +30,7 @@ pub(super) struct DiskSeen {
 /// What was in use of each disk.
 #[derive(Debug)]
 pub(super) struct DiskUse {
-    path: PathBuf,
+    file: StateFile<Kept>,
     kept: Kept,
     /// What follows from it, worked out anew each hour.
     foreseen: BTreeMap<String, (i64, Option<Timestamp>)>,
@@ -46,12 +46,10 @@ struct Kept {
 impl DiskUse {
     /// What the state folder has of it. What cannot be read is begun anew: it is a help, and nothing else needs it.
     pub(super) fn open(state_dir: &Path) -> Self {
-        let path = state_dir.join(FILE);
-        let text = read_text(&path).unwrap_or_default();
-        let kept = serde_json::from_str::<Kept>(&text).ok();
+        let file = StateFile::new(state_dir.join(FILE), VERSION, OnCorruption::Discard);
         let mut opened = Self {
-            path,
-            kept: kept.filter(|kept| kept.version == VERSION).unwrap_or_default(),
+            kept: file.load_or_log().unwrap_or_default(),
+            file,
             foreseen: BTreeMap::new(),
         };
         opened.kept.version = VERSION;
@@ -86,8 +84,11 @@ impl DiskUse {
                     .insert(folder.clone(), (hour, full_on(past, disk.total)));
             }
         }
-        if is_new && let Err(error) = self.write() {
-            tracing::warn!(%error, path = %self.path.display(), "what disks hold is not noted");
+        if is_new && let Err(error) = self.file.save(&self.kept) {
+            tracing::warn!(
+                error = &error as &dyn std::error::Error,
+                "cannot save the disk usage history"
+            );
         }
         let seen = disks.into_iter().map(|(folder, disk)| DiskSeen {
             full_on: self.foreseen.get(&folder).and_then(|(_, day)| *day),
@@ -95,14 +96,6 @@ impl DiskUse {
             disk,
         });
         seen.collect()
-    }
-
-    fn write(&self) -> io::Result<()> {
-        let folder = self.path.parent().unwrap_or(Path::new("/"));
-        let mut staged = tempfile::NamedTempFile::new_in(folder)?;
-        serde_json::to_writer(&mut staged, &self.kept)?;
-        staged.flush()?;
-        staged.persist(&self.path).map(drop).map_err(|err| err.error)
     }
 }
 

@@ -1,7 +1,6 @@
 //! What this machine knows of its pool, in a file of the state folder. A machine that nobody has added anywhere is a pool of its own.
 
 use std::fs;
-use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -14,6 +13,8 @@ use uuid::Uuid;
 
 use super::HostError;
 use super::error::read_text;
+use crate::files::FileError;
+use crate::state_file::{OnCorruption, StateFile};
 
 /// The file's name.
 const FILE: &str = "pool.json";
@@ -63,18 +64,12 @@ impl PoolFile {
 }
 
 fn identity(state_dir: &Path, machine: Uuid, hostname: &str) -> Result<PoolIdentity, HostError> {
-    match read_text(&path(state_dir)) {
-        Ok(text) => serde_json::from_str(&text).map_err(|_| HostError::Unreadable {
-            path: path(state_dir),
-            expected: "the pool's identity; remove it to make the machine a pool of its own",
-        }),
-        Err(HostError::Io { err, .. }) if err.kind() == io::ErrorKind::NotFound => {
-            let pool = alone(machine, hostname);
-            write(state_dir, &pool)?;
-            Ok(pool)
-        }
-        Err(error) => Err(error),
+    if let Some(pool) = state_file(state_dir).load().map_err(host_error)? {
+        return Ok(pool);
     }
+    let pool = alone(machine, hostname);
+    write(state_dir, &pool)?;
+    Ok(pool)
 }
 
 /// The machine's place in it.
@@ -137,19 +132,16 @@ pub(super) fn take(
 }
 
 fn write(state_dir: &Path, pool: &PoolIdentity) -> Result<(), HostError> {
-    let written = || {
-        let mut staged = tempfile::NamedTempFile::new_in(state_dir)?;
-        serde_json::to_writer_pretty(&mut staged, pool)?;
-        staged.write_all(b"\n")?;
-        staged.as_file().sync_all()?;
-        staged.persist(path(state_dir)).map_err(|err| err.error)?;
-        fs::File::open(state_dir)?.sync_all()
-    };
-    written().map_err(|err| HostError::Io {
-        operation: "write",
-        path: path(state_dir),
-        err,
-    })
+    state_file(state_dir).save(pool).map_err(host_error)
+}
+
+fn state_file(state_dir: &Path) -> StateFile<PoolIdentity> {
+    let remedy = "remove it to make this host a pool of its own";
+    StateFile::new(path(state_dir), 1, OnCorruption::Fail { remedy })
+}
+
+fn host_error(FileError { operation, path, err }: FileError) -> HostError {
+    HostError::Io { operation, path, err }
 }
 
 fn path(state_dir: &Path) -> PathBuf {

@@ -1,6 +1,5 @@
 //! What a linked machine keeps to itself: the private halves of its keys.
 
-use std::io;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 
@@ -15,7 +14,8 @@ use uuid::Uuid;
 
 use super::LinkError;
 use super::tls::fingerprint;
-use crate::files::{failed, remove_if_there, write_json};
+use crate::files::remove_if_there;
+use crate::state_file::{OnCorruption, StateFile};
 
 /// The file in the state folder. It is there as long as the machine is to be linked.
 const FILE: &str = "link.json";
@@ -123,17 +123,17 @@ impl Keys {
     /// # Errors
     /// They are there, and cannot be read.
     pub fn read(state_dir: &Path) -> Result<Option<Self>, LinkError> {
-        let path = path(state_dir);
-        let read = match std::fs::read_to_string(&path) {
-            Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(None),
-            read => read.and_then(|text| Ok(serde_json::from_str(&text)?)),
-        };
-        Ok(read.map(Some).map_err(failed("read", &path))?)
+        Ok(Self::file(state_dir).load()?)
+    }
+
+    fn file(state_dir: &Path) -> StateFile<Self> {
+        let remedy = "link this host again to give it new keys";
+        StateFile::new(path(state_dir), 1, OnCorruption::Fail { remedy })
     }
 
     /// Keeps them for root alone.
     pub fn write(&self, state_dir: &Path) -> Result<(), LinkError> {
-        Ok(write_json(&path(state_dir), self)?)
+        Ok(Self::file(state_dir).save(self)?)
     }
 
     /// Forgets them; none there is as good.

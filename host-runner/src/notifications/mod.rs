@@ -7,8 +7,7 @@ mod message;
 mod news;
 mod target;
 
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -21,8 +20,9 @@ use self::deliver::{DeliveryError, deliver};
 use self::message::Message;
 use self::news::{News, Told};
 use self::target::{NoTarget, Target};
-use crate::files::{FileError, write_json};
+use crate::files::FileError;
 use crate::ledger::now;
+use crate::state_file::{OnCorruption, StateFile};
 
 /// The file's name in the state folder.
 const FILE: &str = "notifications.json";
@@ -33,7 +33,7 @@ const WAITS: (Duration, Duration) = (Duration::from_secs(60), Duration::from_sec
 /// Who is told, and what was.
 #[derive(Debug)]
 pub struct Notifier {
-    path: PathBuf,
+    file: StateFile<Kept>,
     /// Somebody else is told from now on, and is to hear soon.
     changed: Notify,
     state: Mutex<State>,
@@ -121,18 +121,8 @@ impl Notifier {
     ///
     /// A file that is damaged is put aside: the agent has more to do than this.
     pub fn open(state_dir: &Path) -> Self {
-        let path = state_dir.join(FILE);
-        let read = |text: Vec<u8>| serde_json::from_slice::<Kept>(&text).map_err(io::Error::from);
-        let mut kept = match std::fs::read(&path).and_then(read) {
-            Ok(kept) => kept,
-            Err(err) if err.kind() == io::ErrorKind::NotFound => Kept::default(),
-            Err(error) => {
-                let aside = path.with_extension("json.damaged");
-                let kept = std::fs::rename(&path, &aside).is_ok();
-                tracing::error!(%error, aside = %aside.display(), kept, "nobody is told of problems: who was to be cannot be read");
-                Kept::default()
-            }
-        };
+        let file = StateFile::new(state_dir.join(FILE), VERSION, OnCorruption::SetAside);
+        let mut kept: Kept = file.load_or_log().unwrap_or_default();
         // While there was no agent nobody has looked.
         for told in &mut kept.told {
             told.seen_at = now();
@@ -142,7 +132,7 @@ impl Notifier {
             ..State::default()
         };
         Self {
-            path,
+            file,
             changed: Notify::new(),
             state: Mutex::new(state),
         }
@@ -206,7 +196,7 @@ impl Notifier {
                 state.kept.told.clone()
             },
         };
-        self.write(&kept)?;
+        self.file.save(&kept)?;
         *state = State {
             kept,
             ..State::default()
@@ -223,7 +213,7 @@ impl Notifier {
         let mut state = self.lock();
         let mut kept = state.kept.clone();
         if std::mem::take(&mut kept.asked.generation) > 0 {
-            self.write(&kept)?;
+            self.file.save(&kept)?;
             state.kept = kept;
         }
         Ok(())
@@ -306,13 +296,9 @@ impl Notifier {
             .map(|told| &told.problem)
             .eq(told.iter().map(|told| &told.problem));
         state.kept.told = told;
-        if differs && let Err(error) = self.write(&state.kept) {
+        if differs && let Err(error) = self.file.save(&state.kept) {
             tracing::warn!(%error, "what was told is not noted, and may be told again");
         }
-    }
-
-    fn write(&self, kept: &Kept) -> Result<(), FileError> {
-        write_json(&self.path, kept)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -19,9 +19,10 @@ use uuid::Uuid;
 use self::folder::Unfit;
 pub use self::folder::{of_instance, sign_of};
 use crate::apart::{Apart, apart};
-use crate::files::{FileError, StorageLost, failed, rename, sync_dir};
+use crate::files::{FileError, StorageLost, failed};
 use crate::ledger::Record;
 use crate::registry::{Records, Registry};
+use crate::state_file::{OnCorruption, StateFile};
 
 /// The list's file, in the state directory.
 const LIST: &str = "storages.json";
@@ -207,7 +208,7 @@ impl Known {
 #[derive(Debug, Default)]
 pub struct Storages {
     /// The file that lists them; none where there can be none.
-    list: Option<PathBuf>,
+    list: Option<StateFile<Vec<Kept>>>,
     all: Mutex<Vec<Known>>,
 }
 
@@ -217,14 +218,11 @@ impl Storages {
     /// # Errors
     /// Where the list cannot be read.
     pub fn open(state_dir: &Path) -> Result<Self, FileError> {
-        let list = state_dir.join(LIST);
-        let kept: Vec<Kept> = match std::fs::read(&list) {
-            Err(err) if err.kind() == std::io::ErrorKind::NotFound => Vec::new(),
-            read => {
-                let text = read.map_err(failed("read", &list))?;
-                serde_json::from_slice(&text).map_err(|err| failed("read", &list)(err.into()))?
-            }
-        };
+        // Without the list, disks on these storages would look lost, and a failover would prefer older replicas to them.
+        let remedy =
+            "repair the file, or remove it and add each storage again under its old name; no disk is lost";
+        let list = StateFile::new(state_dir.join(LIST), 1, OnCorruption::Fail { remedy });
+        let kept: Vec<Kept> = list.load()?.unwrap_or_default();
         Ok(Self {
             list: Some(list),
             all: Mutex::new(kept.into_iter().map(Known::new).collect()),
@@ -238,12 +236,7 @@ impl Storages {
 
     fn write(&self, all: &[Known]) -> Result<(), FileError> {
         let Some(list) = &self.list else { return Ok(()) };
-        let half = list.with_extension("json.new");
-        let kept: Vec<&Kept> = all.iter().map(|known| &known.kept).collect();
-        let text = serde_json::to_vec_pretty(&kept).map_err(|err| failed("write", list)(err.into()))?;
-        std::fs::write(&half, text).map_err(failed("write", &half))?;
-        rename(&half, list)?;
-        list.parent().map_or(Ok(()), sync_dir)
+        list.save(&all.iter().map(|known| known.kept.clone()).collect())
     }
 
     /// All of them, as they were last seen, by name.
