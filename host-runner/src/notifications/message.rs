@@ -6,6 +6,8 @@ use url::Url;
 
 /// More in one message than some chats take.
 const LINES_MAX: usize = 10;
+/// Gotify's Android app shows no notification at the default priority of 0; from 8 it also sounds and vibrates.
+const GOTIFY_PRIORITY: u8 = 8;
 
 /// What is told.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,7 +74,7 @@ impl Message {
         if is_of("slack.com") || is_of("googleapis.com") {
             return json!({"text": self.text});
         }
-        json!({
+        let mut body = json!({
             "title": self.title,
             "text": self.text,
             // As Gotify calls it.
@@ -80,7 +82,12 @@ impl Message {
             "machine": self.machine,
             "problems": self.problems,
             "solved": self.solved,
-        })
+        });
+        // Only for Gotify's endpoint: other services have a `priority` with another range.
+        if to.path().trim_end_matches('/').ends_with("/message") {
+            body["priority"] = GOTIFY_PRIORITY.into();
+        }
+        body
     }
 }
 
@@ -215,6 +222,22 @@ mod tests {
     fn names_cannot_call_anybody_or_lead_anywhere() {
         let message = Message::of("<!channel>@here", &[failed("[x](http://x)")], &[]);
         assert!(!message.text.contains(['<', '@', '[', '>']), "{}", message.text);
+    }
+
+    #[test]
+    fn only_gotify_gets_a_priority() {
+        let priority = |to: &str| {
+            Message::test("atlas")
+                .body(&Url::parse(to).unwrap())
+                .get("priority")
+                .cloned()
+        };
+        assert_eq!(priority("http://gotify.lan/message?token=A1"), Some(json!(8)));
+        assert_eq!(
+            priority("https://example.org/gotify/message?token=A1"),
+            Some(json!(8))
+        );
+        assert_eq!(priority("https://ntfy.sh/alerts"), None);
     }
 
     #[test]
