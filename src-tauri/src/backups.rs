@@ -79,7 +79,9 @@ pub(crate) async fn act(
         }
         BackupAction::End => client.end_backups(context).await,
         BackupAction::Run => client.run_backups(context).await,
-        BackupAction::Restore { order } => client.restore_backup(context, &order).await,
+        BackupAction::Check => client.check_backups(context).await,
+        BackupAction::RemoveDamaged => client.remove_damaged_backups(context).await,
+        BackupAction::Restore { order } => client.restore_backup_to(context, &order).await,
         BackupAction::Again => client.restore_again(context).await,
         BackupAction::RestoreAll { place } => {
             let brought = client.restore_all(context, &place).await.map_err(failed)?;

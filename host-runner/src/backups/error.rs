@@ -1,7 +1,8 @@
 use std::path::PathBuf;
 
-use api::{ApiError, BACKUP_HOURS_MAX, ErrorCode};
+use api::{ApiError, BACKUP_HOURS_MAX, ErrorCode, Mib};
 
+use super::diagnostics::Diagnostics;
 use crate::apart::Unfinished;
 use crate::copies::CopyError;
 use crate::files::FileError;
@@ -13,10 +14,54 @@ pub enum BackupError {
     #[error("restic is not installed on this machine")]
     NoRestic,
     /// restic did not do it.
-    #[error("restic does not do it: {said}")]
+    #[error("restic failed: {said}")]
     Restic {
         /// What it wrote.
         said: String,
+    },
+    /// A check or a restore found damage.
+    #[error("the backup repository is damaged: {reason}")]
+    Damaged {
+        /// What restic reported.
+        reason: String,
+    },
+    /// The settings file cannot be read; the error has the cause and the remedy.
+    #[error("backups are suspended: {}", .0.message)]
+    SettingsUnreadable(Box<ApiError>),
+    /// The request needs backups to be set up.
+    #[error("backups are not set up on this host")]
+    Disabled,
+    /// The repository has no readable backup with this ID.
+    #[error("cannot restore backup {backup}: it was removed, or is unreadable; choose another one")]
+    NoSuchBackup {
+        /// The ID.
+        backup: String,
+    },
+    /// The data does not fit on the chosen storage, or on any if none was chosen.
+    #[error(
+        "cannot restore to storage {storage}: needs {needed}, {free} usable; free some space or choose another storage"
+    )]
+    NoRoom {
+        /// The storage with the most room among those considered.
+        storage: String,
+        /// The size of the data.
+        needed: Mib,
+        /// What a restore may use there.
+        free: Mib,
+    },
+    /// The disks of a migrating instance cannot be snapshotted.
+    #[error(
+        "cannot back up {name} while it is migrating; the destination host backs it up on arrival if backups are set up there"
+    )]
+    Migrating {
+        /// The instance's name.
+        name: String,
+    },
+    /// The host that holds the repository refused a request or did not answer.
+    #[error("cannot reach the repository on the other host: {cause}")]
+    Holder {
+        /// What went wrong.
+        cause: String,
     },
     /// The folder is not there.
     #[error("there is no folder {folder} on this machine")]
@@ -89,6 +134,13 @@ pub enum BackupError {
 }
 
 impl BackupError {
+    /// The error for a restic process that failed.
+    pub(super) fn restic(failure: &Diagnostics) -> Self {
+        Self::Restic {
+            said: failure.reason(),
+        }
+    }
+
     /// What is wrong with the hours between two.
     pub fn hours() -> Self {
         Self::Rule {
@@ -109,6 +161,14 @@ impl BackupError {
                 with_remedy("give this machine's backups a folder of their own, which that user may write in")
             }
             Self::Rule { field, .. } => ApiError::new(ErrorCode::OutOfRange, message).with("field", *field),
+            Self::NoRoom {
+                storage,
+                needed,
+                free,
+            } => ApiError::new(ErrorCode::InsufficientDisk, message)
+                .with("storage", storage.as_str())
+                .with("needed_mib", *needed)
+                .with("free_mib", *free),
             Self::Copy(error) => error.to_api(),
             Self::File(error) => error.to_api(),
             Self::Busy => ApiError::new(ErrorCode::WrongState, message).with("action", "restore"),

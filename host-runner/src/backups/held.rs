@@ -27,6 +27,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::io::ReaderStream;
 use uuid::Uuid;
 
+use super::quarantine::move_to_quarantine;
 use super::settings::Owner;
 use super::shelf::{BACKUPS, KNOWLEDGE, OWNER, PASSWORD};
 use super::way::known_by;
@@ -336,6 +337,16 @@ impl HeldBackups {
             sync_dir(folder)
         });
         Ok(kept.await??)
+    }
+
+    /// Moves a damaged file out of the repository, and keeps it for salvage.
+    ///
+    /// # Errors
+    /// It cannot be moved.
+    pub async fn quarantine(&self, machine: Uuid, file: &AskedFile) -> Result<(), HeldError> {
+        let repository = self.place(machine).join("repository");
+        let path = repository.join(&file.path);
+        Ok(apart(move || move_to_quarantine(&repository, &path)).await??)
     }
 
     /// Removes a file; none there is as good.

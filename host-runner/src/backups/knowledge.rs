@@ -2,7 +2,7 @@
 //! others are lost, and all desktops.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Mutex;
 use std::time::Instant;
 
@@ -17,10 +17,10 @@ use super::restoring::Opened;
 use super::returning::{Returning, Source};
 use super::shelf::{KNOWLEDGE, Shelf};
 use super::{BackupError, Backups, held, key};
-use crate::files::write_json;
 use crate::host::revision;
 use crate::ledger::now;
 use crate::registry::Records;
+use crate::state_file::{OnCorruption, StateFile};
 
 /// The file in the state directory with what desktops have handed over.
 const FILE: &str = "backups-templates.json";
@@ -54,25 +54,18 @@ struct Desktops {
 /// The templates that desktops have handed over: machines have no use for them, but for this.
 #[derive(Debug)]
 pub struct Templates {
-    path: PathBuf,
+    file: StateFile<Desktops>,
     held: Mutex<Desktops>,
 }
 
 impl Templates {
     /// Those in a state directory.
     pub fn open(state_dir: &Path) -> Self {
-        let path = state_dir.join(FILE);
-        let text = std::fs::read(&path).ok();
-        let read = text.and_then(|text| {
-            let read = serde_json::from_slice(&text);
-            read.inspect_err(
-                |error| tracing::warn!(%error, "templates cannot be read; desktops hand them over again"),
-            )
-            .ok()
-        });
+        // Desktops send their templates again whenever they connect.
+        let file = StateFile::new(state_dir.join(FILE), 1, OnCorruption::Discard);
         Self {
-            path,
-            held: Mutex::new(read.unwrap_or_default()),
+            held: Mutex::new(file.load_or_log().unwrap_or_default()),
+            file,
         }
     }
 
@@ -102,7 +95,7 @@ impl Templates {
             };
             changed.desktops.remove(&oldest);
         }
-        write_json(&self.path, &changed)?;
+        self.file.save(&changed)?;
         *desktops = changed;
         Ok(())
     }
@@ -205,7 +198,7 @@ impl Backups {
         let mut newest: BTreeMap<Uuid, (FoundBackup, Option<Source>)> = BTreeMap::new();
         let mut unreadable = None;
         for one in &opened {
-            let listed = match one.repository.list(&one.owner).await {
+            let listed = match self.restorable(&one.repository, &one.owner).await {
                 Ok(listed) => listed,
                 Err(error) => {
                     unreadable = Some(error);
@@ -260,6 +253,7 @@ fn whole(backup: FoundBackup, source: Option<Source>) -> Returning {
         backup: backup.backup,
         source,
         new_name: None,
+        storage: None,
         as_it_was: true,
         asked_at: now(),
         agents: 0,

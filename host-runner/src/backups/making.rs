@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use api::{BackupWork, KeepBackups, Timestamp};
+use api::{BackupWork, KeepBackups, Mib, Timestamp};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::restic::{Repository, Stored};
+use super::diagnostics::indicates_damage;
+use super::restic::{BackupJob, Repository};
 use super::settings::{Stand, takes};
 use super::shelf::Shelf;
 use super::{BackupError, Backups, Own, Untidy, held};
@@ -28,6 +30,16 @@ const LOOK: Duration = Duration::from_secs(30);
 pub const AGAIN: Duration = Duration::from_secs(10 * 60);
 /// How often what nobody needs any more is removed.
 const TIDY_EVERY_MS: i64 = 24 * 60 * 60 * 1000;
+
+/// A finished backup.
+#[derive(Debug, Clone, Copy)]
+struct Stored {
+    taken_at: Timestamp,
+    /// The data that the repository did not have before.
+    added: Mib,
+    /// The space that a restore needs.
+    size: Mib,
+}
 
 /// Whether something of every `pause_ms` is due. A clock that has gone back says that the last time is yet to come.
 fn is_over(last: Timestamp, pause_ms: i64) -> bool {
@@ -55,40 +67,53 @@ impl Backups {
     }
 
     async fn look(&self) {
+        if self.ensure_settings_are_readable().is_err() {
+            self.load_settings();
+        }
         let Some(own) = self.own() else {
             return;
         };
-        let Own {
-            keep,
-            repository,
-            shelf,
-        } = own;
-        self.forget_gone(&keep).await;
+        self.forget_gone(&own.keep).await;
         tokio::select! {
-            () = self.until_found(&shelf) => {}
+            () = self.until_found(&own.shelf) => {}
             () = self.wake.notified() => {
                 // Somebody may want them elsewhere by now.
                 self.wake.notify_one();
                 return;
             }
         }
-        self.keep_knowledge(&keep, &shelf).await;
-        let due = self.due(&keep).await;
-        if !due.is_empty() {
-            // It is asked once for all: a share that has gone may keep a thread for each question.
-            let is_there = self.is_there(&shelf).await;
-            for record in due {
-                // What was asked for may have changed meanwhile.
-                if held(&self.settings).keep.as_ref() != Some(&keep) {
-                    return;
-                }
-                match &is_there {
-                    Ok(()) => self.back_up(&record, &repository, &shelf).await,
-                    Err(error) => self.note(record.id, Err(error)),
-                }
+        self.keep_knowledge(&own.keep, &own.shelf).await;
+        self.back_up_due(&own).await;
+        if self.is_current(&own) && self.check_if_due(&own).await {
+            self.back_up_due(&own).await;
+        }
+        if self.is_current(&own) {
+            self.assess_if_due(&own).await;
+            self.tidy(&own.keep, &own.repository, &own.shelf).await;
+        }
+    }
+
+    /// Whether the user has left the settings unchanged since `own` was read.
+    fn is_current(&self, own: &Own) -> bool {
+        held(&self.settings).keep.as_ref() == Some(&own.keep)
+    }
+
+    async fn back_up_due(&self, own: &Own) {
+        let due = self.due(&own.keep).await;
+        if due.is_empty() {
+            return;
+        }
+        // It is asked once for all: a share that has gone may keep a thread for each question.
+        let is_there = self.is_there(&own.shelf).await;
+        for record in due {
+            if !self.is_current(own) {
+                return;
+            }
+            match &is_there {
+                Ok(()) => self.back_up(&record, &own.repository, &own.shelf).await,
+                Err(error) => self.note(record.id, Err(error), false),
             }
         }
-        self.tidy(&keep, &repository, &shelf).await;
     }
 
     /// Nobody waits for backups of an instance that was deleted, is on another machine now, or is not chosen any more.
@@ -137,6 +162,7 @@ impl Backups {
     async fn back_up(&self, record: &Record, repository: &Repository, shelf: &Shelf) {
         let (id, name) = (record.id, record.spec.name.clone());
         self.show_work(&name, None);
+        let requests = self.run_requests.load(Ordering::Relaxed);
         let made = self.make(id, &name, repository).await;
         let is_on_own_disk = made.is_ok() && self.is_on_own_disk(shelf).await;
         *held(&self.work) = None;
@@ -151,30 +177,44 @@ impl Backups {
         match &made {
             // It was deleted meanwhile.
             Err(BackupError::Copy(CopyError::Instance(InstanceError::NotFound { .. }))) => {}
-            made => self.note(id, made.as_ref().copied()),
+            made => {
+                let is_requested_again = self.run_requests.load(Ordering::Relaxed) != requests;
+                self.note(id, made.as_ref().copied(), is_requested_again);
+            }
+        }
+        if matches!(&made, Err(BackupError::Restic { said }) if indicates_damage(said)) {
+            self.suspect_damage();
         }
     }
 
     /// Notes how a backup went.
-    fn note(&self, id: Uuid, made: Result<(Timestamp, Stored), &BackupError>) {
+    fn note(&self, id: Uuid, made: Result<Stored, &BackupError>, is_requested_again: bool) {
         if let Err(error) = made {
             tracing::warn!(instance = %id, error = error as &dyn std::error::Error, "there is no new backup");
             held(&self.failed).insert(id, Instant::now());
         }
         self.noted(|settings| {
             let stand = settings.stands.entry(id).or_default();
-            stand.is_due = false;
             match made {
-                Ok((taken_at, Stored { added, size })) => {
+                Ok(Stored {
+                    taken_at,
+                    added,
+                    size,
+                }) => {
+                    // It may have stored again what older backups were missing.
+                    settings.integrity.needs_assessment |= stand.needs_full_read;
                     *stand = Stand {
                         taken_at: Some(taken_at),
                         added,
                         size,
+                        problem: settings.integrity.unrepaired_damage().map(|error| error.to_api()),
                         ..Stand::default()
                     };
                 }
                 Err(error) => stand.problem = Some(error.to_api()),
             }
+            // The backup after a repair stays due until it succeeds.
+            stand.is_due = is_requested_again || stand.needs_full_read;
         });
     }
 
@@ -186,28 +226,38 @@ impl Backups {
         });
     }
 
-    async fn make(
-        &self,
-        id: Uuid,
-        name: &str,
-        repository: &Repository,
-    ) -> Result<(Timestamp, Stored), BackupError> {
+    async fn make(&self, id: Uuid, name: &str, repository: &Repository) -> Result<Stored, BackupError> {
         let moment = self.copies.moment(id).await?;
         let taken_at = moment.offer.taken_at;
+        let size = moment.offer.files.iter().map(|file| file.size_mib).sum();
         let staged = apart(move || Staged::of(&moment).map(|staged| (staged, moment))).await??;
         let (staged, _moment) = staged;
-        let stored = repository
-            .back_up(id, name, &self.facts.now().hostname, &staged.folders, |percent| {
-                self.show_work(name, Some(percent));
-            })
+        let is_full_read = (held(&self.settings).stands.get(&id)).is_some_and(|stand| stand.needs_full_read);
+        let job = BackupJob {
+            instance: id,
+            name,
+            hostname: &self.facts.now().hostname,
+            folders: &staged.folders,
+            is_full_read,
+        };
+        let added = repository
+            .back_up(&job, |percent| self.show_work(name, Some(percent)))
             .await;
         apart(move || drop(staged)).await?;
-        Ok((taken_at, stored?))
+        Ok(Stored {
+            taken_at,
+            added: added?,
+            size,
+        })
+    }
+
+    pub(super) fn is_tidying_due(&self) -> bool {
+        is_over(held(&self.settings).tidied_at, TIDY_EVERY_MS)
     }
 
     /// Removes backups that are older than anybody wants.
     async fn tidy(&self, keep: &KeepBackups, repository: &Repository, shelf: &Shelf) {
-        let is_due = is_over(held(&self.settings).tidied_at, TIDY_EVERY_MS);
+        let is_due = self.is_tidying_due() && self.was_checked_recently();
         let waits = held(&self.untidy)
             .as_ref()
             .is_some_and(|untidy| untidy.at.elapsed() < AGAIN);
@@ -216,7 +266,12 @@ impl Backups {
         if !is_due || waits || turn.is_err() {
             return;
         }
+        let is_blocked = held(&self.settings).integrity.blocks_pruning();
         let tidied = async {
+            if is_blocked {
+                tracing::warn!("not pruning old backups while damaged ones exist");
+                return Ok(());
+            }
             self.is_there(shelf).await?;
             repository.forget(keep, &self.owner()).await
         };

@@ -4,51 +4,64 @@
 //! FOLDER/millpond-backups/MACHINE/repository      restic's
 //!                                 password.age    its password, for whoever has the pool's recovery key
 //!                                 machine.json    whose it is
+//!                                 damaged/        files that a repair took out of the repository
 //! STATE/backups.json                              what was asked for, the password, and how each instance stands
+//!       backups-spare.json                        a second copy of the password and the configuration
 //! ```
 //!
 //! Each machine has a repository and a password of its own, so that one that was taken over opens no other's. What restic is given are files that never
 //! change: it stores what it has not seen, and leaves the rest unread. An instance comes back as a [copy](crate::copies) does.
 
+mod diagnostics;
 mod error;
 mod held;
+mod integrity;
 mod key;
 mod knowledge;
 mod making;
+mod placement;
+mod quarantine;
 mod restic;
+mod restic_process;
 mod restoring;
 mod returning;
 mod settings;
+mod settings_file;
 mod shelf;
+mod unpack;
 mod way;
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use api::{
     ApiError, BackupPlace, BackupWork, Backups as Shown, FoundBackup, InstanceBackup, KeepBackups, Problem,
-    RecoveryKey, RestoreBackup,
+    RecoveryKey, RestoreRequest,
 };
 use tokio::sync::Notify;
 use uuid::Uuid;
 
 pub use self::error::BackupError;
 pub use self::held::{Asked, HeldError};
-pub use self::way::WORD;
+pub use self::way::{QUARANTINE_QUERY, WORD};
 
 use self::held::HeldBackups;
+use self::integrity::{IntegrityState, LastCheck};
 use self::knowledge::Templates;
 use self::restic::{Place, Repository};
 use self::restoring::Opened;
 use self::settings::{Owner, Settings, Stand};
+use self::settings_file::SettingsFile;
 use self::shelf::{OWNER, PASSWORD, Shelf, Stock};
+use self::unpack::RestoreProgress;
 use crate::apart::apart;
 use crate::copies::{Copies, CopyError};
-use crate::files::failed;
+use crate::files::{FileError, failed};
 use crate::host::PresentFacts;
 use crate::instance_error::InstanceError;
 use crate::instances::Instances;
@@ -75,7 +88,14 @@ pub struct Backups {
     /// What this machine holds for others.
     pub others: HeldBackups,
     templates: Templates,
+    settings_file: SettingsFile,
     settings: Mutex<Settings>,
+    /// Why the settings cannot be read. While this is set, `settings` is a placeholder and nothing is saved.
+    settings_error: Mutex<Option<FileError>>,
+    /// Counts requests for backups, to notice one that arrives while a backup is running.
+    run_requests: AtomicU64,
+    last_check: Mutex<Option<LastCheck>>,
+    restore_progress: Arc<RestoreProgress>,
     /// The backup that is being made.
     work: Mutex<Option<BackupWork>>,
     /// Held while backups are read: none of them goes meanwhile.
@@ -105,9 +125,7 @@ fn held<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Backups {
     /// As they were ordered, in the state directory.
     pub fn open(state_dir: &Path, instances: &Arc<Instances>, copies: &Arc<Copies>) -> Self {
-        restoring::sweep(state_dir, &copies.held);
-        let mut settings = Settings::read(state_dir);
-        returning::take_up(&mut settings.returning);
+        restoring::sweep(state_dir, &instances.files);
         let this = Self {
             state_dir: state_dir.to_owned(),
             instances: Arc::clone(instances),
@@ -116,7 +134,12 @@ impl Backups {
             born: Instant::now(),
             others: HeldBackups::open(state_dir),
             templates: Templates::open(state_dir),
-            settings: Mutex::new(settings),
+            settings_file: SettingsFile::new(state_dir),
+            settings: Mutex::new(Settings::placeholder()),
+            settings_error: Mutex::default(),
+            run_requests: AtomicU64::default(),
+            last_check: Mutex::default(),
+            restore_progress: Arc::default(),
             work: Mutex::default(),
             reading: tokio::sync::Mutex::default(),
             failed: Mutex::default(),
@@ -125,10 +148,39 @@ impl Backups {
             wake: Notify::new(),
             returns: Notify::new(),
         };
-        if !held(&this.settings).returning.is_empty() {
-            this.noted(|_| {});
-        }
+        this.load_settings();
         this
+    }
+
+    /// Reads the settings: at startup, and again for as long as they are unreadable.
+    fn load_settings(&self) {
+        let mut settings = match self.settings_file.load() {
+            Ok(settings) => settings,
+            Err(error) => {
+                let mut last_error = held(&self.settings_error);
+                if last_error.is_none() {
+                    tracing::error!(error = &error as &dyn std::error::Error, "backups are suspended");
+                }
+                *last_error = Some(error);
+                return;
+            }
+        };
+        returning::take_up(&mut settings.returning);
+        let is_in_use = settings.keep.is_some() || !settings.returning.is_empty();
+        *held(&self.settings) = settings;
+        *held(&self.settings_error) = None;
+        if is_in_use {
+            // Records the restart for a restore in progress, and creates whichever copy of the settings is missing.
+            self.noted(|_| {});
+        }
+        self.returns.notify_one();
+    }
+
+    fn ensure_settings_are_readable(&self) -> Result<(), BackupError> {
+        let error = held(&self.settings_error).as_ref().map(FileError::to_api);
+        error.map_or(Ok(()), |error| {
+            Err(BackupError::SettingsUnreadable(Box::new(error)))
+        })
     }
 
     /// How they stand.
@@ -140,6 +192,9 @@ impl Backups {
             let stand = settings.stands.get(&record.id).cloned().unwrap_or_default();
             let is_left_out = !settings::takes(keep, record);
             let last = stand.taken_at.unwrap_or(settings.begun_at.max(record.created_at));
+            let is_waiting = stand.is_due || stand.taken_at.is_none();
+            let postponed = migration_conflict(record).filter(|_| is_waiting);
+            let problem = postponed.map(|error| error.to_api()).or(stand.problem);
             Some(InstanceBackup {
                 instance: record.id,
                 name: record.spec.name.clone(),
@@ -148,7 +203,7 @@ impl Backups {
                 size_mib: stand.size,
                 is_late: !is_left_out && settings::is_late(last, keep.every_hours),
                 is_left_out,
-                problem: stand.problem.filter(|_| !is_left_out),
+                problem: problem.filter(|_| !is_left_out),
             })
         };
         let registry = &self.instances.registry;
@@ -159,12 +214,17 @@ impl Backups {
         let returning = returning.map(|one| BackupWork {
             name: one.name.clone(),
             is_restore: true,
-            percent: None,
+            percent: self.restore_progress.percent(),
         });
         let failed = self.failed_restores();
         Shown {
             instances,
             is_on_own_disk: settings.keep.is_some() && settings.is_on_own_disk,
+            check: (settings.keep.is_some()).then(|| self.check_status(&settings.integrity)),
+            settings_problem: self
+                .ensure_settings_are_readable()
+                .err()
+                .map(|error| error.to_api()),
             keep: settings.keep,
             work: returning.or_else(|| held(&self.work).clone()),
             problem: failed.last().map(|last| last.problem.clone()),
@@ -175,7 +235,13 @@ impl Backups {
 
     /// What somebody should be told: that backups do not come about, or old ones do not go.
     pub fn troubles(&self) -> Vec<Problem> {
-        let stays = held(&self.untidy).as_ref().is_some_and(|untidy| untidy.times > 1);
+        if let Some(error) = held(&self.settings_error).as_ref() {
+            let file = error.path.display().to_string();
+            return vec![Problem::BackupSettingsUnreadable { file }];
+        }
+        // Nothing is pruned without a check.
+        let stays = self.failed_check_attempts() > 1
+            || held(&self.untidy).as_ref().is_some_and(|untidy| untidy.times > 1);
         let settings = held(&self.settings);
         let Some(keep) = &settings.keep else {
             return Vec::new();
@@ -190,8 +256,16 @@ impl Backups {
             folder: folder.clone(),
             instances: u32::try_from(late).unwrap_or(u32::MAX),
         });
+        let damaged = settings
+            .integrity
+            .damage
+            .as_ref()
+            .map(|damage| Problem::BackupsDamaged {
+                folder: folder.clone(),
+                backups: u32::try_from(damage.damaged_backups.len()).unwrap_or(u32::MAX),
+            });
         let stay = stays.then_some(Problem::BackupsStay { folder });
-        late.into_iter().chain(stay).collect()
+        damaged.into_iter().chain(late).chain(stay).collect()
     }
 
     /// Has backups made from now on.
@@ -245,10 +319,12 @@ impl Backups {
             if !is_same {
                 settings.stands.clear();
                 settings.begun_at = now();
+                settings.integrity = IntegrityState::default();
             }
             settings.keep = Some(keep);
         })?;
         held(&self.failed).clear();
+        *held(&self.last_check) = None;
         self.wake.notify_one();
         Ok(())
     }
@@ -264,8 +340,24 @@ impl Backups {
     /// Has one made of each instance now.
     ///
     /// # Errors
-    /// It cannot be written down.
-    pub fn run(&self) -> Result<(), BackupError> {
+    /// Every instance to back up is migrating, or the request cannot be saved.
+    pub async fn run(&self) -> Result<(), BackupError> {
+        if let Some(Own { keep, .. }) = self.own() {
+            let conflicts = |records: &Records| -> Option<Vec<BackupError>> {
+                let is_chosen =
+                    |record: &&Record| settings::takes(&keep, record) && !record.spec.disks.is_empty();
+                records
+                    .values()
+                    .filter(is_chosen)
+                    .map(migration_conflict)
+                    .collect()
+            };
+            let conflicts = self.instances.registry.read(conflicts).await;
+            if let Some(conflict) = conflicts.into_iter().flatten().next() {
+                return Err(conflict);
+            }
+        }
+        self.run_requests.fetch_add(1, Ordering::Relaxed);
         held(&self.failed).clear();
         self.change(|settings| settings.stands.values_mut().for_each(|stand| stand.is_due = true))?;
         self.wake.notify_one();
@@ -290,19 +382,23 @@ impl Backups {
     }
 
     fn change(&self, change: impl FnOnce(&mut Settings)) -> Result<(), BackupError> {
+        self.ensure_settings_are_readable()?;
         let mut settings = held(&self.settings);
         let mut changed = settings.clone();
         change(&mut changed);
-        changed.write(&self.state_dir)?;
+        self.settings_file.save(&changed)?;
         *settings = changed;
         Ok(())
     }
 
     /// Changes what nobody has asked for: where it cannot be written down, it is with the next change.
     fn noted(&self, change: impl FnOnce(&mut Settings)) {
+        if self.ensure_settings_are_readable().is_err() {
+            return;
+        }
         let mut settings = held(&self.settings);
         change(&mut settings);
-        if let Err(error) = settings.write(&self.state_dir) {
+        if let Err(error) = self.settings_file.save(&settings) {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
                 "how the backups stand is not written down"
@@ -385,7 +481,7 @@ impl Backups {
             owner, repository, ..
         } in self.opened(place).await?
         {
-            match repository.list(&owner).await {
+            match self.restorable(&repository, &owner).await {
                 Ok(listed) => found.extend(listed),
                 Err(error) => unreadable = Some(error),
             }
@@ -397,17 +493,37 @@ impl Backups {
         Ok(found)
     }
 
+    /// The backups in a repository, without those that are known to be damaged.
+    async fn restorable(
+        &self,
+        repository: &Repository,
+        owner: &Owner,
+    ) -> Result<Vec<FoundBackup>, BackupError> {
+        let mut backups = repository.list(owner).await?;
+        let settings = held(&self.settings);
+        let damaged = settings.integrity.damaged_backups();
+        backups.retain(|backup| damaged.iter().all(|damaged| damaged.backup != backup.backup));
+        Ok(backups)
+    }
+
     /// Begins to bring an instance back.
     ///
     /// # Errors
     /// Another one is being brought back, the name is taken, the instance runs on another machine, or the backups cannot be opened.
-    pub async fn restore(&self, order: RestoreBackup) -> Result<(), BackupError> {
+    pub async fn restore(&self, order: RestoreRequest) -> Result<(), BackupError> {
         if let Some(name) = &order.new_name {
             check_name(name).map_err(|rule| CopyError::from(InstanceError::from(rule)))?;
             let free = |records: &Records| self.instances.name_is_free(Uuid::nil(), name, records);
             (self.instances.registry.read(free).await).map_err(CopyError::from)?;
         } else if self.copies.held.get(order.instance).is_some() {
             return Err(BackupError::RunsElsewhere);
+        }
+        if let Some(storage) = order
+            .storage
+            .as_deref()
+            .filter(|name| *name != api::seen::STORAGE)
+        {
+            self.instances.files.storages().folder(storage)?;
         }
         let returning = self.ordered(order).await?;
         self.begin_to_return(vec![returning])
@@ -419,6 +535,13 @@ struct Own {
     keep: KeepBackups,
     shelf: Shelf,
     repository: Repository,
+}
+
+/// Why an instance cannot be backed up now, if it is migrating.
+fn migration_conflict(record: &Record) -> Option<BackupError> {
+    record.moves_to().map(|_| BackupError::Migrating {
+        name: record.spec.name.clone(),
+    })
 }
 
 /// Where somebody wants a machine's backups.

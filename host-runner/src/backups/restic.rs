@@ -1,28 +1,23 @@
 //! restic, which stores what it is given. Its answers are JSON, a line for each piece of news. Source: restic's manual, "Scripting".
 
 use std::collections::BTreeSet;
-use std::ffi::OsStr;
 use std::path::PathBuf;
-use std::process::Stdio;
-use std::time::Duration;
 
 use api::{FoundBackup, KeepBackups, Mib, Timestamp};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
+use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 use uuid::Uuid;
 
 use super::BackupError;
+use super::diagnostics::{Diagnostics, FileKind, indicates_damage};
+use super::restic_process::ResticProcess;
 use super::settings::Owner;
 use super::way::Way;
-use crate::engines::end_with_agent;
 
 const PROGRAM: &str = "restic";
-/// How long it may do nothing: a share that has gone may never answer.
-const SILENCE: Duration = Duration::from_secs(15 * 60);
-/// How much of its complaints is read, in bytes.
-const SAID_MAX: u64 = 64 * 1024;
+/// The version in which `rebuild-index` became `repair index`.
+const REPAIR_INDEX_SINCE: (u32, u32) = (0, 16);
 /// Begin the tags of a backup.
 const INSTANCE: &str = "instance:";
 const NAME: &str = "name:";
@@ -54,22 +49,38 @@ struct News {
     message_type: String,
     percent_done: f64,
     data_added: u64,
-    total_bytes_processed: u64,
 }
 
-/// What a backup takes, once it is made.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Stored {
-    /// What there was not before.
-    pub added: Mib,
-    /// All of it.
-    pub size: Mib,
+/// What to back up.
+#[derive(Debug)]
+pub struct BackupJob<'a> {
+    pub instance: Uuid,
+    pub name: &'a str,
+    pub hostname: &'a str,
+    pub folders: &'a [PathBuf],
+    /// Read every file instead of trusting the previous backup, which may be damaged.
+    pub is_full_read: bool,
 }
 
-/// What a backup takes.
+/// One of `count` disjoint parts of a repository's packs, numbered from 1.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataSubset {
+    pub number: u32,
+    pub count: u32,
+}
+
+impl DataSubset {
+    pub const ALL: Self = Self { number: 1, count: 1 };
+}
+
+/// An entry of a backup, as `restic ls` prints it.
 #[derive(Debug, Deserialize)]
-struct Size {
-    total_size: u64,
+pub struct BackupFile {
+    pub path: String,
+    #[serde(default)]
+    pub size: u64,
+    #[serde(rename = "type")]
+    node_type: String,
 }
 
 /// A backup as restic lists it.
@@ -82,7 +93,14 @@ struct Listed {
 }
 
 impl Repository {
-    fn command(&self, arguments: &[&str], address: &OsStr) -> Command {
+    async fn spawn(&self, arguments: &[&str]) -> Result<ResticProcess, BackupError> {
+        let (address, proxy) = match &self.place {
+            Place::Folder(folder) => (folder.clone().into_os_string(), None),
+            Place::Machine(way) => {
+                let proxy = way.open().await?;
+                (proxy.address.clone().into(), Some(proxy))
+            }
+        };
         let mut command = Command::new(PROGRAM);
         command
             .args(arguments)
@@ -90,72 +108,15 @@ impl Repository {
             .env("RESTIC_PASSWORD", &self.password)
             .env("RESTIC_CACHE_DIR", &self.cache)
             .env("LC_ALL", "C")
-            .current_dir("/")
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .kill_on_drop(true);
-        command
+            .current_dir("/");
+        ResticProcess::spawn(command, proxy)
     }
 
-    /// Runs it to its end, and gives each line to `hear`.
-    async fn run(&self, arguments: &[&str], mut hear: impl FnMut(&str)) -> Result<(), BackupError> {
-        let failed = |said: String| BackupError::Restic { said };
-        let (address, way) = match &self.place {
-            Place::Folder(folder) => (folder.clone().into_os_string(), None),
-            Place::Machine(way) => {
-                let way = way.open().await?;
-                (way.address.clone().into(), Some(way))
-            }
-        };
-        let mut command = self.command(arguments, &address);
-        end_with_agent(&mut command);
-        let child = command.spawn();
-        let mut child = child.map_err(|error| match error.kind() {
-            std::io::ErrorKind::NotFound => BackupError::NoRestic,
-            _ => failed(error.to_string()),
-        })?;
-        let (Some(output), Some(complaints)) = (child.stdout.take(), child.stderr.take()) else {
-            return Err(failed("it has no output".to_owned()));
-        };
-        let complaining = tokio::spawn(async move {
-            let mut said = String::new();
-            let mut complaints = complaints.take(SAID_MAX);
-            // What cannot be read says nothing.
-            let _read = complaints.read_to_string(&mut said).await;
-            // It would wait for somebody to read the rest.
-            let _rest = tokio::io::copy(complaints.get_mut(), &mut tokio::io::sink()).await;
-            said
-        });
-        let mut lines = BufReader::new(output).lines();
-        let mut transferred = None;
-        loop {
-            match tokio::time::timeout(SILENCE, lines.next_line()).await {
-                Ok(Ok(Some(line))) => hear(&line),
-                Ok(_) => break,
-                // It restores and removes without a word.
-                Err(_) => {
-                    let now = child.id().and_then(transferred_by);
-                    if now == transferred {
-                        return Err(BackupError::Silent);
-                    }
-                    transferred = now;
-                }
-            }
-        }
-        let status = child.wait().await.map_err(|error| failed(error.to_string()))?;
-        if status.success() {
-            return Ok(());
-        }
-        let said = complaining.await.unwrap_or_default();
-        // The last line that says anything says why.
-        let why = said.lines().rev().find(|line| !line.trim().is_empty());
-        let why = why.unwrap_or("it does not say why");
-        // It names its repository where that cannot be read.
-        let why = way.map_or(why.to_owned(), |way| why.replace(&way.secret, "…"));
-        Err(failed(
-            why.chars().filter(|one| !one.is_control()).take(300).collect(),
-        ))
+    /// Runs restic to completion, passing each line of its output to `on_line`.
+    async fn run(&self, arguments: &[&str], on_line: impl FnMut(&str)) -> Result<(), BackupError> {
+        let mut restic = self.spawn(arguments).await?;
+        restic.read_lines(on_line).await?;
+        restic.succeed().await
     }
 
     async fn json<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<T, BackupError> {
@@ -176,18 +137,18 @@ impl Repository {
         self.run(&["cat", "config", "--no-lock"], |_| {}).await
     }
 
-    /// Stores the files in these folders.
-    pub async fn back_up(
-        &self,
-        instance: Uuid,
-        name: &str,
-        machine: &str,
-        folders: &[PathBuf],
-        tell: impl Fn(u8),
-    ) -> Result<Stored, BackupError> {
-        // One that was killed has left its lock.
-        self.run(&["unlock"], |_| {}).await?;
-        let (instance, name) = (format!("{INSTANCE}{instance}"), format!("{NAME}{name}"));
+    /// Removes locks that killed restic processes left behind.
+    pub async fn unlock(&self) -> Result<(), BackupError> {
+        self.run(&["unlock"], |_| {}).await
+    }
+
+    /// Makes a backup, and returns how much new data it added.
+    pub async fn back_up(&self, job: &BackupJob<'_>, tell: impl Fn(u8)) -> Result<Mib, BackupError> {
+        self.unlock().await?;
+        let (instance, name) = (
+            format!("{INSTANCE}{}", job.instance),
+            format!("{NAME}{}", job.name),
+        );
         // Files get new names for each backup, which changes when their inodes were changed, and nothing in them.
         let mut arguments = vec![
             "backup",
@@ -195,15 +156,17 @@ impl Repository {
             "--ignore-inode",
             "--ignore-ctime",
             "--host",
-            machine,
+            job.hostname,
         ];
+        arguments.extend(job.is_full_read.then_some("--force"));
         arguments.extend(["--tag", &instance, "--tag", &name, "--"]);
-        let folders: Vec<String> = folders
+        let folders: Vec<String> = job
+            .folders
             .iter()
             .map(|folder| folder.display().to_string())
             .collect();
         arguments.extend(folders.iter().map(String::as_str));
-        let mut stored = Stored::default();
+        let mut added = Mib::ZERO;
         let hear = |line: &str| {
             let news: News = serde_json::from_str(line).unwrap_or_default();
             match news.message_type.as_str() {
@@ -213,17 +176,12 @@ impl Repository {
                     reason = "it is held to 0 to 100"
                 )]
                 "status" => tell((news.percent_done.clamp(0.0, 1.0) * 100.0) as u8),
-                "summary" => {
-                    stored = Stored {
-                        added: Mib::ceil_from_bytes(news.data_added),
-                        size: Mib::ceil_from_bytes(news.total_bytes_processed),
-                    };
-                }
+                "summary" => added = Mib::ceil_from_bytes(news.data_added),
                 _ => {}
             }
         };
         self.run(&arguments, hear).await?;
-        Ok(stored)
+        Ok(added)
     }
 
     /// All that is there, of one machine.
@@ -243,28 +201,84 @@ impl Repository {
         Ok(found.collect())
     }
 
-    /// How much the files of a backup take.
-    pub async fn size(&self, backup: &str) -> Result<Mib, BackupError> {
-        let stats = [
-            "stats",
-            "--json",
-            "--no-lock",
-            "--mode",
-            "restore-size",
-            check_id(backup)?,
-        ];
-        let size: Size = self.json(&stats).await?;
-        Ok(Mib::ceil_from_bytes(size.total_size))
+    /// The regular files in a backup. Reads take no lock, because the share may be read-only.
+    pub async fn files(&self, backup: &str) -> Result<Vec<BackupFile>, BackupError> {
+        let mut files = Vec::new();
+        let on_line = |line: &str| {
+            let entry = serde_json::from_str::<BackupFile>(line).ok();
+            files.extend(entry.filter(|entry| entry.node_type == "file"));
+        };
+        self.run(&["ls", "--json", "--no-lock", check_id(backup)?], on_line)
+            .await?;
+        Ok(files)
     }
 
-    /// Puts the files of a backup below a folder.
-    pub async fn restore(&self, backup: &str, to: &str) -> Result<(), BackupError> {
-        // A share may be there to read alone, and then takes no lock.
-        self.run(
-            &["restore", "--no-lock", check_id(backup)?, "--target", to],
-            |_| {},
-        )
-        .await
+    /// Starts a process that writes one file of a backup to its standard output.
+    pub async fn dump(&self, backup: &str, path: &str) -> Result<ResticProcess, BackupError> {
+        self.spawn(&["dump", "--no-lock", "--", check_id(backup)?, path])
+            .await
+    }
+
+    /// Parses one JSON file of a backup.
+    pub async fn read_json<T: DeserializeOwned>(&self, backup: &str, path: &str) -> Result<T, BackupError> {
+        self.json(&["dump", "--no-lock", "--", check_id(backup)?, path])
+            .await
+    }
+
+    /// Checks all metadata, and reads `data` if given. Returns the findings if there are errors.
+    pub async fn check_integrity(
+        &self,
+        data: Option<DataSubset>,
+    ) -> Result<Option<Diagnostics>, BackupError> {
+        let subset = data.map(|DataSubset { number, count }| format!("--read-data-subset={number}/{count}"));
+        let arguments: Vec<&str> = ["check"].into_iter().chain(subset.as_deref()).collect();
+        let mut restic = self.spawn(&arguments).await?;
+        restic.read_lines(|_| {}).await?;
+        match restic.wait().await? {
+            Some(failure) if !failure.is_failed_check() => Err(BackupError::restic(&failure)),
+            findings => Ok(findings),
+        }
+    }
+
+    /// The IDs of all files of one kind.
+    pub async fn file_ids(&self, kind: FileKind) -> Result<Vec<String>, BackupError> {
+        let kind = match kind {
+            FileKind::Pack => "packs",
+            FileKind::Snapshot => "snapshots",
+        };
+        let mut ids = Vec::new();
+        let on_line = |line: &str| ids.extend(check_id(line).ok().map(str::to_owned));
+        self.run(&["list", "--no-lock", kind], on_line).await?;
+        Ok(ids)
+    }
+
+    /// Makes the index match the packs that exist, so that the next backup stores again what is missing.
+    pub async fn rebuild_index(&self) -> Result<(), BackupError> {
+        let mut version = None;
+        self.run(&["version"], |line| version = version.or(parse_version(line)))
+            .await?;
+        // The cache would hide a damaged index file behind a good copy.
+        let arguments: &[&str] = if version.is_some_and(|version| version < REPAIR_INDEX_SINCE) {
+            &["rebuild-index", "--no-cache"]
+        } else {
+            &["repair", "index", "--no-cache"]
+        };
+        self.run(arguments, |_| {}).await
+    }
+
+    /// Whether the index has all data that a backup refers to.
+    pub async fn is_complete(&self, backup: &str) -> Result<bool, BackupError> {
+        // Adding up the sizes looks up every blob, and fails at the first one that is missing.
+        let arguments = ["stats", "--no-lock", "--mode", "raw-data", check_id(backup)?];
+        match self.run(&arguments, |_| {}).await {
+            Err(BackupError::Restic { said }) if indicates_damage(&said) => Ok(false),
+            result => result.map(|()| true),
+        }
+    }
+
+    /// Removes one backup. Its data goes with the next prune.
+    pub async fn forget_backup(&self, backup: &str) -> Result<(), BackupError> {
+        self.run(&["forget", check_id(backup)?], |_| {}).await
     }
 
     /// Removes what nobody wants to keep. The last backup of each instance stays, also of one that is gone.
@@ -300,7 +314,8 @@ fn check_id(backup: &str) -> Result<&str, BackupError> {
     }
 }
 
-/// How many bytes a process has read and written.
-fn transferred_by(process: u32) -> Option<String> {
-    std::fs::read_to_string(format!("/proc/{process}/io")).ok()
+/// The major and minor version in a line such as `restic 0.14.0 compiled with go1.19.8`.
+fn parse_version(line: &str) -> Option<(u32, u32)> {
+    let mut numbers = line.strip_prefix("restic ")?.split('.').map(str::parse);
+    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }

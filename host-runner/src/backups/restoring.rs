@@ -1,40 +1,36 @@
 //! An instance comes back from a backup: its files become a copy, and the copy the instance.
 
-use std::fs::{self, File};
-use std::ops::ControlFlow;
+use std::fs;
 use std::path::{Path, PathBuf};
 
-use api::{BackupPlace, CopyOffer, ErrorCode, Mib, RestoreBackup, StartCopy};
+use api::{BackupPlace, CopyOffer, ErrorCode, RestoreRequest, StartCopy};
 use uuid::Uuid;
 
+use super::placement::{self, Candidate};
 use super::restic::Repository;
 use super::returning::{Before, Returning, Source};
 use super::settings::Owner;
 use super::shelf::{FoundAt, Shelf};
+use super::unpack::BackupContents;
 use super::{BackupError, Backups, held, key};
 use crate::apart::apart;
-use crate::copies::{CopyError, HeldCopies, MOMENT};
+use crate::copies::CopyError;
 use crate::description::Description;
-use crate::files::{FileError, failed, private_dir, remove_dir};
+use crate::files::{FileError, private_dir, remove_dir};
 use crate::host::disk;
+use crate::instance_files::InstanceFiles;
 use crate::ledger::now;
-use crate::sparse;
 
-/// Where files are until all of a backup are there.
+/// Holds an empty folder for each instance that is being unpacked, so that the next agent can clean up after a crash.
 const UNPACKED: &str = "backups-unpacked";
-/// What stays free on the disk, for the instances that run.
-const SPARE: Mib = Mib(1024);
 
 /// Removes what an agent was unpacking when it ended.
-pub fn sweep(state_dir: &Path, copies: &HeldCopies) {
+pub fn sweep(state_dir: &Path, files: &InstanceFiles) {
     let folder = state_dir.join(UNPACKED);
     let begun = fs::read_dir(&folder).into_iter().flatten().flatten();
-    let ids = begun.filter_map(|entry| Uuid::parse_str(entry.file_name().to_str()?).ok());
-    let removed = ids
-        .map(|id| copies.dir(id))
-        .chain([folder.clone()])
-        .try_for_each(|folder| remove_dir(&folder));
-    if let Err(error) = removed {
+    let mut ids = begun.filter_map(|entry| Uuid::parse_str(entry.file_name().to_str()?).ok());
+    let removed = ids.try_for_each(|id| files.remove_folder(&files.copy_dir(id)));
+    if let Err(error) = removed.and_then(|()| remove_dir(&folder)) {
         tracing::warn!(%error, "a backup that was being unpacked is left behind");
     }
 }
@@ -62,6 +58,7 @@ impl Backups {
             (Some(machine), _) => FoundAt::Machine(machine),
             (None, Some(folder)) => FoundAt::Folder(folder.into()),
             (None, None) => {
+                self.ensure_settings_are_readable()?;
                 let own = self.own().ok_or(BackupError::Nothing)?;
                 return Ok(vec![Opened {
                     owner: self.owner(),
@@ -102,7 +99,7 @@ impl Backups {
     ///
     /// # Errors
     /// The backups cannot be opened.
-    pub(super) async fn ordered(&self, order: RestoreBackup) -> Result<Returning, BackupError> {
+    pub(super) async fn ordered(&self, order: RestoreRequest) -> Result<Returning, BackupError> {
         let mut opened = self.opened(&order.place).await?.into_iter();
         let opened = opened.find(|opened| opened.owner.id == order.machine);
         let source = opened.ok_or(BackupError::Nothing)?.source;
@@ -117,6 +114,7 @@ impl Backups {
             backup: order.backup,
             source,
             new_name: order.new_name,
+            storage: order.storage,
             as_it_was: false,
             asked_at: now(),
             agents: 0,
@@ -139,6 +137,15 @@ impl Backups {
         let unpacked = self.state_dir.join(UNPACKED).join(id.to_string());
         let brought = self.unpack_and_take_over(returning, &unpacked).await;
         let removed = apart(move || remove_dir(&unpacked)).await;
+        self.restore_progress.reset(0);
+        if returning.source.is_none()
+            && matches!(
+                brought,
+                Err(BackupError::Restic { .. } | BackupError::Damaged { .. })
+            )
+        {
+            self.suspect_damage();
+        }
         if brought.is_err() {
             self.put_back(id).await;
             self.copies.held.remove(id).await?;
@@ -156,27 +163,18 @@ impl Backups {
             (own.shelf, own.repository)
         };
         self.until_found(&shelf).await;
-        let needed = repository.size(backup).await?;
-        let free = disk(&self.state_dir).map_or(Mib(u32::MAX), |disk| disk.available.saturating_sub(SPARE));
-        if needed > free {
-            return Err(CopyError::NoRoom { needed, free }.into());
-        }
-        let (dir, turn) = (self.copies.held.dir(id), self.copies.held.turn(id).await);
-        let folders = [dir.clone(), unpacked.to_owned()];
-        let prepared = apart(move || {
-            folders.iter().try_for_each(|folder| {
-                remove_dir(folder)?;
-                if let Some(parent) = folder.parent() {
-                    private_dir(parent)?;
-                }
-                private_dir(folder)
-            })
-        });
-        prepared.await??;
-        (repository.restore(backup, &unpacked.display().to_string())).await?;
-        let from = unpacked.to_owned();
-        let offer = apart(move || gather(&from, &dir)).await??;
-        let offer = offer.ok_or(BackupError::Nothing)?;
+        let contents = BackupContents::read(&repository, backup).await?;
+        let storage = self.choose_storage(returning, &contents.offer)?;
+        let turn = self.copies.held.turn(id).await;
+        let (files, marker) = (self.instances.files.clone(), unpacked.to_owned());
+        let disks_dir = apart(move || prepare_folders(&files, id, storage.as_deref(), &marker)).await??;
+        let dir = self.copies.held.dir(id);
+        contents.unpack(&dir, &disks_dir, &self.restore_progress).await?;
+        // With `shared`, the instance would start from its current disks on that storage instead of from the backup.
+        let offer = CopyOffer {
+            shared: None,
+            ..contents.offer
+        };
         let (held, new_name, bases) = (
             self.copies.held.clone(),
             returning.new_name.clone(),
@@ -200,6 +198,36 @@ impl Backups {
         }
         started?;
         Ok(())
+    }
+
+    /// The storage for a backup's disks; `None` for the host's own disk.
+    fn choose_storage(
+        &self,
+        returning: &Returning,
+        offer: &CopyOffer,
+    ) -> Result<Option<String>, BackupError> {
+        let description: Description =
+            serde_json::from_value(offer.instance.clone()).map_err(|error| BackupError::Damaged {
+                reason: format!("the instance's description is unreadable: {error}"),
+            })?;
+        let storages = self.instances.files.storages();
+        let own = disk(&self.state_dir).ok();
+        let own = own.map(|disk| Candidate::new(None, disk.total, disk.available));
+        let others = storages
+            .list()
+            .into_iter()
+            .filter(|storage| storage.problem.is_none());
+        let others = others
+            .map(|storage| Candidate::new(Some(storage.name), storage.space.total, storage.space.available));
+        let mut candidates: Vec<Candidate> = own.into_iter().chain(others).collect();
+        if let Some(name) = &returning.storage {
+            let chosen = Some(name.as_str()).filter(|name| *name != api::seen::STORAGE);
+            // Reports a storage that was lost or removed since the request.
+            chosen.map(|name| storages.folder(name)).transpose()?;
+            candidates.retain(|candidate| candidate.storage.as_deref() == chosen);
+        }
+        let data = offer.files.iter().map(|file| file.size_mib).sum();
+        placement::choose(candidates, &description.spec, data)
     }
 
     /// Whether an instance was meant to run when its backup was made.
@@ -245,35 +273,19 @@ impl Backups {
     }
 }
 
-/// Puts the files of a backup into one folder, whatever folders they were in, and reads which moment they show.
-fn gather(from: &Path, to: &Path) -> Result<Option<CopyOffer>, FileError> {
-    let mut offer = None;
-    let mut folders = vec![from.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).map_err(failed("read", &folder))?.flatten() {
-            let (path, name) = (entry.path(), entry.file_name());
-            if path.is_dir() {
-                folders.push(path);
-            } else if name == MOMENT {
-                let text = fs::read(&path).map_err(failed("read", &path))?;
-                let read = serde_json::from_slice(&text);
-                offer = Some(read.map_err(|err| failed("read", &path)(err.into()))?);
-            } else {
-                place(&path, &to.join(name))?;
-            }
-        }
+/// Creates `marker` and an empty replica folder. Returns the folder for the disks, which is on `storage`.
+fn prepare_folders(
+    files: &InstanceFiles,
+    id: Uuid,
+    storage: Option<&str>,
+    marker: &Path,
+) -> Result<PathBuf, FileError> {
+    let dir = files.copy_dir(id);
+    private_dir(marker)?;
+    files.remove_folder(&dir)?;
+    private_dir(&dir)?;
+    if let Some(storage) = storage {
+        files.put_copy_on(id, storage)?;
     }
-    Ok(offer)
-}
-
-/// restic writes out the zeroes of a raw disk, which then take room that they do not need.
-fn place(from: &Path, to: &PathBuf) -> Result<(), FileError> {
-    if from.extension().is_some_and(|word| word == "qcow2") {
-        return fs::rename(from, to).map_err(failed("put in place", from));
-    }
-    let mut source = File::open(from).map_err(failed("open", from))?;
-    let mut target = File::create(to).map_err(failed("make", to))?;
-    let copied = sparse::copy(&mut source, &mut target, &mut |_| ControlFlow::Continue(()));
-    copied.map_err(|error| failed("copy", from)(std::io::Error::other(error)))?;
-    fs::remove_file(from).map_err(failed("remove", from))
+    files.disks_of_copy(&dir)
 }

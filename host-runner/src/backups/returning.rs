@@ -32,6 +32,9 @@ pub struct Returning {
     pub source: Option<Source>,
     /// The name of a new instance; absent for one that comes back as itself.
     pub new_name: Option<String>,
+    /// The storage that the user chose for its disks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage: Option<String>,
     /// Whether it runs only if it did when the backup was made, and rests where the machine has no room for it.
     pub as_it_was: bool,
     /// When somebody asked for it last.
@@ -201,6 +204,7 @@ mod tests {
             backup: "c0ffee".to_owned(),
             source: None,
             new_name: None,
+            storage: None,
             as_it_was: false,
             asked_at: now(),
             agents: 0,

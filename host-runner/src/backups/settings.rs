@@ -13,12 +13,12 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::BackupError;
+use super::integrity::IntegrityState;
 use super::returning::Returning;
-use crate::files::write_json;
 use crate::ledger::{Record, now};
 
-/// The file in the state directory.
-const FILE: &str = "backups.json";
+/// The format version of the settings file.
+pub const VERSION: u32 = 1;
 /// How many times a backup may be missed before it is late.
 const LATE: i64 = 2;
 
@@ -35,6 +35,9 @@ pub struct Stand {
     /// Whether one was asked for since.
     #[serde(default)]
     pub is_due: bool,
+    /// Whether the repository was repaired since the last backup.
+    #[serde(default)]
+    pub needs_full_read: bool,
     /// Why the last try did not succeed.
     pub problem: Option<ApiError>,
 }
@@ -62,6 +65,9 @@ pub struct Settings {
     /// What is to come back.
     #[serde(default)]
     pub returning: Vec<Returning>,
+    /// Checks and repairs of the repository.
+    #[serde(default)]
+    pub integrity: IntegrityState,
 }
 
 /// Whose a repository is.
@@ -77,31 +83,40 @@ pub struct Owner {
 }
 
 impl Settings {
-    /// Those in the state directory, or new ones.
-    pub fn read(state_dir: &Path) -> Self {
-        let new = || Self {
-            version: 1,
-            keep: None,
+    /// The settings of a host that has never made backups.
+    pub fn with_new_password() -> Self {
+        Self {
             password: URL_SAFE_NO_PAD.encode(rand::random::<[u8; 24]>()),
+            ..Self::placeholder()
+        }
+    }
+
+    /// Stands in while the real settings are unreadable. It has no password, and is never saved.
+    pub fn placeholder() -> Self {
+        Self {
+            version: VERSION,
+            keep: None,
+            password: String::new(),
             is_on_own_disk: false,
             begun_at: now(),
             tidied_at: now(),
             stands: BTreeMap::new(),
             known: None,
             returning: Vec::new(),
-        };
-        let Ok(text) = std::fs::read(state_dir.join(FILE)) else {
-            return new();
-        };
-        serde_json::from_slice(&text).unwrap_or_else(|error| {
-            tracing::error!(%error, "what was asked of the backups cannot be read; ask again");
-            new()
-        })
+            integrity: IntegrityState::default(),
+        }
     }
 
-    /// Keeps them for root alone.
-    pub fn write(&self, state_dir: &Path) -> Result<(), BackupError> {
-        Ok(write_json(&state_dir.join(FILE), self)?)
+    /// The part that cannot be recreated: without history and without work in progress.
+    pub fn configuration(&self) -> Self {
+        Self {
+            keep: self.keep.clone(),
+            password: self.password.clone(),
+            begun_at: self.begun_at,
+            // Makes a check due as soon as this copy is used.
+            tidied_at: Timestamp::default(),
+            ..Self::placeholder()
+        }
     }
 }
 
@@ -163,15 +178,6 @@ pub fn check(keep: &KeepBackups) -> Result<(), BackupError> {
 mod tests {
     use super::*;
     use crate::admission::tests::record;
-
-    #[test]
-    fn what_was_asked_for_is_read_again() {
-        let dir = tempfile::tempdir().unwrap();
-        let settings = Settings::read(dir.path());
-        assert!(settings.password.len() >= 32);
-        settings.write(dir.path()).unwrap();
-        assert_eq!(Settings::read(dir.path()), settings);
-    }
 
     #[test]
     fn what_makes_no_sense_is_refused() {

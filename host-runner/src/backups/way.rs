@@ -10,11 +10,12 @@ use std::time::Duration;
 use axum::body::Body;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::header::{CONNECTION, HOST, HeaderName, HeaderValue};
 use hyper::service::service_fn;
-use hyper::{Request, Response, StatusCode, Uri};
+use hyper::{Method, Request, Response, StatusCode, Uri};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use sha2::{Digest as _, Sha256};
 use tokio::net::{TcpListener, TcpStream};
@@ -28,6 +29,8 @@ use crate::host::hex;
 
 /// Says to the other agent that whoever asks knows the repository's password.
 pub const WORD: HeaderName = HeaderName::from_static("millpond-backup-word");
+/// The query of a `DELETE` that asks the holder to keep the file for salvage. Older agents ignore it and delete the file.
+pub const QUARANTINE_QUERY: &str = "quarantine";
 /// How many connections restic may have: it opens five.
 const CONNECTIONS_MAX: usize = 16;
 /// How long the other agent may take to be reached.
@@ -98,6 +101,54 @@ impl Way {
             secret,
             _serving: AbortOnDropHandle::new(tokio::spawn(serving)),
         })
+    }
+
+    /// Downloads a repository file, given by its path in restic's REST protocol, and returns its SHA-256.
+    pub async fn sha256_of(&self, path: &str) -> Result<String, BackupError> {
+        let mut digest = Sha256::new();
+        self.request(Method::GET, path, |chunk| digest.update(chunk))
+            .await?;
+        Ok(hex(&digest.finalize()))
+    }
+
+    /// Asks the holder to take a damaged file out of the repository.
+    pub async fn quarantine(&self, path: &str) -> Result<(), BackupError> {
+        self.request(Method::DELETE, &format!("{path}?{QUARANTINE_QUERY}"), |_| {})
+            .await
+    }
+
+    async fn request(
+        &self,
+        method: Method,
+        path: &str,
+        mut on_chunk: impl FnMut(&[u8]),
+    ) -> Result<(), BackupError> {
+        let exchange = async {
+            let request = Request::builder()
+                .method(method)
+                .uri(self.repository_uri(path))
+                .header(HOST, "host-runner")
+                .body(Body::empty())
+                .map_err(|error| error.to_string())?;
+            let (response, _connection) = pass_on(self, None, request).await?;
+            if !response.status().is_success() {
+                return Err(format!("it answered {} for {path}", response.status()));
+            }
+            let mut body = response.into_body();
+            while let Some(frame) = body.frame().await {
+                if let Some(chunk) = frame.map_err(|error| error.to_string())?.data_ref() {
+                    on_chunk(chunk);
+                }
+            }
+            Ok(())
+        };
+        let finished = tokio::time::timeout(ANSWERED_WITHIN, exchange).await;
+        let finished = finished.unwrap_or_else(|_| Err("it did not answer in time".to_owned()));
+        finished.map_err(|cause| BackupError::Holder { cause })
+    }
+
+    fn repository_uri(&self, path: &str) -> String {
+        format!("/v1/held-backups/{}/repository/{path}", self.owner)
     }
 
     async fn connect(&self) -> Result<SendRequest<Body>, String> {
@@ -172,8 +223,7 @@ async fn answer(stream: TcpStream, way: Way, secret: String) {
 fn addressed(request: Request<Incoming>, way: &Way, secret: &str) -> Option<Request<Body>> {
     let asked = request.uri().path_and_query()?.as_str();
     let asked = asked.strip_prefix('/')?.strip_prefix(secret)?.strip_prefix('/')?;
-    let uri = format!("/v1/held-backups/{}/repository/{asked}", way.owner);
-    let uri: Uri = uri.parse().ok()?;
+    let uri: Uri = way.repository_uri(asked).parse().ok()?;
     let word = HeaderValue::from_str(&way.word).ok()?;
     let (mut parts, body) = request.into_parts();
     parts.uri = uri;

@@ -28,6 +28,7 @@ use crate::log_tail::errors_of_today;
 use crate::notifications::Notifier;
 use crate::registry::Registry;
 use crate::starts::Starts;
+use crate::state_file::set_aside_files;
 use crate::storages::{SeenStorage, Storages};
 
 /// Time between two looks.
@@ -94,11 +95,17 @@ impl HealthWatch {
             let lost = storages.iter().filter(|storage| storage.problem.is_some());
             let away = lost.map(|storage| storage.path.display().to_string()).collect();
             // The kernel's files are read, and the past is, where that may take its time.
+            let state_dir = self.state_dir.clone();
             let looked = tokio::task::spawn_blocking(move || {
                 let filling = disk_use.take(now(), disks, &away);
-                (disk_use, filling, kernel::look(Path::new("/")))
+                (
+                    disk_use,
+                    filling,
+                    kernel::look(Path::new("/")),
+                    set_aside_files(&state_dir),
+                )
             });
-            let Ok((kept, filling, kernel)) = looked.await else {
+            let Ok((kept, filling, kernel, damaged_state_files)) = looked.await else {
                 tracing::error!("the look at the machine's health broke off");
                 return;
             };
@@ -115,6 +122,7 @@ impl HealthWatch {
                 silent_machines: (silent.as_mut())
                     .map_or(Vec::new(), |silent| silent.borrow_and_update().clone()),
                 set_aside: self.registry.set_aside().len(),
+                damaged_state_files,
                 errors: errors_of_today(),
             });
             self.show(found.clone());

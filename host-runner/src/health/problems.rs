@@ -1,5 +1,7 @@
 //! From signs to problems, the most urgent first.
 
+use std::path::PathBuf;
+
 use api::{Capability, CapabilityName, CapabilityState, EngineKind, Mib, Problem};
 use uuid::Uuid;
 
@@ -24,6 +26,8 @@ pub(super) struct Seen<'a> {
     /// Machines of the pool that do not answer, where it is this one's to say so.
     pub(super) silent_machines: Vec<String>,
     pub(super) set_aside: usize,
+    /// State files that were set aside as unreadable.
+    pub(super) damaged_state_files: Vec<PathBuf>,
     pub(super) errors: u32,
 }
 
@@ -44,6 +48,13 @@ pub(super) fn problems(seen: &Seen<'_>) -> Vec<Problem> {
             instances: u32::try_from(seen.set_aside).unwrap_or(u32::MAX),
         });
     }
+    found.extend(
+        seen.damaged_state_files
+            .iter()
+            .map(|file| Problem::StateFileDamaged {
+                file: file.display().to_string(),
+            }),
+    );
     let failed = seen.failed.iter().cloned();
     found.extend(failed.map(|(id, name)| Problem::InstanceFailed { id, name }));
     found.extend(seen.backups.iter().cloned());
@@ -125,6 +136,7 @@ mod tests {
             backups: Vec::new(),
             silent_machines: Vec::new(),
             set_aside: 0,
+            damaged_state_files: Vec::new(),
             errors: 0,
         }
     }

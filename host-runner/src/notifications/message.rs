@@ -115,6 +115,9 @@ fn title(problem: &Problem) -> String {
         Problem::InstanceFailed { name, .. } => format!("{} has failed", plain(name)),
         Problem::BackupsLate { .. } => "backups do not come about".to_owned(),
         Problem::BackupsStay { .. } => "old backups cannot be removed".to_owned(),
+        Problem::BackupsDamaged { .. } => "the backup repository is damaged".to_owned(),
+        Problem::BackupSettingsUnreadable { .. } => "the backup settings are unreadable".to_owned(),
+        Problem::StateFileDamaged { .. } => "a state file is damaged".to_owned(),
         Problem::LedgerDamaged { .. } => "the ledger is damaged".to_owned(),
         Problem::AgentErrors { .. } => "the agent has met errors".to_owned(),
         Problem::MachineSilent { machine } => format!("{} does not answer", plain(machine)),
@@ -161,6 +164,21 @@ fn sentence(problem: &Problem) -> String {
         Problem::BackupsStay { folder } => {
             format!("They take room in {}. The window shows why.", plain(folder))
         }
+        Problem::BackupsDamaged { folder, backups: 0 } => format!(
+            "Check the disk behind {}. The window shows restic's reason and the state of the repair.",
+            plain(folder)
+        ),
+        Problem::BackupsDamaged { folder, backups } => format!(
+            "{backups} of the backups in {} cannot be restored. Check that disk, then remove them in the window: old backups are not pruned until then.",
+            plain(folder)
+        ),
+        Problem::BackupSettingsUnreadable { file } => {
+            format!("No backups are made. The window shows how to recover {}.", plain(file))
+        }
+        Problem::StateFileDamaged { file } => format!(
+            "The agent runs without it and kept it as {}. Set up again what it held, then delete that file.",
+            plain(file)
+        ),
         Problem::LedgerDamaged { instances } => {
             format!(
                 "{instances} of its instances cannot be read, and are left alone. The agent's log says more."

@@ -142,6 +142,8 @@ fn action(method: &Method, route: &str) -> Option<AuditAction> {
         ("PUT", "backups") => AuditAction::BackupsKeep,
         ("DELETE", "backups") => AuditAction::BackupsEnd,
         ("POST", "backups/run") => AuditAction::BackupsRun,
+        ("POST", "backups/check") => AuditAction::BackupsCheck,
+        ("DELETE", "backups/damaged") => AuditAction::BackupsRemoveDamaged,
         ("POST", "backups/key") => AuditAction::BackupsKey,
         ("POST", "backups/find") => AuditAction::BackupsFind,
         ("POST", "backups/restore" | "backups/restore/again" | "backups/restore/all") => {

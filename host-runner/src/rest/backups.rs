@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::{
     ApiError, BackupPlace, Backups, BroughtBack, ErrorCode, FoundBackup, KeepBackups, KeptTemplates,
-    RecoveryKey, RestoreBackup, strict,
+    RecoveryKey, RestoreRequest, strict,
 };
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -55,9 +55,43 @@ pub async fn end(State(api): State<Api>) -> Result<Answer<Backups>, Failure> {
 }
 
 /// Has one made of each instance now.
-#[utoipa::path(post, path = "/v1/backups/run", responses((status = 202, body = Backups)))]
+#[utoipa::path(
+    post, path = "/v1/backups/run",
+    responses(
+        (status = 202, body = Backups),
+        (status = 409, body = ApiError, description = "Every instance to back up is migrating"),
+    )
+)]
 pub async fn run(State(api): State<Api>) -> Result<(StatusCode, Answer<Backups>), Failure> {
-    api.backups.run().map_err(|error| refused(&error))?;
+    api.backups.run().await.map_err(|error| refused(&error))?;
+    Ok((StatusCode::ACCEPTED, Answer(api.backups.shown().await)))
+}
+
+/// Starts a check of all data in the repository, and a repair if it is damaged. `check` in `GET /v1/backups` has the result.
+#[utoipa::path(
+    post, path = "/v1/backups/check",
+    responses(
+        (status = 202, body = Backups),
+        (status = 409, body = ApiError, description = "Backups are disabled"),
+    )
+)]
+pub async fn check(State(api): State<Api>) -> Result<(StatusCode, Answer<Backups>), Failure> {
+    api.backups.request_check().map_err(|error| refused(&error))?;
+    Ok((StatusCode::ACCEPTED, Answer(api.backups.shown().await)))
+}
+
+/// Starts removing the backups that a check found damaged. Old backups are not pruned while damaged ones exist.
+#[utoipa::path(
+    delete, path = "/v1/backups/damaged",
+    responses(
+        (status = 202, body = Backups),
+        (status = 409, body = ApiError, description = "Backups are disabled"),
+    )
+)]
+pub async fn remove_damaged(State(api): State<Api>) -> Result<(StatusCode, Answer<Backups>), Failure> {
+    api.backups
+        .request_removal_of_damaged()
+        .map_err(|error| refused(&error))?;
     Ok((StatusCode::ACCEPTED, Answer(api.backups.shown().await)))
 }
 
@@ -87,15 +121,15 @@ pub async fn find(
 /// Brings an instance back from a backup and starts it: as a new one, or in the place of the one that there is, which stays under another name.
 #[utoipa::path(
     post, path = "/v1/backups/restore",
-    request_body = RestoreBackup,
+    request_body = RestoreRequest,
     responses(
         (status = 202, body = Backups),
-        (status = 409, body = ApiError, description = "Another one is being brought back"),
+        (status = 409, body = ApiError, description = "Another restore is running, or the storage cannot be used"),
     )
 )]
 pub async fn restore(
     State(api): State<Api>,
-    JsonBody(order): JsonBody<RestoreBackup>,
+    JsonBody(order): JsonBody<RestoreRequest>,
 ) -> Result<(StatusCode, Answer<Backups>), Failure> {
     api.backups
         .restore(order)

@@ -18,7 +18,7 @@ use super::answer::Failure;
 use super::contract::Answer;
 use super::extract::FileBytes;
 use crate::apart::apart;
-use crate::backups::{Asked, HeldError, WORD};
+use crate::backups::{Asked, HeldError, QUARANTINE_QUERY, WORD};
 use crate::links::LinkedCaller;
 
 /// What restic calls a list with sizes.
@@ -121,6 +121,9 @@ async fn answer(api: &Api, caller: Caller, request: Request) -> Result<Response,
             return Ok(([(CONTENT_TYPE, LIST)], others.files(owner, kind)).into_response());
         }
         ("POST", Asked::File(file)) => others.take(owner, &file, request.into_body()).await,
+        ("DELETE", Asked::File(file)) if request.uri().query() == Some(QUARANTINE_QUERY) => {
+            others.quarantine(owner, &file).await
+        }
         ("DELETE", Asked::File(file)) => others.remove(owner, &file).await,
         ("GET" | "HEAD", Asked::File(file)) => {
             let range = range(request.headers());

@@ -150,6 +150,8 @@ fn endpoints() -> OpenApiRouter<Api> {
         .routes(routes!(copies::remove))
         .routes(routes!(backups::state, backups::keep, backups::end))
         .routes(routes!(backups::run))
+        .routes(routes!(backups::check))
+        .routes(routes!(backups::remove_damaged))
         .routes(routes!(backups::key))
         .routes(routes!(backups::find))
         .routes(routes!(backups::restore))

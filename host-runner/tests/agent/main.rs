@@ -10,6 +10,7 @@
 mod admission;
 mod another_engine;
 mod audit;
+mod backups;
 mod bad_input;
 mod boot_loader;
 mod by_hand;

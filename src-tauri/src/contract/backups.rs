@@ -1,4 +1,4 @@
-use api::{ApiError, BackupChoice, BackupPlace, Backups, RestoreBackup};
+use api::{ApiError, BackupChoice, BackupPlace, Backups, RestoreRequest};
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 use uuid::Uuid;
@@ -50,10 +50,14 @@ pub enum BackupAction {
     End,
     /// Have one made of each instance now.
     Run,
+    /// Check all data in the repository, and repair it if it is damaged.
+    Check,
+    /// Remove the backups that cannot be restored.
+    RemoveDamaged,
     /// Bring an instance back.
     Restore {
         /// Which, and from where.
-        order: RestoreBackup,
+        order: RestoreRequest,
     },
     /// Bring those back that did not come back the last time.
     Again,

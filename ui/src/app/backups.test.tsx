@@ -107,6 +107,46 @@ it.each([
   expect(order()?.includes('new_name')).toBe(!isOffered);
 });
 
+it.each([
+  [undefined, undefined],
+  ['The machine’s own disk', 'default'],
+  [/^nas \(/, 'nas'],
+])('sends a storage with a restore only if one was chosen: %s', async (option, storage) => {
+  const { user, platform, dialog } = await backupsOf(/^This computer: /, 'storages');
+  await user.click(await within(dialog).findByRole('button', { name: 'Bring an instance back…' }));
+  const choice = await screen.findByLabelText('Storage for its disks');
+  if (option !== undefined) await user.selectOptions(choice, within(choice).getByRole('option', { name: option }));
+  await user.click(screen.getByRole('button', { name: 'Bring it back' }));
+  const order = () => platform.asked.map(({ args }) => JSON.stringify(args)).find((args) => args.includes('"restore"'));
+  await waitFor(() => expect(order()).toBeDefined());
+  expect(/"storage":"(\w*)"/.exec(order() ?? '')?.[1]).toBe(storage);
+});
+
+it('shows restic’s reason for damage, and removes damaged backups only after a confirmation', async () => {
+  const { user, platform, dialog } = await backupsOf(/^This computer: /);
+  await user.click(await within(dialog).findByRole('button', { name: 'Check repository' }));
+  expect(await screen.findByText(/^restic reported: pack eaa6ee51: does not exist/)).toBeVisible();
+  expect(screen.getByText(/^Backups that cannot be restored \(2\): files/)).toBeVisible();
+  await user.click(screen.getByRole('button', { name: 'Remove damaged backups…' }));
+  expect(JSON.stringify(platform.asked)).not.toContain('remove_damaged');
+  await user.click(screen.getByRole('button', { name: 'Remove permanently' }));
+  expect(await screen.findByText(/^Repository last checked/)).toBeVisible();
+});
+
+it('shows the remedy for unreadable settings instead of offering to set up backups', async () => {
+  const { platform, session: opened } = openScene('seven');
+  session = opened;
+  await waitFor(() => expect(session.pool.getState().read).toBe(true));
+  const problem = { code: 'backup_failed', message: 'backups are suspended: move the file away', details: {} };
+  const call = platform.call.bind(platform);
+  vi.spyOn(platform, 'call').mockImplementation((name, args) =>
+    name === 'machine_backups' ? (Promise.resolve({ backups: { instances: [], settings_problem: problem } }) as never) : call(name, args),
+  );
+  act(() => session.view.getState().openDialog({ kind: 'backups', machine: idOf(1) }));
+  expect(await screen.findByText('Backups are suspended: move the file away.')).toBeVisible();
+  expect(screen.queryByRole('button', { name: 'Make backups' })).toBeNull();
+});
+
 it('backs up chosen servers alone', async () => {
   const { user, platform } = await backupsOf(/^This computer: /, 'storages');
   await user.click(await screen.findByRole('button', { name: 'Change…' }));

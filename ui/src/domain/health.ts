@@ -107,6 +107,17 @@ function troubleOf(problem: Problem, locale: string): Trouble {
       const { folder } = problem;
       return { ...plain(`${kind} ${folder}`, { key: 'problem.backups_stay' }, { key: 'problem.backups_stay.line', values: { folder } }), waits: true };
     }
+    case 'backups_damaged': {
+      const { folder, backups: count } = problem;
+      const line = count === 0 ? 'problem.backups_damaged.line' : 'problem.backups_damaged.lost.line';
+      return plain(`${kind} ${folder}`, { key: 'problem.backups_damaged' }, { key: line, values: { count, folder } });
+    }
+    case 'backup_settings_unreadable':
+      return plain(kind, { key: 'problem.backup_settings_unreadable' }, { key: 'problem.backup_settings_unreadable.line', values: { file: problem.file } });
+    case 'state_file_damaged': {
+      const { file } = problem;
+      return plain(`${kind} ${file}`, { key: 'problem.state_file_damaged' }, { key: 'problem.state_file_damaged.line', values: { file } });
+    }
     case 'machine_silent': {
       const { machine } = problem;
       return plain(`${kind} ${machine}`, { key: 'problem.machine_silent', values: { machine } }, { key: 'problem.machine_silent.line' });

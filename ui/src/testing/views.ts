@@ -244,6 +244,14 @@ export const VIEWS: Readonly<Record<string, View>> = {
   'machine with more places for disks': { scene: 'storages', open: ({ session }) => selectMachine(session, 0) },
   'backups of a machine': { scene: 'storages', open: (stage) => backupsOf(stage, 0) },
   'backups of a machine that has none': { scene: 'classroom', open: (stage) => backupsOf(stage, 1) },
+  'damaged backup repository': {
+    scene: 'storages',
+    open: async (stage) => {
+      await backupsOf(stage, 0);
+      pressCalled(i18next.t('backups.check.now'));
+      await found('dialog [data-tone="no"]');
+    },
+  },
   'recovery key': {
     scene: 'classroom',
     open: ({ session }) => {

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     BackupPlace, Backups, BroughtBack, FoundBackup, HeldBackups, KeepBackups, KeptTemplates, RecoveryKey,
-    RestoreBackup,
+    RestoreBackup, RestoreRequest,
 };
 
 /// To read what is in a folder on a slow share takes its time.
@@ -73,6 +73,32 @@ impl Client {
             .await
     }
 
+    /// Starts a check of all data in the repository: `POST /v1/backups/check`. `GET /v1/backups` has the result.
+    ///
+    /// # Errors
+    /// Refused with [`BackupFailed`](crate::ErrorCode::BackupFailed) if backups are disabled.
+    pub async fn check_backups(&self, context: &RequestContext) -> Result<Backups, ClientError> {
+        let path = "/v1/backups/check".into();
+        self.json(
+            context,
+            send("check the backups", Method::POST, path, None::<&()>)?,
+        )
+        .await
+    }
+
+    /// Starts removing the backups that a check found damaged: `DELETE /v1/backups/damaged`.
+    ///
+    /// # Errors
+    /// Refused with [`BackupFailed`](crate::ErrorCode::BackupFailed) if backups are disabled.
+    pub async fn remove_damaged_backups(&self, context: &RequestContext) -> Result<Backups, ClientError> {
+        let path = "/v1/backups/damaged".into();
+        self.json(
+            context,
+            send("remove damaged backups", Method::DELETE, path, None::<&()>)?,
+        )
+        .await
+    }
+
     /// A new recovery key: `POST /v1/backups/key`. The machine forgets it at once.
     ///
     /// # Errors
@@ -113,6 +139,18 @@ impl Client {
         &self,
         context: &RequestContext,
         order: &RestoreBackup,
+    ) -> Result<Backups, ClientError> {
+        self.restore_backup_to(context, &order.clone().into()).await
+    }
+
+    /// Like [`restore_backup`](Self::restore_backup), with a choice of storage.
+    ///
+    /// # Errors
+    /// Also refused with [`StorageLost`](crate::ErrorCode::StorageLost) if the host cannot use that storage.
+    pub async fn restore_backup_to(
+        &self,
+        context: &RequestContext,
+        order: &RestoreRequest,
     ) -> Result<Backups, ClientError> {
         let path = "/v1/backups/restore".into();
         let call = send("restore a backup", Method::POST, path, Some(order))?;

@@ -58,6 +58,10 @@ pub enum AuditAction {
     BackupsFind,
     /// An instance was brought back from one.
     BackupsRestore,
+    /// A check of the backup repository was requested.
+    BackupsCheck,
+    /// Damaged backups were removed.
+    BackupsRemoveDamaged,
     /// A plan is carried out.
     PlanBegin,
     /// It was paused, or goes on.

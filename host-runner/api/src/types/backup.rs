@@ -143,6 +143,46 @@ pub struct Backups {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[ts(as = "Option<bool>", optional)]
     pub is_on_own_disk: bool,
+    /// The state of the repository's integrity checks; absent if backups are disabled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub check: Option<RepositoryCheck>,
+    /// Why the host cannot read its backup settings, with the remedy. No backups are made meanwhile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub settings_problem: Option<ApiError>,
+}
+
+/// The state of a backup repository's integrity checks.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+pub struct RepositoryCheck {
+    /// When the last check finished; absent before the first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub checked_at: Option<Timestamp>,
+    /// Whether a check or a repair is queued or running.
+    pub is_running: bool,
+    /// Why the last check or repair could not finish. It is retried.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub problem: Option<ApiError>,
+    /// The damage that was found. It stays until a later check finds none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub damage: Option<RepositoryDamage>,
+}
+
+/// Damage that a check found in a backup repository.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+pub struct RepositoryDamage {
+    /// When it was found.
+    pub found_at: Timestamp,
+    /// What restic reported.
+    pub reason: String,
+    /// Whether the damaged files are out of the repository, so that new backups are complete.
+    pub is_repaired: bool,
+    /// The backups that cannot be restored. `POST /v1/backups/find` omits them.
+    pub damaged_backups: Vec<FoundBackup>,
 }
 
 /// Body of `POST /v1/backups/find`. Without a folder and a machine the machine's own backups are meant.
@@ -179,7 +219,7 @@ pub struct FoundBackup {
     pub taken_at: Timestamp,
 }
 
-/// Body of `POST /v1/backups/restore`.
+/// Which backup to restore, and as which instance. The host chooses the storage; [`RestoreRequest`] can name one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct RestoreBackup {
     /// The backup's id.
@@ -196,6 +236,44 @@ pub struct RestoreBackup {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub new_name: Option<String>,
+}
+
+/// Body of `POST /v1/backups/restore`: a [`RestoreBackup`] with a choice of storage.
+// The members are repeated because `serde(flatten)` would let unknown members pass.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+#[schema(as = RestoreBackup)]
+pub struct RestoreRequest {
+    /// The backup's id.
+    pub backup: String,
+    /// The id of the host that made the backup.
+    pub machine: Uuid,
+    /// The instance that was backed up.
+    pub instance: Uuid,
+    /// Where the backup is.
+    #[serde(default)]
+    #[schema(required = false)]
+    pub place: BackupPlace,
+    /// The name of a new instance. Without it the backup replaces the instance, which is kept under another name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub new_name: Option<String>,
+    /// The storage for all of the instance's disks; `default` is the host's own disk. Without it the host prefers the storage that the disks were on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub storage: Option<String>,
+}
+
+impl From<RestoreBackup> for RestoreRequest {
+    fn from(restore: RestoreBackup) -> Self {
+        Self {
+            backup: restore.backup,
+            machine: restore.machine,
+            instance: restore.instance,
+            place: restore.place,
+            new_name: restore.new_name,
+            storage: None,
+        }
+    }
 }
 
 /// Body of `PUT /v1/backups/templates`: the templates that a desktop has of its user's own. Machines keep them beside their backups.

@@ -80,6 +80,23 @@ pub enum Problem {
         /// The folder that they are in.
         folder: String,
     },
+    /// A check found damage in the backup repository. `GET /v1/backups` has restic's reason and the state of the repair.
+    BackupsDamaged {
+        /// The folder or host that holds the repository.
+        folder: String,
+        /// How many backups cannot be restored, as far as is known.
+        backups: u32,
+    },
+    /// The backup settings cannot be read, so no backups are made. `GET /v1/backups` has the cause.
+    BackupSettingsUnreadable {
+        /// The path of the settings file.
+        file: String,
+    },
+    /// A state file could not be read. The agent renamed it and continues without its content.
+    StateFileDamaged {
+        /// The path of the renamed file. The problem ends when it is removed.
+        file: String,
+    },
     /// The agent could not read some of its ledger: the instances are left alone, and are not among the others.
     LedgerDamaged {
         /// How many.
@@ -113,8 +130,11 @@ impl Problem {
             // One that gets worse is another problem.
             Self::ArrayDegraded { array, missing, .. } => format!("{array} {missing}"),
             Self::DiskAlmostFull { folder: name, .. }
+            | Self::BackupSettingsUnreadable { file: name }
+            | Self::StateFileDamaged { file: name }
             | Self::BackupsLate { folder: name, .. }
             | Self::BackupsStay { folder: name }
+            | Self::BackupsDamaged { folder: name, .. }
             | Self::DiskFilling { folder: name, .. }
             | Self::FilesystemDamaged { device: name }
             | Self::MachineSilent { machine: name }

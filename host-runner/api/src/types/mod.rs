@@ -32,7 +32,7 @@ pub use audit::{AuditAction, AuditEntry, AuditPage, AuditQuery};
 pub use backup::{
     BACKUP_HOURS_MAX, BACKUPS_CHOSEN_MAX, BACKUPS_KEPT_MAX, BackupChoice, BackupPlace, BackupWork, Backups,
     BroughtBack, FailedRestore, FoundBackup, HeldBackups, InstanceBackup, KeepBackups, KeptTemplates,
-    RecoveryKey, RestoreBackup,
+    RecoveryKey, RepositoryCheck, RepositoryDamage, RestoreBackup, RestoreRequest,
 };
 pub use bounds::{Bounds, SPEC_BOUNDS, STOP_DEADLINE_MS, SpecBounds};
 pub use copy::{

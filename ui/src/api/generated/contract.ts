@@ -215,7 +215,7 @@ details: { [key in string]: DetailValue }, };
 /**
  * What somebody has asked a machine for.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "host_change" | "door_open" | "door_close" | "host_power" | "host_link" | "host_unlink" | "notifications_set" | "notifications_test" | "notifications_read" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backups_check" | "backups_remove_damaged" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "host_change" | "door_open" | "door_close" | "host_power" | "host_link" | "host_unlink" | "notifications_set" | "notifications_test" | "notifications_read" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "unknown";
 
 /**
  * One line of a machine's audit log: who has asked for what.
@@ -299,11 +299,11 @@ only?: BackupChoice,
 /**
  * Whether all other machines that answer make theirs in the same way, so that a server has backups wherever it runs.
  */
-everywhere?: boolean, } | { "kind": "new_key" } | { "kind": "end" } | { "kind": "run" } | { "kind": "restore", 
+everywhere?: boolean, } | { "kind": "new_key" } | { "kind": "end" } | { "kind": "run" } | { "kind": "check" } | { "kind": "remove_damaged" } | { "kind": "restore", 
 /**
  * Which, and from where.
  */
-order: RestoreBackup, } | { "kind": "again" } | { "kind": "restore_all", 
+order: RestoreRequest, } | { "kind": "again" } | { "kind": "restore_all", 
 /**
  * The place.
  */
@@ -412,7 +412,15 @@ untidy?: ApiError,
 /**
  * Whether their folder is on the file system of the machine's own storage: they are lost with it.
  */
-is_on_own_disk?: boolean, };
+is_on_own_disk?: boolean, 
+/**
+ * The state of the repository's integrity checks; absent if backups are disabled.
+ */
+check?: RepositoryCheck, 
+/**
+ * Why the host cannot read its backup settings, with the remedy. No backups are made meanwhile.
+ */
+settings_problem?: ApiError, };
 
 /**
  * Several instances of one kind, wanted together.
@@ -4049,7 +4057,23 @@ instances: number, } | { "kind": "backups_stay",
 /**
  * The folder that they are in.
  */
-folder: string, } | { "kind": "ledger_damaged", 
+folder: string, } | { "kind": "backups_damaged", 
+/**
+ * The folder or host that holds the repository.
+ */
+folder: string, 
+/**
+ * How many backups cannot be restored, as far as is known.
+ */
+backups: number, } | { "kind": "backup_settings_unreadable", 
+/**
+ * The path of the settings file.
+ */
+file: string, } | { "kind": "state_file_damaged", 
+/**
+ * The path of the renamed file. The problem ends when it is removed.
+ */
+file: string, } | { "kind": "ledger_damaged", 
 /**
  * How many.
  */
@@ -4292,6 +4316,48 @@ filter: FilterName,
 machines: number, };
 
 /**
+ * The state of a backup repository's integrity checks.
+ */
+export type RepositoryCheck = { 
+/**
+ * When the last check finished; absent before the first.
+ */
+checked_at?: Timestamp, 
+/**
+ * Whether a check or a repair is queued or running.
+ */
+is_running: boolean, 
+/**
+ * Why the last check or repair could not finish. It is retried.
+ */
+problem?: ApiError, 
+/**
+ * The damage that was found. It stays until a later check finds none.
+ */
+damage?: RepositoryDamage, };
+
+/**
+ * Damage that a check found in a backup repository.
+ */
+export type RepositoryDamage = { 
+/**
+ * When it was found.
+ */
+found_at: Timestamp, 
+/**
+ * What restic reported.
+ */
+reason: string, 
+/**
+ * Whether the damaged files are out of the repository, so that new backups are complete.
+ */
+is_repaired: boolean, 
+/**
+ * The backups that cannot be restored. `POST /v1/backups/find` omits them.
+ */
+damaged_backups: Array<FoundBackup>, };
+
+/**
  * A machine that could take a new instance, but then one failure more could not be borne.
  */
 export type ReserveLost = { 
@@ -4309,29 +4375,33 @@ failure: string,
 stranded: number, };
 
 /**
- * Body of `POST /v1/backups/restore`.
+ * Body of `POST /v1/backups/restore`: a [`RestoreBackup`] with a choice of storage.
  */
-export type RestoreBackup = { 
+export type RestoreRequest = { 
 /**
  * The backup's id.
  */
 backup: string, 
 /**
- * The machine whose it is, by its id.
+ * The id of the host that made the backup.
  */
 machine: string, 
 /**
- * The instance that it was taken of.
+ * The instance that was backed up.
  */
 instance: string, 
 /**
- * Where it is.
+ * Where the backup is.
  */
 place: BackupPlace, 
 /**
- * The name of a new instance that is made of it; without one it takes the place of the instance itself, which stays under another name.
+ * The name of a new instance. Without it the backup replaces the instance, which is kept under another name.
  */
-new_name?: string, };
+new_name?: string, 
+/**
+ * The storage for all of the instance's disks; `default` is the host's own disk. Without it the host prefers the storage that the disks were on.
+ */
+storage?: string, };
 
 /**
  * What comes back of a pool that was lost.

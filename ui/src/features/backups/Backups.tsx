@@ -21,6 +21,7 @@ import { everyText, KeepBackups } from './KeepBackups';
 import { Others } from './Others';
 import { RecoveryKey } from './RecoveryKey';
 import { Refusal } from './Refusal';
+import { RepositoryCheck } from './RepositoryCheck';
 import { useBackups, type Standing } from './useBackups';
 
 /** Nothing else shows a restore until its instance appears. */
@@ -61,6 +62,13 @@ export function Backups({ machine: id, lost, made }: BackupsProps) {
     session.toasts.getState().show({ kind: 'said', message: { key: keep ? 'backups.restore.begun' : 'backups.restore.unset', values } }, { ms: BEGUN_MS });
     close();
   };
+  if (backups?.settings_problem) {
+    return (
+      <Dialog title={title} line={words.t('backups.line')} closeLabel={words.t('dialog.close')} onClose={close}>
+        <Refusal error={backups.settings_problem} title={words.t('problem.backup_settings_unreadable')} />
+      </Dialog>
+    );
+  }
   // Its form begins with the folder that this machine's own are in.
   if (page === 'restore' && (backups || standing.refusal)) {
     return <BringBack machine={machine} standing={standing} lost={lost} hasOwn={keep !== undefined} onDone={stand} onBack={comeBack} />;
@@ -90,6 +98,7 @@ export function Backups({ machine: id, lost, made }: BackupsProps) {
       <div className={styles.sheet}>
         {!backups && !standing.refusal && <p>{words.t('backups.reading')}</p>}
         {backups && <Work machine={id} backups={backups} standing={standing} />}
+        {backups?.check && <RepositoryCheck check={backups.check} standing={standing} />}
         {backups && keep && <Servers machine={id} backups={backups} />}
         <Refusal error={standing.refusal} />
         <Others first={id} others={standing.others} />
@@ -139,6 +148,11 @@ function Ways({ machine, standing, keep, onChange, onRestore }: WaysProps) {
         {words.t('backups.restore')}
       </Button>
       <Button onClick={onChange}>{words.t(keep ? 'backups.change' : 'backups.yes')}</Button>
+      {standing.backups?.check && (
+        <Button kind="quiet" why={standing.backups.check.is_running ? words.t('backups.check.running') : why} onClick={() => void standing.act({ kind: 'check' })}>
+          {words.t('backups.check.now')}
+        </Button>
+      )}
       {keep && (
         <>
           <Button kind="quiet" icon="key" why={why} onClick={() => void standing.act({ kind: 'new_key' })}>

@@ -3,12 +3,13 @@ import { useCallback, useEffect, useState, type KeyboardEvent } from 'react';
 import type { ApiError, BackupPlace, FoundBackup, PoolMachine } from '../../api/generated/contract';
 import { poolAddressOf } from '../../domain/address';
 import { linkedMachines, serversIn } from '../../domain/backups';
-import { formatDate } from '../../domain/format';
+import { formatDate, formatMib } from '../../domain/format';
 import { hostNamer } from '../../domain/hosts';
 import type { Message } from '../../domain/message';
 import { machineNamer } from '../../domain/naming';
 import { findInstance } from '../../domain/pool';
 import { isRecoveryKey } from '../../domain/recoveryKey';
+import { storagesOf } from '../../domain/storages';
 import { useWords } from '../../i18n/useWords';
 import { CommandRefused } from '../../platform';
 import { Button } from '../../primitives/Button';
@@ -27,6 +28,10 @@ const NAME_KEPT = 50;
 const OWN = 'own';
 const FOLDER = 'folder';
 const ALL = 'all';
+/** Lets the host choose the storage. */
+const AUTOMATIC = '';
+/** The API's name for a host's own disk. */
+const OWN_DISK = 'default';
 
 const NONE_FOUND: Readonly<Record<string, Message['key']>> = { [OWN]: 'backups.restore.none.own', [FOLDER]: 'backups.restore.none.folder' };
 
@@ -64,6 +69,8 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
   const [moment, setMoment] = useState<string | undefined>(undefined);
   const [chosenAs, setAs] = useState<'new' | 'same' | undefined>(undefined);
   const [typed, setTyped] = useState<string | undefined>(undefined);
+  const [storage, setStorage] = useState(AUTOMATIC);
+  const storages = storagesOf(machine).filter(({ state }) => state === 'ready');
 
   const find = useCallback(
     async (place: BackupPlace) => {
@@ -153,6 +160,7 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
       instance: backup.instance,
       place: looked.place,
       ...(comesAs === 'new' && { new_name: name.trim() }),
+      ...(storage !== AUTOMATIC && { storage }),
     };
     if (!(await standing.act({ kind: 'restore', order }))) return;
     session.restores.follow({ machine: machine.id, name: order.new_name ?? there?.instance.spec.name ?? chosen?.name });
@@ -264,6 +272,21 @@ export function BringBack({ machine, standing, hasOwn, lost, onDone, onBack }: B
             />
           )}
           {comesAs === 'new' && <Field label={words.t('backups.restore.name')} value={name} onValue={setTyped} />}
+          {storages.length > 0 && (
+            <Choice
+              label={words.t('backups.restore.storage')}
+              value={storage}
+              options={[
+                { value: AUTOMATIC, label: words.t('backups.restore.storage.automatic') },
+                { value: OWN_DISK, label: words.t('start.storage.own') },
+                ...storages.map((one) => ({
+                  value: one.name,
+                  label: words.t('backups.restore.storage.free', { name: one.name, free: formatMib(one.available_mib, words.locale) }),
+                })),
+              ]}
+              onValue={setStorage}
+            />
+          )}
         </>
       )}
     </FormDialog>

@@ -73,7 +73,9 @@ function Line({ machine, instance }: { machine: PoolMachine; instance: string })
   );
 }
 
-function lastText({ keep, instances, is_on_own_disk: isOnOwnDisk }: Backups, instance: string, machine: string, now: number, words: Words): string {
+function lastText(backups: Backups, instance: string, machine: string, now: number, words: Words): string {
+  const { keep, instances, is_on_own_disk: isOnOwnDisk } = backups;
+  if (backups.settings_problem) return words.t('problem.backup_settings_unreadable');
   if (!keep) return words.t('backups.unset', { machine });
   const { taken_at: taken, is_late: isLate = false, is_left_out: isLeftOut = false } = instances.find((one) => one.instance === instance) ?? {};
   return [

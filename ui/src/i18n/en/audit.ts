@@ -28,6 +28,8 @@ export const audit = {
   'audit.backups_keep': 'had the instances here backed up',
   'audit.backups_end': 'ended the backups here',
   'audit.backups_run': 'had backups made at once',
+  'audit.backups_check': 'started a check of the backup repository',
+  'audit.backups_remove_damaged': 'removed damaged backups',
   'audit.backups_key': 'had a recovery key made',
   'audit.backups_find': 'looked at which backups there are',
   'audit.backups_restore': 'brought an instance back from a backup',

@@ -31,6 +31,8 @@ export const audit: InWords<typeof english> = {
   'audit.backups_keep': '开启了这里实例的备份',
   'audit.backups_end': '关闭了这里的备份',
   'audit.backups_run': '立即进行了备份',
+  'audit.backups_check': '开始检查备份仓库',
+  'audit.backups_remove_damaged': '删除了损坏的备份',
   'audit.backups_key': '生成了恢复密钥',
   'audit.backups_find': '查看了现有备份',
   'audit.backups_restore': '从备份恢复了一个实例',

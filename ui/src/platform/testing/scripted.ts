@@ -20,6 +20,7 @@ import type {
   PlanStanding,
   PoolMachine,
   PoolPicture,
+  RepositoryCheck,
   PoolToken,
   Preview,
   Refusal,
@@ -96,6 +97,7 @@ const BACKED_UP: Backups = {
     { instance: idOf(904), name: 'scratch', added_mib: 0, size_mib: 0, is_late: false, is_left_out: true },
   ],
   work: { name: 'wiki', is_restore: false, percent: 40 },
+  check: { checked_at: hoursAgo(5), is_running: false },
 };
 
 const FOUND: FoundBackup[] = [5, 29, 53].map((hours) => ({
@@ -106,6 +108,18 @@ const FOUND: FoundBackup[] = [5, 29, 53].map((hours) => ({
   name: 'files',
   taken_at: hoursAgo(hours),
 }));
+
+/** What a requested check finds. */
+const DAMAGED: RepositoryCheck = {
+  checked_at: hoursAgo(0),
+  is_running: false,
+  damage: {
+    found_at: hoursAgo(0),
+    reason: 'pack eaa6ee51: does not exist; repository contains errors',
+    is_repaired: true,
+    damaged_backups: FOUND.slice(1),
+  },
+};
 
 const RECOVERY_KEY = 'AGE-SECRET-KEY-1QYQSZQGPQYQSZQGPQYQSZQGPQYQSZQGPQYQSZQGPQYQSZQGPQYQS3TDP7V';
 
@@ -146,6 +160,8 @@ const LOG: LogLine[] = (
 export class ScriptedPlatform implements Platform {
   readonly brought: Opening | undefined = undefined;
   readonly asked: Command[] = [];
+  /** The hosts whose backup repository is damaged. */
+  private readonly damaged = new Set<string>();
   /** The machines that make backups: the first one, until somebody wants something else. */
   private readonly backedUp: Set<string>;
   /** Which pages were opened in the person's browser. */
@@ -522,7 +538,10 @@ export class ScriptedPlatform implements Platform {
     const held = this.picture.instances.filter((one) => one.machine === machine && one.instance.spec.disks.length > 0);
     const newest = { taken_at: hoursAgo(5), added_mib: 64, size_mib: 2048, is_late: false, is_left_out: false };
     const ofPicture = held.map(({ instance: { id, spec } }) => ({ instance: id, name: spec.name, ...newest }));
-    return { backups: { ...BACKED_UP, instances: [...BACKED_UP.instances, ...ofPicture] } };
+    if (action.kind === 'check') this.damaged.add(machine);
+    if (action.kind === 'remove_damaged') this.damaged.delete(machine);
+    const check = this.damaged.has(machine) && { check: DAMAGED };
+    return { backups: { ...BACKED_UP, ...check, instances: [...BACKED_UP.instances, ...ofPicture] } };
   }
 
   private storage({ machine, action }: CommandArgs<'machine_storage'>): string | null {

@@ -1,0 +1,222 @@
+//! Parses restic's standard error: why a command failed, and which repository files a check complained about.
+//!
+//! Before 0.18, `restic check` has no JSON output. The patterns here match the text of 0.14 and 0.18.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+const REASON_CHARS_MAX: usize = 400;
+/// The length of an ID as restic abbreviates it.
+const SHORT_ID_LEN: usize = 8;
+const FULL_ID_LEN: usize = 64;
+
+/// The kinds of repository file that restic cannot drop on its own when they are damaged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FileKind {
+    Pack,
+    Snapshot,
+}
+
+/// How strong the evidence against a file is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Evidence {
+    /// The file is missing or was read incorrectly. The connection may be at fault rather than the file.
+    BadRead,
+    /// The file was read correctly, and holds data that does not decrypt.
+    BadContent,
+}
+
+/// What one restic process wrote to standard error.
+#[derive(Debug, Default)]
+pub struct Diagnostics {
+    /// The first error. It usually names the cause, while the last only counts errors.
+    first: Option<String>,
+    fatal: Option<String>,
+    last_retry: Option<String>,
+    /// Files named in errors, by kind and by ID or ID prefix.
+    pub suspects: BTreeMap<(FileKind, String), Evidence>,
+}
+
+impl Diagnostics {
+    /// Takes one line of standard error.
+    pub fn push(&mut self, line: &str) {
+        let line = json_message(line).unwrap_or_else(|| line.to_owned());
+        let line = line.lines().next().unwrap_or_default().trim();
+        if line.is_empty() {
+            return;
+        }
+        if line.contains("returned error, retrying") {
+            self.last_retry = Some(line.to_owned());
+        } else if let Some(fatal) = line.strip_prefix("Fatal: ") {
+            self.fatal = Some(fatal.to_owned());
+        } else if self.fatal.is_none() {
+            self.note_suspects(line);
+            match &mut self.first {
+                None => self.first = Some(line.to_owned()),
+                Some(heading) if heading.ends_with(':') => heading.extend([" ", line]),
+                Some(_) => {}
+            }
+        }
+    }
+
+    fn note_suspects(&mut self, line: &str) {
+        let was_read_correctly = !line.contains("unexpected pack id") && !line.contains("download");
+        let evidence = if line.contains("blob") && was_read_correctly {
+            Evidence::BadContent
+        } else {
+            Evidence::BadRead
+        };
+        let patterns = [
+            ("pack ", FileKind::Pack, evidence),
+            ("Pack ID does not match, want ", FileKind::Pack, Evidence::BadRead),
+            ("<snapshot/", FileKind::Snapshot, Evidence::BadRead),
+        ];
+        for (prefix, kind, evidence) in patterns {
+            if let Some(id) = id_after(line, prefix) {
+                let known = self.suspects.entry((kind, id.to_owned())).or_insert(evidence);
+                *known = evidence.max(*known);
+            }
+        }
+    }
+
+    /// Whether `restic check` ran and found errors, as opposed to being unable to run.
+    pub fn is_failed_check(&self) -> bool {
+        let verdicts = ["repository contains errors", "LoadIndex returned errors"];
+        (self.fatal.as_deref()).is_some_and(|fatal| verdicts.contains(&fatal))
+    }
+
+    /// Why the command failed, in one line.
+    pub fn reason(&self) -> String {
+        let cause = self.first.as_deref().or(self.last_retry.as_deref());
+        let parts: Vec<&str> = cause.into_iter().chain(self.fatal.as_deref()).collect();
+        if parts.is_empty() {
+            return "it gave no reason".to_owned();
+        }
+        let reason = abbreviate_ids(&parts.join("; "));
+        let printable = reason.chars().filter(|character| !character.is_control());
+        printable.take(REASON_CHARS_MAX).collect()
+    }
+}
+
+/// Whether a [reason](Diagnostics::reason) points to missing or corrupt data rather than to an unreachable repository.
+pub fn indicates_damage(reason: &str) -> bool {
+    let signs = [
+        "not found",
+        "ciphertext verification failed",
+        "invalid data returned",
+        "could be damaged",
+    ];
+    signs.iter().any(|sign| reason.contains(sign))
+}
+
+/// The message of an error that restic printed as JSON.
+fn json_message(line: &str) -> Option<String> {
+    let json: Value = serde_json::from_str(line).ok()?;
+    let message = json.get("message").or_else(|| json.pointer("/error/message"))?;
+    Some(message.as_str()?.to_owned())
+}
+
+fn id_after<'a>(line: &'a str, prefix: &str) -> Option<&'a str> {
+    let (_, rest) = line.split_once(prefix)?;
+    let id = rest
+        .split(|character: char| !character.is_ascii_hexdigit())
+        .next()?;
+    (id.len() >= SHORT_ID_LEN).then_some(id)
+}
+
+fn abbreviate_ids(text: &str) -> String {
+    let ids = text.split(|character: char| !character.is_ascii_hexdigit());
+    ids.filter(|id| id.len() == FULL_ID_LEN)
+        .fold(text.to_owned(), |text, id| text.replace(id, &id[..SHORT_ID_LEN]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PACK: &str = "eaa6ee517a53c43c734de091fc83dc6cb904a0a86a35614c2777ad34af482430";
+    const OTHER: &str = "460732bbaa50398a131fbc77f6a1221f9a9ff1e8f5e673ad3b4f1670b68f4f72";
+
+    fn parse(stderr: &str) -> Diagnostics {
+        let mut diagnostics = Diagnostics::default();
+        stderr.lines().for_each(|line| diagnostics.push(line));
+        diagnostics
+    }
+
+    #[test]
+    fn reason_names_the_cause_and_not_only_the_error_count() {
+        for (stderr, reason) in [
+            (
+                "ignoring error for /d/a: ciphertext verification failed\nFatal: There were 1 errors\n\n",
+                "ignoring error for /d/a: ciphertext verification failed; There were 1 errors",
+            ),
+            (
+                "error for tree c03740a5:\n  id c03740a5 not found in repository\nFatal: repository contains errors",
+                "error for tree c03740a5: id c03740a5 not found in repository; repository contains errors",
+            ),
+            (
+                "Fatal: unable to open config file: no such file\nIs there a repository at the following location?\n/mnt/nas",
+                "unable to open config file: no such file",
+            ),
+            (
+                "Save(<data/1a>) returned error, retrying after 1s: disk full\nFatal: unable to save snapshot",
+                "Save(<data/1a>) returned error, retrying after 1s: disk full; unable to save snapshot",
+            ),
+            (
+                r#"{"message_type":"exit_error","code":12,"message":"Fatal: wrong password or no key found"}"#,
+                "wrong password or no key found",
+            ),
+            (
+                &format!("pack {PACK}: does not exist"),
+                "pack eaa6ee51: does not exist",
+            ),
+            ("", "it gave no reason"),
+        ] {
+            assert_eq!(parse(stderr).reason(), reason);
+        }
+    }
+
+    #[test]
+    fn suspects_are_the_damaged_files_and_no_other_ids() {
+        use Evidence::{BadContent, BadRead};
+        for (line, evidence) in [
+            (
+                format!("Pack ID does not match, want {PACK}, got {OTHER}"),
+                BadRead,
+            ),
+            (
+                format!("pack {PACK}: unexpected file size: got 1, expected 8"),
+                BadRead,
+            ),
+            (
+                format!("pack {PACK} failed to download: StreamPack: EOF"),
+                BadRead,
+            ),
+            (
+                format!("pack {PACK} contains 2 errors: [blob {OTHER}: failed unexpected pack id {OTHER}]"),
+                BadRead,
+            ),
+            (
+                format!("pack {PACK} contains 1 errors: [blob {OTHER}: failed]"),
+                BadContent,
+            ),
+        ] {
+            let expected = BTreeMap::from([((FileKind::Pack, PACK.to_owned()), evidence)]);
+            assert_eq!(parse(&line).suspects, expected, "{line}");
+        }
+        let snapshot = parse("error: load <snapshot/7d7929f536>: invalid data returned").suspects;
+        assert!(snapshot.contains_key(&(FileKind::Snapshot, "7d7929f536".to_owned())));
+        assert!(
+            parse(&format!("tree {PACK}: blob {OTHER} not found in index"))
+                .suspects
+                .is_empty()
+        );
+    }
+
+    #[test]
+    fn locked_repository_is_not_a_failed_check() {
+        assert!(parse("Fatal: repository contains errors").is_failed_check());
+        assert!(!parse("Fatal: unable to create lock in backend").is_failed_check());
+    }
+}
