@@ -110,7 +110,7 @@ it.each([
 it.each([
   [undefined, undefined],
   ['The machine’s own disk', 'default'],
-  [/^nas \(/, 'nas'],
+  [/^bulk \(/, 'bulk'],
 ])('sends a storage with a restore only if one was chosen: %s', async (option, storage) => {
   const { user, platform, dialog } = await backupsOf(/^This computer: /, 'storages');
   await user.click(await within(dialog).findByRole('button', { name: 'Bring an instance back…' }));
