@@ -72,6 +72,11 @@ impl AgentProcess {
         self.process.kill();
     }
 
+    /// Adds an argument of `serve` for its next start.
+    pub fn add_argument(&mut self, argument: &str) {
+        self.options.arguments.push(argument.to_owned());
+    }
+
     /// Starts it anew, with the same state.
     ///
     /// # Errors

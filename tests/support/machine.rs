@@ -162,6 +162,18 @@ impl Machine {
         Ok(addresses)
     }
 
+    /// Joins this machine's new `interface` to `peer_interface` on another machine. Both are up and have no address.
+    ///
+    /// # Errors
+    /// Those of `ip`.
+    pub fn plug(&self, interface: &str, peer: &Self, peer_interface: &str) -> Result<(), Trouble> {
+        let (here, there) = (namespace(self.number), namespace(peer.number));
+        let add =
+            format!("-n {here} link add {interface} up type veth peer name {peer_interface} netns {there}");
+        ip(&add.split(' ').collect::<Vec<_>>())?;
+        ip(&["-n", &there, "link", "set", peer_interface, "up"])
+    }
+
     /// Has this one be a switch, at 198.19.7.254, and plugs others into it: the first is 198.19.7.1, at its card `to-switch`.
     ///
     /// # Errors

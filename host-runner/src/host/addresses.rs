@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use api::MEMBER_ADDRESSES_MAX;
 use if_addrs::{IfAddr, Interface};
 
-use crate::network::{is_of_containers, way_out};
+use crate::network::{is_container_interface, way_out};
 
 /// One of them, and how many bits of it its network has in common.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,10 +33,8 @@ impl OwnAddress {
 
 /// IPv6 addresses, with what the kernel knows of each. Source: Linux, `net/ipv6/addrconf.c`, `if6_seq_show`.
 const IPV6: &str = "/proc/net/if_inet6";
-/// How the names of interfaces begin that lead to guests and containers alone: the pool's, Docker's, libvirt's and their like.
-const INNER: [&str; 11] = [
-    "pond", "veth", "virbr", "vnet", "tap", "lxc", "lxd", "incus", "cni", "cali", "podman",
-];
+/// Name prefixes of the pool's own interfaces and of guests' tap devices.
+const INNER: [&str; 2] = ["pond", "tap"];
 
 /// Those that last, in an order that does: first those of the interface that leads out.
 pub fn own_addresses() -> Vec<OwnAddress> {
@@ -61,7 +59,7 @@ fn leads_out(interface: &str) -> bool {
     let moves = interface
         .split_once(':')
         .is_some_and(|(_, label)| label == MOVING_LABEL);
-    !moves && !INNER.iter().any(|inner| interface.starts_with(inner)) && !is_of_containers(interface)
+    !moves && !INNER.iter().any(|inner| interface.starts_with(inner)) && !is_container_interface(interface)
 }
 
 fn ipv4(interface: &Interface) -> Option<OwnAddress> {

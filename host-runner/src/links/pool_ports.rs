@@ -44,6 +44,11 @@ impl Links {
         }
     }
 
+    /// Tells the firewall on which ports the load balancer serves services, so that guests and ingress gateways reach those and no others.
+    pub fn set_service_ports(&self, ports: BTreeSet<u16>) {
+        self.network.set_service_ports(ports);
+    }
+
     /// The ports of the pool's address that lead to instances, with their names.
     pub fn pool_ports(&self) -> BTreeMap<u16, String> {
         let own = self.told.borrow().as_ref().map(|told| told.instances.clone());

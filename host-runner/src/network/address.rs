@@ -6,6 +6,8 @@ use api::PoolIdentity;
 use api::doors::{DOORS, LINKS};
 use uuid::Uuid;
 
+use super::interfaces::MIN_NETWORK_PREFIX;
+
 /// How the names of all ports begin. A name has at most 15 characters, which this one's longest has.
 pub const PORTS: &str = "pond";
 /// The interface that leads to the other machines. It begins like the ports, so that what lets those pass another filter lets it pass, too.
@@ -168,9 +170,9 @@ pub fn leads_elsewhere(routes: &str, address: Ipv4Addr) -> bool {
         let (Some(to), Some(mask)) = (number(to), number(mask)) else {
             return false;
         };
-        // The way to everywhere is none to a network.
+        let is_network = mask.leading_ones() >= MIN_NETWORK_PREFIX;
         let common = mask & 0xffff_0000;
-        mask != 0 && interface != LINK && !is_port(interface) && to & common == pool & common
+        is_network && interface != LINK && !is_port(interface) && to & common == pool & common
     })
 }
 
@@ -247,6 +249,17 @@ mod tests {
             eno1\t0001A8C0\t00000000\t0001\t0\t0\t100\t00FFFFFF\t0\t0\t0\n";
         assert_eq!(way_out(routes).as_deref(), Some("eno1"));
         assert_eq!(way_out("Iface\n"), None);
+    }
+
+    #[test]
+    fn split_default_route_is_no_conflict() {
+        let conflicts = |destination: &str, mask: &str| {
+            let route = format!("tun0\t{destination}\t0100080A\t0003\t0\t0\t0\t{mask}\t0\t0\t0\n");
+            leads_elsewhere(&route, Ipv4Addr::new(10, 77, 1, 1))
+        };
+        assert!(!conflicts("00000000", "00000080"), "0.0.0.0/1");
+        assert!(!conflicts("00000008", "000000F8"), "8.0.0.0/5");
+        assert!(conflicts("0000000A", "000000FF"), "10.0.0.0/8");
     }
 
     #[test]

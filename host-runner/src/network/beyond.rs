@@ -15,6 +15,8 @@ pub struct Beyond {
     pub neighbours: Vec<Neighbour>,
     /// Addresses of the pool's other machines, which no instance reaches.
     pub machines: BTreeSet<Ipv4Addr>,
+    /// Cluster network addresses of hosts that were removed from the pool. They reach the agent's port and nothing else.
+    pub removed_hosts: BTreeSet<Ipv4Addr>,
     /// The pool's address, which any of its machines may have.
     pub address: Option<Ipv4Addr>,
     /// What the pool's doors to the Internet lead to, as far as it may be here.

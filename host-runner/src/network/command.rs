@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
@@ -63,6 +64,17 @@ pub async fn run(program: &'static str, arguments: &[&str], input: &str) -> Resu
     Err(NetworkError::Refused {
         program,
         said: line.unwrap_or("it does not say why").trim().to_owned(),
+    })
+}
+
+/// Runs a program and parses its output as JSON.
+///
+/// # Errors
+/// Those of [`run`], or the output is not the expected JSON.
+pub async fn json<T: DeserializeOwned>(program: &'static str, arguments: &[&str]) -> Result<T, NetworkError> {
+    serde_json::from_str(&run(program, arguments, "").await?).map_err(|error| NetworkError::Refused {
+        program,
+        said: format!("its output is not the expected JSON: {error}"),
     })
 }
 

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::address::PORTS;
+use super::filter_verdicts::Verdict;
 use super::generation::generation;
 use super::{NetworkError, command};
 
@@ -19,6 +20,8 @@ const OLDER_TABLES: [(&str, &str, &str); 2] = [
 ];
 const IPV4: &str = "ip filter";
 const IPV6: &str = "ip6 filter";
+/// The kernel's limit on nested jumps, `NFT_JUMP_STACK_SIZE`.
+const MAX_JUMP_DEPTH: usize = 16;
 
 /// A place where packets are dropped that no rule lets pass, and guests' are not let pass.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,7 +83,16 @@ async fn nft_tables() -> Result<Vec<Table>, NetworkError> {
         // The others never see a packet between two networks.
         if matches!(family.as_str(), "ip" | "ip6" | "inet") && !name.starts_with("millpond") {
             let listed = command::run("nft", &["-j", "list", "table", &family, &name], "").await?;
-            tables.push(Table::of_nft(format!("{family} {name}"), &listed)?);
+            let mut table = Table::of_nft(format!("{family} {name}"), &listed)?;
+            // nft does not show the parameters of iptables' extensions, and older versions not even their names.
+            if listed.contains("\"xt\"")
+                && matches!(table.name.as_str(), IPV4 | IPV6)
+                && let Ok(rules) = command::run(table.program, &["-S"], "").await
+                && rules.contains("\n-A ")
+            {
+                table = Table::of_iptables(&table.name, table.program, &rules);
+            }
+            tables.push(table);
         }
     }
     Ok(tables)
@@ -122,7 +134,8 @@ struct Rule {
     chain: String,
     leads_to: Vec<String>,
     names_ports: bool,
-    refuses_all: bool,
+    /// What the rule does to every new connection; `None` if it has conditions or decides nothing.
+    verdict: Option<Verdict>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -183,7 +196,7 @@ impl Table {
                     chain: text(rule, "chain"),
                     leads_to,
                     names_ports: expr.to_string().contains(&format!("\"{PORTS}*\"")),
-                    refuses_all: refuses_all(expr),
+                    verdict: Verdict::from_nft(expr),
                 });
             }
         }
@@ -220,7 +233,7 @@ impl Table {
                             .into_iter()
                             .collect(),
                         names_ports: rest.contains(&format!("{PORTS}+").as_str()),
-                        refuses_all: matches!(rest, ["-j", "DROP" | "REJECT", ..]),
+                        verdict: Verdict::from_iptables(rest),
                     });
                 }
                 _ => {}
@@ -231,10 +244,9 @@ impl Table {
 
     fn closed(&self) -> Vec<ClosedFilter> {
         let is_closed = |door: &&Door| {
-            let mut rules = self.rules.iter().rev();
-            let last = rules.find(|rule| rule.chain == door.chain);
+            let drops = self.drops_new_connections(&door.chain, 0).unwrap_or(door.drops);
             // firewalld's refuse in chains that others lead to.
-            door.drops || last.is_some_and(|rule| rule.refuses_all) || self.name.ends_with(" firewalld")
+            drops || self.name.ends_with(" firewalld")
         };
         let doors = self.doors.iter().filter(is_closed).filter_map(|door| {
             let behind = self.behind(&door.chain);
@@ -251,6 +263,28 @@ impl Table {
             })
         });
         doors.collect()
+    }
+
+    /// Follows a new connection that matches no conditional rule through `chain`. `None` if the chain returns without deciding.
+    fn drops_new_connections(&self, chain: &str, depth: usize) -> Option<bool> {
+        if depth > MAX_JUMP_DEPTH {
+            return None;
+        }
+        let rules = self.rules.iter().filter(|rule| rule.chain == chain);
+        for verdict in rules.filter_map(|rule| rule.verdict.as_ref()) {
+            match verdict {
+                Verdict::Accept => return Some(false),
+                Verdict::Drop => return Some(true),
+                Verdict::Return => return None,
+                Verdict::Goto(target) => return self.drops_new_connections(target, depth + 1),
+                Verdict::Jump(target) => {
+                    if let Some(drops) = self.drops_new_connections(target, depth + 1) {
+                        return Some(drops);
+                    }
+                }
+            }
+        }
+        None
     }
 
     /// The chains that packets may come through from this one on.
@@ -282,18 +316,6 @@ fn jumps(value: &Value, found: &mut Vec<String>) {
         Value::Array(items) => items.iter().for_each(|item| jumps(item, found)),
         _ => {}
     }
-}
-
-/// Whether nothing comes past it. A rule that iptables has made may hide what it does, as an older nft shows it.
-fn refuses_all(expr: &Value) -> bool {
-    let parts = || expr.as_array().into_iter().flatten();
-    let has = |name: &str| parts().any(|part| part.get(name).is_some());
-    let hides = || {
-        parts()
-            .filter_map(|part| part.get("xt"))
-            .any(|hidden| hidden.is_null() || matches!(hidden["name"].as_str(), Some("REJECT" | "DROP")))
-    };
-    !has("match") && (has("drop") || has("reject") || hides())
 }
 
 #[cfg(test)]
@@ -371,6 +393,32 @@ mod tests {
         assert_eq!(closed("ip filter", &half)[0].chain, "FORWARD");
         let done = [&half[..], &[rule("DOCKER-USER", &accepts("pond*"))]].concat();
         assert_eq!(closed("ip filter", &done), []);
+    }
+
+    #[test]
+    fn unconditional_jumps_are_followed() {
+        for (policy, rules, is_closed) in [
+            ("ACCEPT", "-A INPUT -j FW\n-A FW -j INNER\n-A INNER -j DROP", true),
+            ("ACCEPT", "-A INPUT -g FW\n-A FW -j REJECT", true),
+            (
+                "ACCEPT",
+                "-A INPUT -j FW\n-A INPUT -j DROP\n-A INPUT -j LOG",
+                true,
+            ),
+            ("ACCEPT", "-A INPUT -i eth0 -j FW\n-A FW -j DROP", false),
+            ("ACCEPT", "-A INPUT -j FW\n-A FW -j RETURN\n-A FW -j DROP", false),
+            ("ACCEPT", "-A INPUT -g FW\n-A INPUT -j DROP", false),
+            (
+                "ACCEPT",
+                "-A INPUT -j FW\n-A FW -i pond+ -j ACCEPT\n-A FW -j DROP",
+                false,
+            ),
+            ("DROP", "-A INPUT -j FW\n-A FW -j RETURN", true),
+            ("DROP", "-A INPUT -j FW\n-A FW -j ACCEPT", false),
+        ] {
+            let table = Table::of_iptables(IPV4, "iptables-nft", &format!("-P INPUT {policy}\n{rules}"));
+            assert_eq!(!table.closed().is_empty(), is_closed, "{policy}\n{rules}");
+        }
     }
 
     #[test]

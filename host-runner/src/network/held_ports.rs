@@ -43,20 +43,20 @@ impl Drop for HeldPort {
     }
 }
 
-/// The ports that are held, each for an instance.
+/// The held ports, each with its instance and whether it is bound on all addresses.
 #[derive(Debug, Default)]
-pub(super) struct HeldPorts(BTreeMap<u16, (Uuid, HeldPort)>);
+pub(super) struct HeldPorts(BTreeMap<u16, ((Uuid, bool), HeldPort)>);
 
 impl HeldPorts {
     /// Holds these, as far as they are free, and no others.
     pub fn set(&mut self, wanted: impl Iterator<Item = (Uuid, PublishedPort)>) {
         let wanted: BTreeMap<_, _> = wanted.map(|(id, port)| (port.host, (id, port.open))).collect();
-        (self.0).retain(|port, (instance, _)| wanted.get(port).is_some_and(|(wants, _)| wants == instance));
+        (self.0).retain(|port, (holder, _)| wanted.get(port) == Some(holder));
         for (port, (instance, open)) in wanted {
             if !self.0.contains_key(&port)
                 && let Ok(held) = HeldPort::bind(port, open)
             {
-                self.0.insert(port, (instance, held));
+                self.0.insert(port, ((instance, open), held));
             }
         }
     }

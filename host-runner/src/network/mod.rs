@@ -11,6 +11,7 @@
 //!                 given         whom it has given one
 //!                 names         the names that it knows them by
 //!                 dnsmasq.pid   its process
+//!                 enabled-*     which IP forwarding switches Millpond turned on
 //! ```
 //!
 //! What leads to the pool's other machines is made by [`links`](crate::links), which says what is [beyond](Beyond) this one.
@@ -20,17 +21,24 @@
 mod address;
 mod beyond;
 pub(crate) mod command;
+mod filter_verdicts;
 mod filters;
+#[cfg(test)]
+mod firewall_tests;
+mod forwarding;
 mod generation;
 mod held_ports;
+mod interfaces;
+mod isolation;
 mod lan;
 mod names;
 mod others;
 mod port;
+mod routing_rules;
 mod walls;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -44,12 +52,16 @@ use uuid::Uuid;
 pub use self::address::{LINK, MACHINE6, NETWORK6, PoolAddress, Range, first6, network as pool_of};
 pub use self::beyond::{Behind, Beyond, DoorWay, LinkEnd};
 pub use self::held_ports::HeldPort;
+pub use self::interfaces::is_container_interface;
 pub use self::lan::{LanCard, lan_mtu};
+pub use self::names::NAMES_PORT;
 pub use self::others::Standing;
-pub use self::port::{has_ipv6, is_of_containers};
+pub use self::port::has_ipv6;
 
 use self::address::leads_elsewhere;
+use self::forwarding::IpFamily;
 use self::held_ports::HeldPorts;
+use self::interfaces::HostInterface;
 use crate::files::FileError;
 use crate::ledger::Record;
 use crate::mac_address::MacAddress;
@@ -164,6 +176,37 @@ pub enum NetworkError {
     File(#[from] FileError),
 }
 
+/// Why an instance gets no address in the pool network.
+#[derive(Debug, thiserror::Error)]
+pub enum AddressError {
+    /// The pool assigns this host no range.
+    #[error("this host has no address range in the pool network {network}")]
+    NoRange {
+        /// The pool network.
+        network: String,
+    },
+    /// The host routes the pool network elsewhere.
+    #[error("another route on this host overlaps the pool network {network}")]
+    RouteConflict {
+        /// The pool network.
+        network: String,
+    },
+    /// Every address is in use.
+    #[error("all of this host's addresses in the pool network are in use")]
+    Exhausted,
+}
+
+impl AddressError {
+    /// What the administrator can do about it.
+    pub fn remedy(&self) -> &'static str {
+        match self {
+            Self::NoRange { .. } => "add the host to the pool again",
+            Self::RouteConflict { .. } => "remove or narrow that route (see `ip route`)",
+            Self::Exhausted => "delete an instance, or use another host",
+        }
+    }
+}
+
 /// The network, and the only one that changes it.
 #[derive(Debug)]
 pub struct PoolNetwork {
@@ -172,6 +215,9 @@ pub struct PoolNetwork {
     /// Addresses of launches that the ledger may not have yet.
     promised: Mutex<BTreeMap<Uuid, Ipv4Addr>>,
     held: Mutex<HeldPorts>,
+    /// Host interfaces that the administrator exempted from isolation.
+    allowed_interfaces: BTreeSet<String>,
+    service_ports: Mutex<Option<BTreeSet<u16>>>,
     /// Not known before the links have spoken: until then the walls stay as the last agent has left them.
     beyond: Mutex<Option<Beyond>>,
     /// What was last made of it; `None` where that is not known. Changes take turns: each is made of several programs' work.
@@ -181,11 +227,14 @@ pub struct PoolNetwork {
 }
 
 /// What the machine's network is to be.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Plan {
     cards: Vec<Card>,
-    /// The interfaces of Docker's networks, which guests do not reach.
-    containers: BTreeSet<String>,
+    interfaces: Vec<HostInterface>,
+    /// The families that the host forwards only because Millpond needs it.
+    owned_forwarding: BTreeSet<IpFamily>,
+    /// The ports on which the load balancer serves services; `None` until it has reported them.
+    service_ports: Option<BTreeSet<u16>>,
     beyond: Beyond,
 }
 
@@ -202,13 +251,26 @@ impl Plan {
         self.up().next().is_some()
     }
 
-    /// Whether packets pass through the machine.
-    fn forwards(&self) -> bool {
-        self.has_guests() || self.beyond.address.is_some()
+    /// The families that the host has to forward.
+    fn forwarded(&self) -> &'static [IpFamily] {
+        if self.up().any(|card| card.ipv6.is_some()) {
+            &[IpFamily::V4, IpFamily::V6]
+        } else if self.has_guests() || self.beyond.address.is_some() {
+            &[IpFamily::V4]
+        } else {
+            &[]
+        }
     }
 
-    fn has_ipv6(&self) -> bool {
-        self.up().any(|card| card.ipv6.is_some())
+    /// The pool networks that are in use here, as address and prefix length.
+    fn networks(&self) -> BTreeSet<(IpAddr, u8)> {
+        let guests = self.up().map(|card| (card.address, card.ipv6));
+        let mut networks = BTreeSet::new();
+        for (ipv4, ipv6) in guests.chain(self.beyond.end.map(|end| (end.address, end.ipv6))) {
+            networks.insert((pool_of(ipv4).into(), 16));
+            networks.extend(ipv6.map(|ipv6| (first6(ipv6, NETWORK6).into(), NETWORK6)));
+        }
+        networks
     }
 
     /// Whether anything may come from the pool's network.
@@ -225,10 +287,19 @@ impl PoolNetwork {
             registry: Arc::clone(registry),
             promised: Mutex::default(),
             held: Mutex::default(),
+            allowed_interfaces: BTreeSet::new(),
+            service_ports: Mutex::default(),
             beyond: Mutex::default(),
             made: tokio::sync::Mutex::default(),
             wake: Notify::new(),
         }
+    }
+
+    /// Exempts these host interfaces from isolation.
+    #[must_use]
+    pub fn allowing(mut self, interfaces: &[String]) -> Self {
+        self.allowed_interfaces.extend(interfaces.iter().cloned());
+        self
     }
 
     fn promised(&self) -> MutexGuard<'_, BTreeMap<Uuid, Ipv4Addr>> {
@@ -237,6 +308,19 @@ impl PoolNetwork {
 
     fn beyond(&self) -> MutexGuard<'_, Option<Beyond>> {
         self.beyond.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn service_ports(&self) -> MutexGuard<'_, Option<BTreeSet<u16>>> {
+        self.service_ports.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Opens the load balancer's `ports` to guests. Only ports that it really holds belong here: guests reach whatever listens on them.
+    pub fn set_service_ports(&self, ports: BTreeSet<u16>) {
+        let mut known = self.service_ports();
+        if known.as_ref() != Some(&ports) {
+            *known = Some(ports);
+            self.look_soon();
+        }
     }
 
     /// Notes what lies beyond this machine, and sees to it that the walls stand as that needs them: nothing of a link may be there before.
@@ -253,16 +337,22 @@ impl PoolNetwork {
         self.settle(&mut made, plan).await
     }
 
-    /// The address that an instance of this machine has from now on: the one that it had, or the first that nobody has. `None` where all are
-    /// taken, and where they lead elsewhere.
-    pub async fn address(&self, record: &Record, pool: &PoolIdentity, machine: Uuid) -> Option<PoolAddress> {
-        let range = Range::of(pool, machine)?;
-        if is_taken(range.addresses().next()?) {
-            tracing::warn!(
-                pool = pool.ipv4,
-                "another network of this machine has the pool's addresses"
-            );
-            return None;
+    /// The address that an instance of this machine has from now on: the one that it had, or the first that nobody has.
+    ///
+    /// # Errors
+    /// All addresses are taken, or the host routes them elsewhere.
+    pub async fn try_address(
+        &self,
+        record: &Record,
+        pool: &PoolIdentity,
+        machine: Uuid,
+    ) -> Result<PoolAddress, AddressError> {
+        let network = pool.ipv4.clone();
+        let Some(range) = Range::of(pool, machine) else {
+            return Err(AddressError::NoRange { network });
+        };
+        if is_taken(range.first()) {
+            return Err(AddressError::RouteConflict { network });
         }
         let others = self
             .registry
@@ -273,7 +363,7 @@ impl PoolNetwork {
             let elsewhere = beyond.neighbours.iter().filter(|other| other.id != record.id);
             others.extend(elsewhere.map(|other| other.address));
         }
-        let has_ipv6 = has_ipv6() && others::lets_ipv6_through().await;
+        let has_ipv6 = has_ipv6() && !names::dhcpv6_port_is_taken() && others::lets_ipv6_through().await;
         let mut promised = self.promised();
         if let Some(before) = record.intent.reset_of {
             promised.remove(&before.id);
@@ -291,10 +381,16 @@ impl PoolNetwork {
         };
         let address = (record.address())
             .filter(|address| keeps(*address) && is_free(address))
-            .or_else(|| range.addresses().find(is_free))?;
+            .or_else(|| range.addresses().find(is_free))
+            .ok_or(AddressError::Exhausted)?;
         promised.insert(record.id, address);
         let ipv6 = range.ipv6(address).filter(|_| has_ipv6);
-        Some(PoolAddress { ipv4: address, ipv6 })
+        Ok(PoolAddress { ipv4: address, ipv6 })
+    }
+
+    /// The same, without the reason.
+    pub async fn address(&self, record: &Record, pool: &PoolIdentity, machine: Uuid) -> Option<PoolAddress> {
+        self.try_address(record, pool, machine).await.ok()
     }
 
     /// Makes the port of a guest that is about to start, and has all others know of it. The ledger has its address already.
@@ -414,11 +510,17 @@ impl PoolNetwork {
             })
             .await;
         self.promised().retain(|id, _| known.contains(id));
-        Plan {
+        let mut plan = Plan {
             cards,
-            containers: port::of_containers(),
+            service_ports: self.service_ports().clone(),
             beyond: self.beyond().clone().unwrap_or_default(),
+            ..Plan::default()
+        };
+        if plan.needs_walls() {
+            plan.interfaces = interfaces::survey(&self.allowed_interfaces).await;
+            plan.owned_forwarding = forwarding::owned(&self.folder, plan.forwarded());
         }
+        plan
     }
 
     /// Whether what others may take away is there: the walls, and with a closer look all else.
@@ -427,6 +529,8 @@ impl PoolNetwork {
             return true;
         }
         let all = async {
+            // systemd-networkd deletes routing rules that it did not create.
+            routing_rules::sync(&plan.networks()).await;
             let is_closed = others::let_through().await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "guests' packets are dropped by another filter");
                 false
@@ -435,7 +539,7 @@ impl PoolNetwork {
                 && (plan.lan_cards().is_empty()
                     || (plan.lan_cards().into_iter().all(lan::is_connected) && lan::is_joined().await))
                 && (!plan.has_guests() || names::serves(&self.folder, &plan.cards))
-                && (!plan.forwards() || port::forwards(plan.has_ipv6()))
+                && plan.forwarded().iter().all(|family| family.is_forwarded())
         };
         walls::are_up().await && (!closer || all.await)
     }
@@ -448,18 +552,21 @@ impl PoolNetwork {
         let kept = plan.up().map(|card| card.address).chain(cut.iter().copied());
         port::remove_others(&kept.collect()).await?;
         port::cut_off(&cut).await?;
+        if !plan.needs_walls() && !interfaces::others_may_forward(&self.allowed_interfaces) {
+            forwarding::restore(&self.folder)?;
+        }
         // The walls first: they keep guests off the machine.
         if plan.needs_walls() {
             walls::raise(&plan).await?;
             others::let_through().await?;
+            routing_rules::sync(&plan.networks()).await;
         } else if walls::are_up().await {
+            routing_rules::sync(&BTreeSet::new()).await;
             others::let_through_no_more().await?;
             walls::remove().await?;
         }
         lan::settle(&plan.lan_cards()).await?;
-        if plan.forwards() {
-            port::forward(plan.has_ipv6())?;
-        }
+        forwarding::enable(&self.folder, plan.forwarded())?;
         if plan.has_guests() {
             names::serve(&self.folder, &plan.cards, &plan.beyond.neighbours).await?;
         } else {

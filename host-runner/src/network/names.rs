@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddrV6};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
+use rustix::io::Errno;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with, sockopt};
 use rustix::process::{Pid, Signal, kill_process};
 
 use api::{Neighbour, Timestamp};
@@ -18,6 +20,11 @@ use crate::files::{FileError, failed, rename};
 
 /// Where it is asked for names. The walls lead there what guests send to their gateway's port 53.
 pub const NAMES_PORT: u16 = 5300;
+/// The port on which dnsmasq serves DHCP. It binds the wildcard address, so port 67 would collide with a DHCP server for the LAN; the
+/// firewall translates between the two for guests.
+pub const DHCP_PORT: u16 = 6767;
+/// dnsmasq cannot serve DHCPv6 on any other port.
+const DHCPV6_PORT: u16 = 547;
 /// What all instances' names end with.
 const DOMAIN: &str = "pool.internal";
 /// The addresses that are to be given, and those that were.
@@ -52,6 +59,24 @@ pub async fn serve(folder: &Path, cards: &[Card], neighbours: &[Neighbour]) -> R
 /// Whether it is at work, as these cards need it.
 pub fn serves(folder: &Path, cards: &[Card]) -> bool {
     running(folder, cards).is_some()
+}
+
+/// Whether another DHCPv6 server holds the port exclusively. Binds as dnsmasq does, so Millpond's own dnsmasq does not count.
+pub fn dhcpv6_port_is_taken() -> bool {
+    let probe = || {
+        let socket = socket_with(
+            AddressFamily::INET6,
+            SocketType::DGRAM,
+            SocketFlags::CLOEXEC,
+            None,
+        )?;
+        sockopt::set_socket_reuseaddr(&socket, true)?;
+        bind(
+            &socket,
+            &SocketAddrV6::new(Ipv6Addr::UNSPECIFIED, DHCPV6_PORT, 0, 0),
+        )
+    };
+    probe() == Err(Errno::ADDRINUSE)
 }
 
 /// Ends it; none there is as good.
@@ -160,6 +185,7 @@ fn arguments(folder: &Path, cards: &[Card]) -> Vec<String> {
         // Who asks it is hostile.
         "--user=nobody".to_owned(),
         format!("--port={NAMES_PORT}"),
+        format!("--dhcp-alternate-port={DHCP_PORT},68"),
         format!("--interface={PORTS}*"),
         "--except-interface=lo".to_owned(),
         format!("--except-interface={LINK}"),
@@ -184,11 +210,15 @@ fn arguments(folder: &Path, cards: &[Card]) -> Vec<String> {
         "--dhcp-option=option:dns-server,0.0.0.0".to_owned(),
     ];
     let up = || cards.iter().filter(|card| card.is_up);
+    // dnsmasq would refuse to start, and guests would lose IPv4 and DNS as well.
+    let serves_ipv6 = up().any(|card| card.ipv6.is_some()) && !dhcpv6_port_is_taken();
     let networks: BTreeSet<(Ipv4Addr, Option<Ipv6Addr>)> = up()
         .map(|card| {
             (
                 network(card.address),
-                card.ipv6.map(|ipv6| first6(ipv6, NETWORK6)),
+                card.ipv6
+                    .filter(|_| serves_ipv6)
+                    .map(|ipv6| first6(ipv6, NETWORK6)),
             )
         })
         .collect();
@@ -210,7 +240,7 @@ fn arguments(folder: &Path, cards: &[Card]) -> Vec<String> {
             ]);
         }
     }
-    if networks.iter().any(|(_, network6)| network6.is_some()) {
+    if serves_ipv6 {
         arguments.extend(["--enable-ra", "--dhcp-option=option6:dns-server,[::]"].map(str::to_owned));
     }
     arguments

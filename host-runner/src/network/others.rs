@@ -7,7 +7,7 @@ use std::fs::File;
 use super::address::PORTS;
 use super::command::is_installed;
 use super::filters::{self, ClosedFilter, DOCKERS_ROOM};
-use super::{NetworkError, command, port, walls};
+use super::{NetworkError, command, forwarding, walls};
 
 /// What it is made with, and the package that has it.
 const PROGRAMS: [(&str, &str); 3] = [
@@ -21,7 +21,7 @@ const PROGRAMS: [(&str, &str); 3] = [
 pub enum Standing {
     /// Each has an address of the pool's.
     Pool,
-    /// They share the machine's, as was asked for, or as the agent has no more rights.
+    /// They share the machine's, as was asked for.
     User,
     /// They share the machine's, since something is in the way.
     Hindered {
@@ -35,8 +35,14 @@ pub enum Standing {
 impl Standing {
     /// Looks at the machine. `is_wanted` says whether instances are to have addresses.
     pub async fn look(is_wanted: bool) -> Self {
-        if !is_wanted || !rustix::process::geteuid().is_root() {
+        if !is_wanted {
             return Self::User;
+        }
+        if !rustix::process::geteuid().is_root() {
+            return Self::Hindered {
+                reason: "the agent does not run as root".to_owned(),
+                remedy: "run it as root, or start it with `--network user`".to_owned(),
+            };
         }
         let missing: Vec<_> = PROGRAMS
             .iter()
@@ -56,7 +62,7 @@ impl Standing {
                     .to_owned(),
             };
         }
-        if let Err(err) = port::may_set() {
+        if let Err(err) = forwarding::check_writable() {
             return Self::Hindered {
                 reason: format!("the settings below /proc/sys/net cannot be changed: {err}"),
                 remedy: "a container has to be given a network of its own, and the right to change them"

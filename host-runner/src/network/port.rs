@@ -14,9 +14,7 @@ use crate::mac_address::MacAddress;
 /// The gateway's, on every port of every machine.
 const GATEWAY_MAC: &str = "02:00:00:00:00:01";
 pub const INTERFACES: &str = "/sys/class/net";
-const SETTINGS: &str = "/proc/sys/net";
-const FORWARD: &str = "ipv4/ip_forward";
-const FORWARD6: &str = "ipv6/conf/all/forwarding";
+pub const SETTINGS: &str = "/proc/sys/net";
 
 /// Makes the port of a guest to come, in place of one that an earlier guest has left. Nothing comes to it before it is [connected](connect).
 pub async fn make(address: PoolAddress, has_queue_pairs: bool) -> Result<(), NetworkError> {
@@ -83,12 +81,6 @@ pub fn no_ipv6(interface: &str) -> Result<(), NetworkError> {
     if path.exists() { set(&path, "1") } else { Ok(()) }
 }
 
-/// Whether the kernel's settings can be changed, as each port needs it. Nothing is.
-pub fn may_set() -> std::io::Result<()> {
-    let setting = Path::new(SETTINGS).join(FORWARD);
-    fs::File::options().write(true).open(setting).map(drop)
-}
-
 /// Whether the machine has IPv6.
 pub fn has_ipv6() -> bool {
     fs::read_to_string(Path::new(SETTINGS).join("ipv6/conf/all/disable_ipv6"))
@@ -103,19 +95,6 @@ pub fn has_guest(address: Ipv4Addr) -> bool {
 pub fn carries(port: &str) -> bool {
     let carrier = fs::read_to_string(Path::new(INTERFACES).join(port).join("carrier"));
     carrier.is_ok_and(|carrier| carrier.trim() == "1")
-}
-
-/// Whether an interface is one of Docker's networks. Its own are called after the beginning of their network's id.
-pub fn is_of_containers(interface: &str) -> bool {
-    let is_id = |id: &str| id.len() == 12 && id.bytes().all(|digit| digit.is_ascii_hexdigit());
-    interface.starts_with("docker") || interface.strip_prefix("br-").is_some_and(is_id)
-}
-
-/// The interfaces of Docker's networks.
-pub fn of_containers() -> BTreeSet<String> {
-    let mut names = there();
-    names.retain(|name| is_of_containers(name));
-    names
 }
 
 /// Removes the ports of guests that are not among these. One with a guest stays: what the ledger does not know of it may be known to another version.
@@ -144,41 +123,7 @@ pub async fn cut_off(addresses: &[Ipv4Addr]) -> Result<(), NetworkError> {
     Ok(())
 }
 
-/// Has the machine pass on what guests send, by IPv6 as well where they have that.
-pub fn forward(ipv6: bool) -> Result<(), NetworkError> {
-    if !is_on(FORWARD) {
-        set(&Path::new(SETTINGS).join(FORWARD), "1")?;
-    }
-    if ipv6 && !is_on(FORWARD6) {
-        keep_own_routes()?;
-        set(&Path::new(SETTINGS).join(FORWARD6), "1")?;
-    }
-    Ok(())
-}
-
-/// Whether it does.
-pub fn forwards(ipv6: bool) -> bool {
-    is_on(FORWARD) && (!ipv6 || is_on(FORWARD6))
-}
-
-fn is_on(setting: &str) -> bool {
-    fs::read_to_string(Path::new(SETTINGS).join(setting)).is_ok_and(|now| now.trim() == "1")
-}
-
-/// Has the machine go on listening to its own router: a kernel that passes packets on forgets what it has learnt there, unless it was told otherwise before.
-/// Source: Linux, `Documentation/networking/ip-sysctl.rst`, `accept_ra`.
-fn keep_own_routes() -> Result<(), NetworkError> {
-    let all = Path::new(SETTINGS).join("ipv6/conf");
-    for interface in fs::read_dir(&all).map_err(failed("read", &all))?.flatten() {
-        let setting = interface.path().join("accept_ra");
-        if fs::read_to_string(&setting).is_ok_and(|now| now.trim() == "1") {
-            set(&setting, "2")?;
-        }
-    }
-    Ok(())
-}
-
-fn set(path: &Path, value: &str) -> Result<(), NetworkError> {
+pub fn set(path: &Path, value: &str) -> Result<(), NetworkError> {
     Ok(fs::write(path, value).map_err(failed("write", path))?)
 }
 

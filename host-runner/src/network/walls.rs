@@ -1,7 +1,7 @@
 //! Who reaches whom: one table of nftables, which is replaced as a whole.
 //!
 //! A guest reaches those of its group, what lies beyond the machine, and of the machine itself only what gives it its address and the others'
-//! names. It is reached by its group, by the machine, and through its published ports. Where machines are linked, each judges what arrives at it.
+//! names, and the load balancer. It is reached by its group, by the machine, and through its published ports. Where machines are linked, each judges what arrives at it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{Display, Write as _};
@@ -12,12 +12,21 @@ use api::{Neighbour, PoolPort, PublishedPort, Timestamp};
 use uuid::Uuid;
 
 use super::address::{LINK, MACHINE6, NETWORK6, PORTS, doors, first6, links, network};
+use super::forwarding::IpFamily;
 use super::generation::generation;
-use super::names::NAMES_PORT;
+use super::interfaces::{GuestAccess, HostInterface};
+use super::isolation::{self, GatewayRules};
+use super::names::{DHCP_PORT, NAMES_PORT};
 use super::port::has_ipv6;
 use super::{Behind, Beyond, Card, DoorWay, LinkEnd, NetworkError, Plan, command};
 use super::{STORE_CLIENTS, STORE_PEERS};
 use crate::mac_address::MacAddress;
+
+/// Priority of the chain that redirects to Millpond's own targets: ahead of container engines' DNAT (-100), which may match the same ports.
+const REDIRECT_PRIORITY: i32 = -110;
+/// Connection tracking zone of guests' DHCP. All clients broadcast with the same addresses and ports, so in the default zone the NAT entry
+/// of a guest would also capture requests from the LAN, and the other way round.
+const DHCP_ZONE: u16 = 6767;
 
 /// Puts the walls where they are needed, in the place of those that were there.
 pub async fn raise(plan: &Plan) -> Result<(), NetworkError> {
@@ -64,7 +73,13 @@ pub async fn try_out() -> Result<(), NetworkError> {
     };
     let plan = Plan {
         cards: vec![sample.clone()],
-        containers: BTreeSet::new(),
+        interfaces: vec![HostInterface {
+            name: "eth0".to_owned(),
+            index: 2,
+            access: GuestAccess::Lan,
+        }],
+        owned_forwarding: BTreeSet::from([IpFamily::V4]),
+        service_ports: Some(BTreeSet::from([1])),
         beyond: Beyond {
             end: Some(LinkEnd {
                 address: Ipv4Addr::new(10, 0, 255, 1),
@@ -74,6 +89,7 @@ pub async fn try_out() -> Result<(), NetworkError> {
             neighbours: vec![neighbour],
             address: Some(Ipv4Addr::new(192, 0, 2, 2)),
             machines: BTreeSet::from([Ipv4Addr::new(192, 0, 2, 1)]),
+            removed_hosts: BTreeSet::new(),
             doors: vec![DoorWay {
                 door: Ipv4Addr::new(10, 0, 0, 2),
                 port: 1,
@@ -111,14 +127,17 @@ pub async fn are_up() -> bool {
 }
 
 /// The table, and before it the removal of the one that may be there.
-fn rules(plan: &Plan) -> String {
-    let [published, mut open] = published(plan);
-    open.push_str(&through_doors(plan));
+pub(super) fn rules(plan: &Plan) -> String {
+    let [published, open] = published(plan);
     let (ways_out, has_ipv6) = ways_out(plan);
-    let closed = plan.containers.iter();
-    let closed: String = closed
-        .flat_map(|name| ["    oifname \"", name, "\" drop\n"])
-        .collect();
+    let GatewayRules {
+        filter_chain: gateway_filter,
+        dnat: gateway_dnat,
+    } = isolation::gateway_rules(plan);
+    let (egress, transit) = (isolation::egress_chain(plan), isolation::transit_chains(plan));
+    let removed_hosts = isolation::removed_hosts_chain(plan);
+    let internal_addresses = isolation::internal_address_rules(plan);
+    let [service_redirect, service_input] = service_rules(plan);
     let [near, asking] = if has_ipv6 {
         // What a guest with IPv6 says to its gateway before it has an address.
         [
@@ -145,34 +164,40 @@ table inet millpond {{
   chain spoofed {{
     type filter hook prerouting priority raw; policy accept;
     iifname != "{PORTS}*" accept
+    meta nfproto ipv4 udp dport 67 ct zone set {DHCP_ZONE}
     ip saddr 0.0.0.0 udp dport 67 accept
 {near}    ip daddr 127.0.0.0/8 drop
     # A guest may send only from the address that its port leads to, and another machine from those that its link does.
     fib saddr . iif oif missing drop
   }}
-  chain forward {{
+  chain dhcp_replies {{
+    type filter hook output priority raw; policy accept;
+    oifname "{PORTS}*" udp sport {DHCP_PORT} udp dport 68 ct zone set {DHCP_ZONE}
+  }}
+{gateway_filter}{removed_hosts}{egress}{transit}  chain forward {{
     type filter hook forward priority filter; policy accept;
-    iifname != "{PORTS}*" oifname != "{PORTS}*" accept
+    iifname != "{PORTS}*" oifname != "{PORTS}*" goto transit
     tcp flags syn tcp option maxseg size set rt mtu
+    oifname != "{PORTS}*" jump egress
 {from_doors}    # TCP is judged by its first packet: this machine has not seen the connections of a guest that moves in.
     tcp flags & (syn | ack) != syn accept
     ct state established,related accept
 {machines}{neighbours}{passing}{members}    # Through a published port.
     oifname "{PORTS}*" ct status dnat accept
     oifname "{PORTS}*" drop
-    # What lets guests through Docker's own filter would let them at its containers, too.
-{closed}  }}
+  }}
   chain input {{
     type filter hook input priority filter; policy accept;
-    iifname != "{PORTS}*" accept
+{internal_addresses}    iifname != "{PORTS}*" accept
     ct state established,related accept
-{arriving}    udp dport {{ 67, {NAMES_PORT} }} accept
+{arriving}{service_input}    udp dport {{ {DHCP_PORT}, {NAMES_PORT} }} accept
     tcp dport {NAMES_PORT} accept
     icmp type echo-request accept
 {asking}    drop
   }}
-  chain names {{
-    type nat hook prerouting priority dstnat; policy accept;
+  chain redirects {{
+    type nat hook prerouting priority {REDIRECT_PRIORITY}; policy accept;
+{gateway_dnat}{service_redirect}    iifname "{PORTS}*" meta nfproto ipv4 udp dport 67 dnat to :{DHCP_PORT}
     iifname "{PORTS}*" fib daddr type local meta l4proto {{ tcp, udp }} th dport 53 redirect to :{NAMES_PORT}
   }}
   chain open {{
@@ -183,6 +208,7 @@ table inet millpond {{
 {to_pool}{published}  }}
   chain ways_out {{
     type nat hook postrouting priority srcnat; policy accept;
+    oifname "{PORTS}*" meta nfproto ipv4 udp sport {DHCP_PORT} udp dport 68 snat to :67
     ip saddr 127.0.0.0/8 oifname "{PORTS}*" masquerade
 {from_pool}{ways_out}  }}
 }}
@@ -247,28 +273,26 @@ fn at_pool_address(plan: &Plan) -> [String; 2] {
     [leads, under]
 }
 
-/// What is at doors' ports leads to those who are behind them, if they are here. Everything else that a door sends is dropped.
-fn through_doors(plan: &Plan) -> String {
-    let Some(end) = plan.beyond.end else {
-        return String::new();
+/// Lets guests reach the load balancer: a redirect rule and an input rule.
+///
+/// Every host serves every service, so a connection to the virtual IP or to another host is handed to the local load balancer. That keeps
+/// other hosts closed to guests, whatever listens there.
+fn service_rules(plan: &Plan) -> [String; 2] {
+    let Some(ports) = plan.service_ports.as_ref().filter(|ports| !ports.is_empty()) else {
+        return Default::default();
     };
-    let mut rules = String::new();
-    for way in &plan.beyond.doors {
-        let to = match way.leads_to {
-            Behind::Service(port) => format!("redirect to :{port}"),
-            Behind::Instance(id, port) => match plan.up().find(|card| card.instance == id) {
-                Some(card) => format!("dnat ip to {}:{port}", card.address),
-                None => continue,
-            },
-        };
-        // Writing to a String cannot fail.
-        let _ = writeln!(
-            rules,
-            "    iifname \"{LINK}\" ip saddr {} ip daddr {} tcp dport {} {to}",
-            way.door, end.address, way.port
-        );
+    let ports = format!("tcp dport {{ {} }}", listed(ports));
+    let mut redirect = String::new();
+    if plan.beyond.end.is_some() {
+        for address in plan.beyond.machines.iter().chain(&plan.beyond.address) {
+            // Writing to a String cannot fail.
+            let _ = writeln!(
+                redirect,
+                "    iifname \"{PORTS}*\" iifname != \"{LINK}\" ip daddr {address} {ports} redirect"
+            );
+        }
     }
-    rules
+    [redirect, format!("    {ports} accept\n")]
 }
 
 /// Who leaves the pool's network does so under the machine's address. Also returns whether anybody has IPv6.
@@ -400,14 +424,13 @@ fn link_rules(beyond: &Beyond) -> LinkRules {
         "    iifname \"{LINK}\" ip saddr {machines} tcp dport {{ {port}, {STORE_CLIENTS}, {STORE_PEERS} }} accept\n    iifname \"{LINK}\" ip saddr {machines} icmp type echo-request accept\n    \
          iifname \"{LINK}\" drop\n"
     );
-    if !beyond.doors.is_empty() {
-        let doors = format!("{}/24", doors(address));
-        let through = format!("    iifname \"{LINK}\" ip saddr {doors} ct status dnat accept\n");
-        rules.from_doors = format!("{through}    iifname \"{LINK}\" ip saddr {doors} drop\n");
-        rules.arriving = through + &rules.arriving;
-        // Whoever answers a door has been let through before this.
-        let _ = writeln!(rules.machines, "    ip daddr {doors} drop");
-    }
+    // The `ingress_gateways` chain has already dropped what a gateway sends to any port that was not opened to it.
+    let doors = format!("{}/24", doors(address));
+    let through = format!("    iifname \"{LINK}\" ip saddr {doors} ct status dnat accept\n");
+    rules.from_doors = format!("{through}    iifname \"{LINK}\" ip saddr {doors} drop\n");
+    rules.arriving = through + &rules.arriving;
+    // Whoever answers a door has been let through before this.
+    let _ = writeln!(rules.machines, "    ip daddr {doors} drop");
     if let Some(ipv6) = ipv6 {
         let machines = format!("{}/{MACHINE6}", first6(ipv6, MACHINE6));
         let ping = format!("    iifname \"{LINK}\" ip6 saddr {machines} icmpv6 type echo-request accept\n");
@@ -427,10 +450,10 @@ fn listed<A: Display>(addresses: &BTreeSet<A>) -> String {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
-    pub(super) fn card(last: u8, group: Option<&str>) -> Card {
+    pub(in crate::network) fn card(last: u8, group: Option<&str>) -> Card {
         Card {
             instance: Uuid::from_u128(u128::from(last)),
             created_at: Timestamp::default(),
@@ -470,8 +493,7 @@ mod tests {
         ];
         let rules = rules(&Plan {
             cards: cards.into(),
-            containers: BTreeSet::from(["br-0123456789ab".to_owned()]),
-            beyond: Beyond::default(),
+            ..Plan::default()
         });
         let neighbours: Vec<&str> = rules
             .lines()
@@ -489,7 +511,6 @@ mod tests {
         assert!(rules.contains("ip daddr 127.0.0.1 tcp dport 20005 dnat ip to 10.77.1.5:80"));
         assert_eq!(rules.matches(":80\n").count(), 5, "open to nobody else");
         assert!(!rules.contains("20009"), "nobody is there");
-        assert!(rules.contains("oifname \"br-0123456789ab\" drop"));
         assert_eq!(rules.matches("10.77.0.0/16").count(), 1);
         assert!(!rules.contains(LINK), "there is none");
     }
@@ -510,7 +531,6 @@ mod tests {
         };
         let rules = rules(&Plan {
             cards: vec![card(1, Some("web")), card(2, Some("web")), card(3, None)],
-            containers: BTreeSet::new(),
             beyond: Beyond {
                 end: Some(LinkEnd {
                     address: Ipv4Addr::new(10, 77, 255, 1),
@@ -519,6 +539,7 @@ mod tests {
                 }),
                 neighbours: vec![neighbour(1, Some("web")), neighbour(2, Some("db"))],
                 address: None,
+                removed_hosts: BTreeSet::new(),
                 machines: BTreeSet::from([Ipv4Addr::new(192, 0, 2, 7)]),
                 doors: [(443, 1, 80), (444, 9, 80)]
                     .map(|(port, instance, guest)| DoorWay {
@@ -529,6 +550,7 @@ mod tests {
                     .into(),
                 networks: BTreeSet::from([Ipv6Addr::new(0x2001, 0xdb8, 0, 1, 0, 0, 0, 0)]),
             },
+            ..Plan::default()
         });
         for rule in [
             "ip saddr { 10.77.1.1, 10.77.1.2, 10.77.2.1 } ip daddr { 10.77.1.1, 10.77.1.2 } accept",

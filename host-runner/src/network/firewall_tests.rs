@@ -1,0 +1,205 @@
+//! The firewall's rules in a real kernel, between network namespaces that stand in for the cluster network and for a container.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use support::{Machine, Process, run, wait_until};
+
+use super::walls::{self, tests::card};
+use super::{Behind, Beyond, DoorWay, LinkEnd, Plan};
+
+const HOST: &str = "10.77.255.1";
+const GATEWAY: &str = "10.77.0.2";
+const MEMBER: &str = "10.77.255.2";
+const REMOVED: &str = "10.77.255.3";
+const VIRTUAL_IP: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 250);
+const AGENT_PORT: u16 = 7766;
+
+/// A host with one guest, and a peer on its cluster network that has the addresses of a gateway, a member and a removed host.
+struct Cluster {
+    _servers: Vec<Process>,
+    host: Machine,
+    peer: Machine,
+    guest: Machine,
+}
+
+fn shell(machine: &Machine, script: &str) {
+    run(machine.command("sh").args(["-ec", script])).unwrap();
+}
+
+/// Starts a web server whose page is `text`.
+fn serve(machine: &Machine, port: u16, text: &str) -> Process {
+    let root = machine.folder().join(port.to_string());
+    std::fs::create_dir(&root).unwrap();
+    std::fs::write(root.join("index.html"), text).unwrap();
+    let mut server = machine.command("busybox");
+    server
+        .args(["httpd", "-f", "-p", &port.to_string(), "-h"])
+        .arg(&root);
+    let server = Process::start("httpd", &mut server, &root.join("log")).unwrap();
+    let is_up = || get(machine, "127.0.0.1", &format!("127.0.0.1:{port}"));
+    wait_until("the server listens", Duration::from_secs(30), is_up).unwrap();
+    server
+}
+
+fn get(machine: &Machine, source: &str, target: &str) -> Option<String> {
+    let mut curl = machine.command("curl");
+    curl.args([
+        "-s",
+        "--noproxy",
+        "*",
+        "--connect-timeout",
+        "2",
+        "--interface",
+        source,
+    ]);
+    run(curl.arg(format!("http://{target}/"))).ok()
+}
+
+impl Cluster {
+    fn new() -> Self {
+        let [host, peer, guest] = [(); 3].map(|()| Machine::new().unwrap());
+        host.plug("pond-link", &peer, "nic").unwrap();
+        host.plug("pond77-1-1", &guest, "nic").unwrap();
+        shell(
+            &host,
+            &format!(
+                "ip address add {HOST}/32 dev pond-link; ip route add 10.77.0.0/16 dev pond-link
+             ip address add 10.77.0.1/32 dev pond77-1-1; ip route add 10.77.1.1/32 dev pond77-1-1
+             echo 1 >/proc/sys/net/ipv4/ip_forward"
+            ),
+        );
+        shell(
+            &peer,
+            &format!(
+                "for address in {GATEWAY} {MEMBER} {REMOVED}; do ip address add $address/32 dev nic; done
+             ip route add {HOST} dev nic; ip route add default via {HOST}"
+            ),
+        );
+        shell(
+            &guest,
+            "ip address add 10.77.1.1/32 dev nic; ip route add default via 10.77.0.1 dev nic onlink",
+        );
+        let servers = vec![
+            serve(&guest, 80, "web"),
+            serve(&guest, 22, "ssh"),
+            serve(&host, 8000, "service"),
+            serve(&host, 8001, "another program"),
+            serve(&host, AGENT_PORT, "agent"),
+            serve(&host, super::STORE_CLIENTS, "etcd"),
+        ];
+        Self {
+            _servers: servers,
+            host,
+            peer,
+            guest,
+        }
+    }
+
+    fn load(&self, doors: &[(u16, Behind)]) {
+        let mut guest = card(1, None);
+        guest.pool_ports = vec![api::PoolPort {
+            pool: 2222,
+            guest: 22,
+        }];
+        let way = |&(port, leads_to): &(u16, Behind)| DoorWay {
+            door: GATEWAY.parse().unwrap(),
+            port,
+            leads_to,
+        };
+        let plan = Plan {
+            cards: vec![guest],
+            service_ports: Some(BTreeSet::from([8000])),
+            beyond: Beyond {
+                end: Some(LinkEnd {
+                    address: HOST.parse().unwrap(),
+                    ipv6: None,
+                    port: AGENT_PORT,
+                }),
+                address: Some(VIRTUAL_IP),
+                doors: doors.iter().map(way).collect(),
+                removed_hosts: BTreeSet::from([REMOVED.parse().unwrap()]),
+                ..Beyond::default()
+            },
+            ..Plan::default()
+        };
+        let file = self.host.folder().join("rules");
+        std::fs::write(&file, walls::rules(&plan)).unwrap();
+        run(self.host.command("nft").arg("-f").arg(file)).unwrap();
+    }
+
+    fn get(&self, source: &str, port: u16) -> Option<String> {
+        get(&self.peer, source, &format!("{HOST}:{port}"))
+    }
+}
+
+#[test]
+fn ingress_gateway_reaches_only_the_ports_opened_to_it() {
+    let cluster = Cluster::new();
+    // As a container engine publishes ports, one of them with the number of an opened port.
+    shell(
+        &cluster.host,
+        &format!(
+            "nft 'table ip engine {{ chain nat {{ type nat hook prerouting priority dstnat; \
+         tcp dport {{ 443, 444, 9000 }} dnat to {HOST}:8001; }}; }}'"
+        ),
+    );
+    assert_eq!(cluster.get(GATEWAY, 9000).as_deref(), Some("another program"));
+    let virtual_ip = format!("{VIRTUAL_IP}:2222");
+
+    cluster.load(&[
+        (443, Behind::Instance(card(1, None).instance, 80)),
+        (444, Behind::Instance(card(9, None).instance, 80)),
+        (80, Behind::Service(8000)),
+        (81, Behind::Service(8001)),
+    ]);
+    assert_eq!(cluster.get(GATEWAY, 443).as_deref(), Some("web"));
+    assert_eq!(cluster.get(GATEWAY, 80).as_deref(), Some("service"));
+    for closed in [444, 9000, 81, 8000, AGENT_PORT] {
+        assert_eq!(cluster.get(GATEWAY, closed), None, "port {closed}");
+    }
+    assert_eq!(get(&cluster.peer, MEMBER, &virtual_ip).as_deref(), Some("ssh"));
+    assert_eq!(get(&cluster.peer, GATEWAY, &virtual_ip), None);
+
+    cluster.load(&[]);
+    assert_eq!(cluster.get(GATEWAY, 443), None);
+    assert_eq!(get(&cluster.peer, GATEWAY, &virtual_ip), None);
+}
+
+#[test]
+fn removed_host_reaches_only_the_agent() {
+    let cluster = Cluster::new();
+    cluster.load(&[]);
+    assert_eq!(cluster.get(REMOVED, AGENT_PORT).as_deref(), Some("agent"));
+    for target in [
+        format!("{HOST}:{}", super::STORE_CLIENTS),
+        "10.77.1.1:22".to_owned(),
+    ] {
+        assert!(get(&cluster.peer, MEMBER, &target).is_some(), "{target}");
+        assert_eq!(get(&cluster.peer, REMOVED, &target), None, "{target}");
+    }
+}
+
+#[test]
+fn cluster_network_address_is_hidden_from_the_lan() {
+    let cluster = Cluster::new();
+    let lan = Machine::new().unwrap();
+    let [near, far] = lan.connect(&cluster.host).unwrap();
+    shell(&lan, &format!("ip route add default via {far}"));
+    let agent = || get(&lan, &near.to_string(), &format!("{HOST}:{AGENT_PORT}"));
+    assert!(agent().is_some());
+    cluster.load(&[]);
+    assert_eq!(agent(), None);
+}
+
+#[test]
+fn guest_reaches_services_on_the_host_and_the_virtual_ip() {
+    let cluster = Cluster::new();
+    cluster.load(&[]);
+    for address in [cluster.host.address(), VIRTUAL_IP, Ipv4Addr::new(10, 77, 0, 1)] {
+        let page = |port| get(&cluster.guest, "10.77.1.1", &format!("{address}:{port}"));
+        assert_eq!(page(8000).as_deref(), Some("service"), "{address}");
+        assert_eq!(page(8001), None, "{address}");
+    }
+}

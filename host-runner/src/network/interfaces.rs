@@ -1,0 +1,305 @@
+//! Classifies the host's network interfaces, so that the firewall can keep guests away from containers and VPN peers.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::IpAddr;
+use std::path::Path;
+
+use serde::Deserialize;
+
+use super::address::PORTS;
+use super::port::{self, INTERFACES};
+use super::{command, way_out};
+
+/// Name prefixes of interfaces that lead to containers or to another hypervisor's guests.
+const CONTAINER_PREFIXES: [&str; 12] = [
+    "docker", "podman", "cni", "cali", "cilium", "flannel", "lxc", "lxd", "incus", "virbr", "vnet", "veth",
+];
+/// Name prefixes of VPN interfaces.
+const TUNNEL_PREFIXES: [&str; 6] = ["tun", "tap", "wg", "tailscale", "zt", "nebula"];
+/// `ARPHRD_*` values of PPP, IPIP, IP6TNL, SIT, GRE, IP6GRE and headerless (tun, WireGuard, XFRM) devices. Source: Linux, `if_arp.h`.
+const TUNNEL_HARDWARE_TYPES: [&str; 7] = ["512", "768", "769", "776", "778", "823", "65534"];
+
+/// A route with a shorter prefix stands in for a default route, as the VPN routes `0.0.0.0/1` and `128.0.0.0/1` do.
+pub const MIN_NETWORK_PREFIX: u32 = 8;
+
+/// A host interface that is not Millpond's own.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HostInterface {
+    pub name: String,
+    pub index: u32,
+    pub access: GuestAccess,
+}
+
+/// What guests may reach through an interface.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum GuestAccess {
+    /// Everything: the interface is an uplink or a local network.
+    Lan,
+    /// Everything, because the administrator named the interface with `--allow-interface`.
+    Allowed,
+    /// The Internet only: the interface is a tunnel that carries a default route.
+    Internet {
+        /// The tunnel's own subnets, which need not be private ranges.
+        subnets: Vec<(IpAddr, u32)>,
+    },
+    /// Nothing.
+    Blocked,
+}
+
+impl HostInterface {
+    /// An nftables match for this interface; `direction` is `iif` or `oif`.
+    pub fn matcher(&self, direction: &str) -> String {
+        // The kernel accepts names with quotes and wildcards, which nft cannot escape.
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+        if self.name.bytes().all(is_plain) {
+            format!("{direction}name \"{}\"", self.name)
+        } else {
+            format!("{direction} {}", self.index)
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum InterfaceKind {
+    Lan,
+    /// A bridge without a physical port, or a container's veth.
+    HostLocal,
+    Tunnel,
+}
+
+/// One entry of `ip -json route`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Route {
+    dst: String,
+    dev: String,
+    protocol: String,
+    /// Absent for unicast routes.
+    r#type: Option<String>,
+}
+
+impl Route {
+    fn network(&self) -> Option<(IpAddr, u32)> {
+        let Some((address, prefix)) = self.dst.split_once('/') else {
+            let address: IpAddr = self.dst.parse().ok()?;
+            return Some((address, if address.is_ipv4() { 32 } else { 128 }));
+        };
+        Some((address.parse().ok()?, prefix.parse().ok()?))
+    }
+
+    fn is_default(&self) -> bool {
+        let is_broad = |(_, prefix)| prefix < MIN_NETWORK_PREFIX;
+        // fc00::/7 is short, but holds private addresses only.
+        self.dst == "default" || (self.network().is_some_and(is_broad) && !self.dst.starts_with("fc00:"))
+    }
+}
+
+/// Name prefixes that the firewall blocks without knowing the interface, so that a new one is covered from its first packet.
+pub fn blocked_prefixes() -> impl Iterator<Item = &'static str> {
+    CONTAINER_PREFIXES.into_iter().chain(TUNNEL_PREFIXES)
+}
+
+/// Whether the name is that of an interface to containers or to another hypervisor's guests.
+pub fn is_container_interface(name: &str) -> bool {
+    // Docker names a network's bridge after the start of the network's ID.
+    let is_id = |id: &str| id.len() == 12 && id.bytes().all(|digit| digit.is_ascii_hexdigit());
+    CONTAINER_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+        || name.strip_prefix("br-").is_some_and(is_id)
+}
+
+/// Lists the interfaces that need a firewall rule of their own.
+///
+/// Those that [`blocked_prefixes`] covers are left out, so that starting a container does not reload the firewall.
+pub async fn survey(allowed: &BTreeSet<String>) -> Vec<HostInterface> {
+    let sysfs = Path::new(INTERFACES);
+    let kinds = kinds(sysfs);
+    let has_tunnel = kinds.iter().any(|(_, kind)| *kind == InterfaceKind::Tunnel);
+    let routes = if has_tunnel { routes().await } else { Vec::new() };
+    let uplink = way_out();
+    let describe = |(name, kind): (String, InterfaceKind)| {
+        let access = match kind {
+            _ if allowed.contains(&name) => GuestAccess::Allowed,
+            InterfaceKind::Lan => GuestAccess::Lan,
+            InterfaceKind::HostLocal if uplink.as_ref() == Some(&name) => GuestAccess::Lan,
+            InterfaceKind::HostLocal => GuestAccess::Blocked,
+            InterfaceKind::Tunnel => tunnel_access(&name, &routes),
+        };
+        if access == GuestAccess::Blocked && blocked_prefixes().any(|prefix| name.starts_with(prefix)) {
+            return None;
+        }
+        let index = attribute(&sysfs.join(&name), "ifindex").parse().ok()?;
+        Some(HostInterface { name, index, access })
+    };
+    kinds.into_iter().filter_map(describe).collect()
+}
+
+/// Whether a container engine, a VPN or the administrator may rely on IP forwarding.
+pub fn others_may_forward(allowed: &BTreeSet<String>) -> bool {
+    let kinds = kinds(Path::new(INTERFACES));
+    kinds
+        .iter()
+        .any(|(name, kind)| *kind != InterfaceKind::Lan || allowed.contains(name))
+}
+
+fn kinds(sysfs: &Path) -> Vec<(String, InterfaceKind)> {
+    let foreign = port::there()
+        .into_iter()
+        .filter(|name| name != "lo" && !name.starts_with(PORTS));
+    // Some kernels create fallback tunnels such as sit0 in every namespace; they stay down.
+    foreign
+        .filter(|name| is_up(&sysfs.join(name)))
+        .map(|name| {
+            let kind = kind(&name, &sysfs.join(&name));
+            (name, kind)
+        })
+        .collect()
+}
+
+fn is_up(device: &Path) -> bool {
+    let flags = attribute(device, "flags");
+    i32::from_str_radix(flags.trim_start_matches("0x"), 16).is_ok_and(|flags| flags & libc::IFF_UP != 0)
+}
+
+fn kind(name: &str, device: &Path) -> InterfaceKind {
+    let uevent = attribute(device, "uevent");
+    let device_type = uevent.lines().find_map(|line| line.strip_prefix("DEVTYPE="));
+    if has_hardware(device) {
+        InterfaceKind::Lan
+    } else if is_container_interface(name) || device_type == Some("bridge") {
+        InterfaceKind::HostLocal
+    } else if TUNNEL_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+        || TUNNEL_HARDWARE_TYPES.contains(&attribute(device, "type").as_str())
+        || matches!(device_type, Some("vxlan" | "geneve"))
+        || device.join("tun_flags").exists()
+    {
+        InterfaceKind::Tunnel
+    } else {
+        InterfaceKind::Lan
+    }
+}
+
+/// Whether the interface is a network adapter, or a bridge, bond or VLAN on top of one.
+fn has_hardware(device: &Path) -> bool {
+    // A VXLAN device also names its underlay as a lower device.
+    if attribute(device, "uevent").contains("DEVTYPE=vxlan") {
+        return false;
+    }
+    let mut entries = fs::read_dir(device).into_iter().flatten().flatten();
+    entries.any(|entry| {
+        let name = entry.file_name();
+        name == "device" || (name.to_string_lossy().starts_with("lower_") && has_hardware(&entry.path()))
+    })
+}
+
+fn attribute(device: &Path, name: &str) -> String {
+    let text = fs::read_to_string(device.join(name)).unwrap_or_default();
+    text.trim().to_owned()
+}
+
+/// The routes of every table: Tailscale and wg-quick keep their default route outside the main one.
+///
+/// Empty if they cannot be read, which blocks every tunnel.
+async fn routes() -> Vec<Route> {
+    let listed = command::json("ip", &["-json", "route", "show", "table", "all"]).await;
+    listed.unwrap_or_else(|error| {
+        tracing::warn!(%error, "cannot list routes; guests cannot use a VPN as their default route");
+        Vec::new()
+    })
+}
+
+fn tunnel_access(name: &str, routes: &[Route]) -> GuestAccess {
+    let own = || (routes.iter()).filter(|route| route.dev == name && route.r#type.is_none());
+    if !own().any(Route::is_default) {
+        return GuestAccess::Blocked;
+    }
+    let connected = own().filter(|route| route.protocol == "kernel" && !route.is_default());
+    GuestAccess::Internet {
+        subnets: connected.filter_map(Route::network).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn interfaces_are_classified_by_device_before_name() {
+        let sysfs = tempfile::tempdir().unwrap();
+        let classify = |name: &str, files: &[(&str, &str)], lower: Option<&str>| {
+            let device = sysfs.path().join(name);
+            fs::create_dir(&device).unwrap();
+            for (file, text) in files {
+                fs::write(device.join(file), text).unwrap();
+            }
+            if let Some(lower) = lower {
+                symlink(sysfs.path().join(lower), device.join(format!("lower_{lower}"))).unwrap();
+            }
+            kind(name, &device)
+        };
+        let bridge = [("uevent", "DEVTYPE=bridge\n")];
+        for (name, files, lower, expected) in [
+            ("eno1", &[("device", "")][..], None, InterfaceKind::Lan),
+            ("bond0", &[], Some("eno1"), InterfaceKind::Lan),
+            ("lxdbr1", &bridge, Some("bond0"), InterfaceKind::Lan),
+            (
+                "wwan0",
+                &[("device", ""), ("type", "65534\n")],
+                None,
+                InterfaceKind::Lan,
+            ),
+            ("eth0", &[("type", "1\n")], None, InterfaceKind::Lan),
+            ("veth1", &[], None, InterfaceKind::HostLocal),
+            ("br-0123456789ab", &[], None, InterfaceKind::HostLocal),
+            ("shop", &bridge, Some("veth1"), InterfaceKind::HostLocal),
+            ("office", &[("type", "65534\n")], None, InterfaceKind::Tunnel),
+            ("vpn", &[("tun_flags", "0x1002\n")], None, InterfaceKind::Tunnel),
+            (
+                "overlay",
+                &[("uevent", "DEVTYPE=vxlan\n")],
+                Some("eno1"),
+                InterfaceKind::Tunnel,
+            ),
+        ] {
+            assert_eq!(classify(name, files, lower), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn tunnel_is_open_to_the_internet_only_with_a_default_route() {
+        let access = |dst: &str| {
+            let routes = json!([
+                { "dst": "default", "dev": "eth0" },
+                { "dst": "198.51.100.0/24", "dev": "tun0", "protocol": "kernel" },
+                { "type": "local", "dst": "198.51.100.2", "dev": "tun0", "protocol": "kernel" },
+                { "dst": dst, "dev": "tun0", "table": "52" },
+            ]);
+            tunnel_access("tun0", &serde_json::from_value::<Vec<Route>>(routes).unwrap())
+        };
+        for dst in ["default", "128.0.0.0/1", "2000::/3"] {
+            let subnets = vec![([198, 51, 100, 0].into(), 24)];
+            assert_eq!(access(dst), GuestAccess::Internet { subnets }, "{dst}");
+        }
+        for dst in ["10.0.0.0/8", "100.64.0.7", "fc00::/7"] {
+            assert_eq!(access(dst), GuestAccess::Blocked, "{dst}");
+        }
+    }
+
+    #[test]
+    fn name_that_nft_cannot_quote_is_matched_by_index() {
+        let matcher = |name: &str| {
+            let interface = HostInterface {
+                name: name.to_owned(),
+                index: 7,
+                access: GuestAccess::Blocked,
+            };
+            interface.matcher("oif")
+        };
+        assert_eq!(matcher("eth0.20"), "oifname \"eth0.20\"");
+        assert_eq!(matcher("a\"b*"), "oif 7");
+    }
+}

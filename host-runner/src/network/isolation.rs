@@ -1,0 +1,176 @@
+//! Firewall chains that separate the pool network from the host's other networks and from peers that it does not trust.
+//!
+//! Each function returns nftables text for the table that [`walls`](super::walls) loads.
+// Writing to a String cannot fail, so the results of `writeln!` are ignored.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::net::IpAddr;
+
+use super::address::{LINK, PORTS, doors, gateway, gateway6};
+use super::interfaces::{GuestAccess, blocked_prefixes};
+use super::{Behind, Plan};
+
+/// Ranges that VPNs number their peers from: RFC 1918, RFC 6598 (Tailscale) and RFC 4193.
+const PRIVATE_IPV4: &str = "10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16, 100.64.0.0/10";
+const PRIVATE_IPV6: &str = "fc00::/7";
+
+/// The `egress` chain, which sees what guests send out of the pool network.
+pub fn egress_chain(plan: &Plan) -> String {
+    let mut rules = String::new();
+    for interface in &plan.interfaces {
+        if interface.access == GuestAccess::Allowed {
+            let _ = writeln!(rules, "    {} return", interface.matcher("oif"));
+        }
+    }
+    // Millpond's own DNAT never leaves the pool network, so this is a port that a container engine publishes.
+    rules.push_str("    ct status dnat drop\n");
+    for interface in &plan.interfaces {
+        let leaves = interface.matcher("oif");
+        match &interface.access {
+            GuestAccess::Allowed => {}
+            GuestAccess::Lan => _ = writeln!(rules, "    {leaves} return"),
+            GuestAccess::Blocked => _ = writeln!(rules, "    {leaves} drop"),
+            GuestAccess::Internet { subnets } => {
+                for (address, prefix) in subnets {
+                    let family = address_family(*address);
+                    let _ = writeln!(rules, "    {leaves} {family} daddr {address}/{prefix} drop");
+                }
+                let _ = writeln!(rules, "    {leaves} ip daddr != {{ {PRIVATE_IPV4} }} return");
+                let _ = writeln!(rules, "    {leaves} ip6 daddr != {PRIVATE_IPV6} return");
+                let _ = writeln!(rules, "    {leaves} drop");
+            }
+        }
+    }
+    for prefix in blocked_prefixes() {
+        let _ = writeln!(rules, "    oifname \"{prefix}*\" drop");
+    }
+    // Replies stay open: containers and VPN peers may use an instance's port forwards. The kernel never forwards IPv6 link-local addresses.
+    format!(
+        "  chain egress {{\n    ct direction reply return\n    ip daddr 169.254.0.0/16 drop\n{rules}  }}\n"
+    )
+}
+
+/// The `transit` chain, which sees forwarded traffic that has nothing to do with the pool network.
+///
+/// Where Millpond enabled forwarding, it blocks routing from one local network to another. Containers and VPNs that were started later
+/// rely on the same switch, so their traffic passes.
+pub fn transit_chains(plan: &Plan) -> String {
+    let [mut from_lan, mut to_lan] = [const { String::new() }; 2];
+    let lans = plan.interfaces.iter();
+    for lan in lans.filter(|interface| interface.access == GuestAccess::Lan) {
+        let (enters, leaves) = (lan.matcher("iif"), lan.matcher("oif"));
+        // With br_netfilter, frames that a bridge merely switches pass this hook too.
+        let _ = writeln!(from_lan, "    {enters} {leaves} return");
+        for family in &plan.owned_forwarding {
+            let _ = writeln!(
+                from_lan,
+                "    meta nfproto {} {enters} goto transit_from_lan",
+                family.name()
+            );
+        }
+        let _ = writeln!(to_lan, "    {leaves} drop");
+    }
+    format!(
+        "  chain transit_from_lan {{\n{to_lan}  }}\n  chain transit {{\n    ct status dnat return\n{from_lan}  }}\n"
+    )
+}
+
+/// Input rules that hide the host's addresses in the pool network from its other interfaces. Linux accepts any local address on any interface.
+pub fn internal_address_rules(plan: &Plan) -> String {
+    let mut addresses = BTreeSet::<IpAddr>::new();
+    for card in plan.up() {
+        addresses.insert(gateway(card.address).into());
+        addresses.extend(card.ipv6.map(gateway6).map(IpAddr::from));
+    }
+    if let Some(end) = plan.beyond.end {
+        addresses.insert(end.address.into());
+        addresses.extend(end.ipv6.map(IpAddr::from));
+    }
+    let mut rules = String::new();
+    for address in addresses {
+        let family = address_family(address);
+        let _ = writeln!(
+            rules,
+            "    iifname != \"{PORTS}*\" iifname != \"lo\" {family} daddr {address} drop"
+        );
+    }
+    rules
+}
+
+/// The rules for traffic from ingress gateways.
+#[derive(Debug, Default)]
+pub struct GatewayRules {
+    /// A chain that drops everything but the opened ports. It runs before any DNAT, whoever set that up.
+    pub filter_chain: String,
+    /// DNAT rules that lead the opened ports to their targets.
+    pub dnat: String,
+}
+
+pub fn gateway_rules(plan: &Plan) -> GatewayRules {
+    let Some(end) = plan.beyond.end else {
+        return GatewayRules::default();
+    };
+    let [mut accepted, mut dnat] = [const { String::new() }; 2];
+    for way in &plan.beyond.doors {
+        // A port whose target is not on this host stays closed: another program's socket or DNAT rule may have the same number.
+        let target = match way.leads_to {
+            Behind::Service(port) => {
+                let is_served = plan
+                    .service_ports
+                    .as_ref()
+                    .is_none_or(|ports| ports.contains(&port));
+                is_served.then(|| format!("redirect to :{port}"))
+            }
+            Behind::Instance(id, port) => {
+                let card = plan.up().find(|card| card.instance == id);
+                card.map(|card| format!("dnat ip to {}:{port}", card.address))
+            }
+        };
+        let Some(target) = target else { continue };
+        let opened = format!(
+            "ip saddr {} ip daddr {} tcp dport {}",
+            way.door, end.address, way.port
+        );
+        let _ = writeln!(accepted, "    {opened} accept");
+        let _ = writeln!(dnat, "    iifname \"{LINK}\" {opened} {target}");
+    }
+    let gateways = doors(end.address);
+    let filter_chain = format!(
+        r#"  chain ingress_gateways {{
+    type filter hook prerouting priority mangle; policy accept;
+    iifname != "{LINK}" accept
+    meta nfproto ipv6 accept
+    ip saddr != {gateways}/24 accept
+    ct direction reply accept
+    ip protocol icmp ct state related accept
+{accepted}    drop
+  }}
+"#
+    );
+    GatewayRules { filter_chain, dnat }
+}
+
+/// A chain that limits removed hosts to the agent's port, where they learn which of their instances were restored elsewhere.
+pub fn removed_hosts_chain(plan: &Plan) -> String {
+    let Some(end) = plan.beyond.end else {
+        return String::new();
+    };
+    let mut rules = String::new();
+    for host in &plan.beyond.removed_hosts {
+        let source = format!("iifname \"{LINK}\" ip saddr {host}");
+        let _ = writeln!(
+            rules,
+            "    {source} ip daddr {} tcp dport {} accept",
+            end.address, end.port
+        );
+        let _ = writeln!(rules, "    {source} drop");
+    }
+    format!(
+        "  chain removed_hosts {{\n    type filter hook prerouting priority raw; policy accept;\n{rules}  }}\n"
+    )
+}
+
+fn address_family(address: IpAddr) -> &'static str {
+    if address.is_ipv4() { "ip" } else { "ip6" }
+}
