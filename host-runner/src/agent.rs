@@ -378,7 +378,7 @@ fn begin_to_look(
 ) {
     let (tasks, stop, starts) = (&api.tasks, &api.cancel, &api.instances.starts);
     let health = HealthWatch::new(starts, storages, &api.notifier, &settings.places.state_dir);
-    let health = health.with(&api.backups, &api.failover);
+    let health = health.with(&api.backups, &api.failover, &api.copies);
     tasks.spawn(health.watch_forever(stop.clone()));
     tasks.spawn(sample_forever(
         Arc::clone(&api.usage),
@@ -408,7 +408,7 @@ fn begin_to_look(
             stop.clone(),
         ));
         let links = Arc::clone(&api.links);
-        tasks.spawn(links.keep_up(rest::router_for_links(api.clone()), stop.clone()));
+        tasks.spawn(links.keep_up(rest::peer_routers(api), stop.clone()));
     }
 }
 
@@ -433,6 +433,7 @@ fn failover(
 ) -> Arc<Failover> {
     let store = Arc::new(Store::new(&settings.places.state_dir, links));
     let failover = Arc::new(Failover::new(&store, copies, permits));
+    copies.set_ha_coordinator(Arc::<Failover>::downgrade(&failover));
     if settings.gives_addresses {
         tasks.spawn(store.keep_up(stop.clone()));
         tasks.spawn(Arc::clone(&failover).beat_forever(stop.clone()));

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use api::{CreateInstance, InstanceSpec, RunState, Timestamp};
+use api::{CreateInstance, InstanceSpec, Lineage, RunState, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
@@ -83,6 +83,14 @@ impl Description {
     /// How often the instance had changed its machine.
     pub fn moves(&self) -> u32 {
         self.intent.as_ref().map_or(0, |intent| intent.moves)
+    }
+
+    /// Where the instance's data comes from.
+    pub fn lineage(&self) -> Lineage {
+        self.intent
+            .as_ref()
+            .map(|intent| intent.lineage.clone())
+            .unwrap_or_default()
     }
 
     /// Whether the instance was meant to run when it was deleted.

@@ -286,14 +286,13 @@ impl InstanceFiles {
         Ok(folder)
     }
 
-    /// Where all disks of an instance are on one storage beside the machine's own: that storage, and the instance's folder there, by its name and whole.
-    pub(crate) fn on_one_storage(&self, id: Uuid, disks: &[DiskSpec]) -> Option<(Uuid, String, PathBuf)> {
-        let name = disks.first()?.storage.as_deref()?;
-        let are_all = disks.iter().all(|disk| disk.storage.as_deref() == Some(name));
+    /// For a disk that is on a storage: the storage's id, and the name and path of the instance's folder there.
+    pub(crate) fn locate_on_storage(&self, id: Uuid, disk: &DiskSpec) -> Option<(Uuid, String, PathBuf)> {
+        let name = disk.storage.as_deref()?;
         let seen = self.storages.list().into_iter().find(|seen| seen.name == name)?;
         let folder = elsewhere(&self.state_dir(id)).ok()?.remove(name)?;
         let whole = of_instance(&self.storages.folder(name).ok()?, &folder);
-        are_all.then_some((seen.id, folder, whole))
+        Some((seen.id, folder, whole))
     }
 
     /// What this machine calls a storage that another one has, too; `None` where it does not have it, or cannot use it now.
@@ -325,6 +324,16 @@ impl InstanceFiles {
     /// Their folder cannot be made.
     pub(crate) fn put_copy_on(&self, id: Uuid, storage: &str) -> Result<(), FileError> {
         self.make_folder(id, &self.copy_dir(id), Some(storage)).map(drop)
+    }
+
+    /// A replica's folder on a storage, or its own folder for `None`. It is created if it is missing.
+    ///
+    /// # Errors
+    /// The storage cannot be used now.
+    pub(crate) fn replica_folder(&self, id: Uuid, storage: Option<&str>) -> Result<PathBuf, FileError> {
+        let dir = self.copy_dir(id);
+        private_dir(&dir)?;
+        self.make_folder(id, &dir, storage)
     }
 
     /// Removes an instance's folder, and those that its disks have elsewhere; none there is no error.
@@ -631,7 +640,7 @@ impl InstanceFiles {
     }
 
     /// The folders that an instance's disks have on other storages, as far as those can be used now, by storage.
-    fn folders_elsewhere(&self, dir: &Path) -> BTreeMap<String, PathBuf> {
+    pub(crate) fn folders_elsewhere(&self, dir: &Path) -> BTreeMap<String, PathBuf> {
         let names = elsewhere(dir).unwrap_or_default().into_iter();
         let there = names.filter_map(|(storage, name)| {
             let folder = of_instance(&self.storages.folder(&storage).ok()?, &name);

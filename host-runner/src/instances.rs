@@ -474,6 +474,7 @@ impl Instances {
                         intent: Intent {
                             run: kept.run(),
                             moves: kept.moves(),
+                            lineage: kept.lineage(),
                             copy: kept.copy(),
                             ..Intent::at_rest()
                         },

@@ -46,7 +46,12 @@ pub(crate) async fn act(
 /// Starts an instance of a machine that is lost again, where its copy is.
 pub(crate) async fn start_again(app: &App, context: &RequestContext, instance: Uuid) -> Result<(), AppError> {
     let holder = app.pool().read(|picture| {
-        let copy = picture.instance(instance)?.instance.copy.as_ref()?;
+        let copy = picture
+            .instance(instance)?
+            .instance
+            .copy
+            .as_ref()?
+            .complete_replica()?;
         let has_id =
             |machine: &&PoolMachine| machine.host.as_ref().is_some_and(|host| host.id == copy.machine);
         Some(picture.machines().find(has_id)?.id)

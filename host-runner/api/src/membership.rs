@@ -56,8 +56,7 @@ impl PoolIdentity {
             machine: joining.machine,
             generation: before.map_or(1, |before| before.generation.saturating_add(1)),
             left: false,
-            // Zero is nobody's: it gets the first that is free.
-            number: before.map_or(0, |before| before.number),
+            number: before.map_or_else(|| self.unused_number(), |before| before.number),
             name: joining.name.chars().take(POOL_TEXT_CHARS_MAX).collect(),
             site: before.and_then(|before| before.site.clone()),
             address: joining.address.clone(),
@@ -69,6 +68,13 @@ impl PoolIdentity {
             asleep: None,
         };
         self.changed(joined)
+    }
+
+    /// The first number that no member has or had: a removed host that returns is recognised by its address. Zero if there is none, for which
+    /// [`settled`](Self::settled) reuses one.
+    fn unused_number(&self) -> u32 {
+        let is_unused = |number: &u32| self.members.iter().all(|member| member.number != *number);
+        (1..=POOL_NUMBER_MAX).find(is_unused).unwrap_or_default()
     }
 
     /// Without the members that are known to be in another pool by now.

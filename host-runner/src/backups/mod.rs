@@ -517,6 +517,8 @@ impl Backups {
             (self.instances.registry.read(free).await).map_err(CopyError::from)?;
         } else if self.copies.held.get(order.instance).is_some() {
             return Err(BackupError::RunsElsewhere);
+        } else {
+            self.copies.ensure_no_live_owner(order.instance).await?;
         }
         if let Some(storage) = order
             .storage

@@ -44,13 +44,11 @@ impl Copies {
             // An agent before this one has come so far.
             self.give_up(id, earlier).await;
         }
-        let snapshot = match self.seal(id, true).await {
-            Ok(snapshot) => snapshot,
-            Err(error) => {
-                tracing::warn!(instance = %id, %error, "the guest cannot leave its memory on the disk");
-                return closed("its memory cannot be kept");
-            }
-        };
+        let snapshot = Uuid::now_v7();
+        if let Err(error) = self.seal(id, snapshot, true).await {
+            tracing::warn!(instance = %id, %error, "the guest cannot leave its memory on the disk");
+            return closed("its memory cannot be kept");
+        }
         let brought = self.send_asleep(id, moving, snapshot).await;
         if !matches!(brought, Ok(Brought::There(_))) {
             // It goes on with the next step of the move, or without one.

@@ -82,6 +82,44 @@ pub enum CopyError {
     /// Its machine keeps it after all.
     #[error("its machine does not give it away any more")]
     NotGiven,
+    /// A host does not answer a probe.
+    #[error("host {host} is unreachable")]
+    HostUnreachable {
+        /// Its name.
+        host: String,
+    },
+    /// The sender no longer owns the instance.
+    #[error("{host} has taken the instance over (ownership epoch {epoch}), so this data is outdated")]
+    StaleOwner {
+        /// The name of the later owner.
+        host: String,
+        /// Its epoch.
+        epoch: u32,
+    },
+    /// A replica or backup would replace an instance whose host is up.
+    #[error("cannot take the instance over: {host} is up and has it")]
+    OwnerAlive {
+        /// The owner's name.
+        host: String,
+    },
+    /// Another host has a newer replica.
+    #[error("cannot start this replica: {host} has a newer one")]
+    NewerReplica {
+        /// That host's name.
+        host: String,
+    },
+    /// HA is about to restart the instance on another host.
+    #[error("cannot take the instance over: HA is restarting it on {host}")]
+    FailoverPending {
+        /// That host's name.
+        host: String,
+    },
+    /// An instance with HA cannot change its owner now.
+    #[error("cannot migrate an instance with HA without quorum: {reason}")]
+    NoQuorum {
+        /// What the cluster store said.
+        reason: String,
+    },
     /// A running guest has not come, or not all of it.
     #[error("its guest is not there as a whole")]
     NotWhole,
@@ -125,7 +163,7 @@ impl CopyError {
     pub fn is_of_the_way(&self) -> bool {
         matches!(
             self,
-            Self::NotLinked { .. } | Self::NotFound { .. } | Self::Silent(_)
+            Self::NotLinked { .. } | Self::NotFound { .. } | Self::HostUnreachable { .. } | Self::Silent(_)
         )
     }
 
@@ -159,7 +197,22 @@ impl CopyError {
                 let remedy = "link the machines first: Link machines… in the pool's panel";
                 ApiError::new(ErrorCode::CopyFailed, format!("{message}; {remedy}")).with("remedy", remedy)
             }
-            Self::NotFound { .. } => ApiError::new(ErrorCode::Unreachable, message),
+            Self::NotFound { .. } | Self::HostUnreachable { .. } => {
+                ApiError::new(ErrorCode::Unreachable, message)
+            }
+            Self::StaleOwner { host, epoch } => ApiError::new(ErrorCode::MayRunElsewhere, message)
+                .with("why", "stale_owner")
+                .with("machine", host.as_str())
+                .with("epoch", *epoch),
+            Self::OwnerAlive { host } => {
+                refused_takeover(&message, "owner_alive", host, "migrate it instead")
+            }
+            Self::NewerReplica { host } => {
+                refused_takeover(&message, "newer_replica", host, "start that one")
+            }
+            Self::FailoverPending { host } => {
+                refused_takeover(&message, "failover_pending", host, "wait for that")
+            }
             Self::Guarded => ApiError::new(ErrorCode::Unreachable, message).with("why", "guarded"),
             Self::Silent(error) => {
                 ApiError::new(ErrorCode::Unreachable, format!("{message}: {}", error.to_api()))
@@ -169,8 +222,17 @@ impl CopyError {
             | Self::StillThere
             | Self::NotSealed { .. }
             | Self::NotGiven
+            | Self::NoQuorum { .. }
             | Self::NotWhole
             | Self::Stalled => ApiError::new(ErrorCode::CopyFailed, message),
         }
     }
+}
+
+fn refused_takeover(message: &str, why: &str, host: &str, remedy: &str) -> ApiError {
+    let remedy = format!("{remedy}, or start the replica with \"force\": true");
+    ApiError::new(ErrorCode::MayRunElsewhere, format!("{message}; {remedy}"))
+        .with("why", why)
+        .with("machine", host)
+        .with("remedy", remedy)
 }

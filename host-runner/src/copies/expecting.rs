@@ -11,11 +11,12 @@ use tokio::net::UnixStream;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::taking_over::{instance, keep_elsewhere, malformed, put_in_place};
+use super::shared_storage::CurrentDisks;
+use super::taking_over::{inherit_replication, instance, malformed, put_in_place};
 use super::{ASK_AGAIN, Copies, CopyError};
 use crate::engines::qemu::Coming;
 use crate::files::failed;
-use crate::ledger::{Arrival, Launch, Record};
+use crate::ledger::{Arrival, Launch, Record, now};
 
 /// How long an engine may take until it waits for its guest.
 const READY_WITHIN: Duration = Duration::from_secs(25);
@@ -124,7 +125,7 @@ impl Copies {
         let turn = self.held.turn(id).await;
         let held = self.held.get(id).filter(|held| held.offer.sealed == guest.sealed);
         let held = held.ok_or(CopyError::NoCopy { id })?;
-        let mut record = instance(&self.held, &held, true).ok_or_else(malformed)?;
+        let mut record = instance(&held, true).ok_or_else(malformed)?;
         let Some(had) = record.launch.clone() else {
             return Ok(Err("nothing says how it was started".to_owned()));
         };
@@ -139,9 +140,17 @@ impl Copies {
             from: held.offer.from,
             is_taken: false,
         });
-        keep_elsewhere(&mut record, self.machine(), Some(held.offer.from));
+        inherit_replication(&mut record, &held, self.machine(), held.offer.from);
+        record.live.is_here = true;
         let macs = record.macs.clone();
-        let placed = put_in_place(&self.instances, &self.held, (&held, None), record, true).await?;
+        let placed = put_in_place(
+            &self.instances,
+            &self.held,
+            (&held, CurrentDisks::default()),
+            record,
+            true,
+        )
+        .await?;
         drop(turn);
         if placed.macs != macs {
             self.expect_no_more(id).await?;
@@ -239,15 +248,12 @@ impl Copies {
         let arrival = record.as_ref().and_then(|record| record.intent.arrival);
         let has_memory = |record: &Record| record.intent.remember.is_some() && record.live.pid.is_some();
         let has_memory = record.as_ref().is_some_and(has_memory);
-        if let Some(record) = record
-            && record.intent.superseded.is_none()
-            && !record.is_expected()
-        {
+        if let Some(instance) = self.owned(id).await {
             // It has happened, and the answer was lost.
-            return Ok(record.to_api());
+            return Ok(instance);
         }
         if let Some(arrival) = arrival {
-            self.is_given(id, arrival.from).await?;
+            self.accept_handover(id, arrival.from).await?;
         }
         let coming = self.coming().remove(&id);
         let is_whole = match coming {
@@ -258,12 +264,12 @@ impl Copies {
             self.expect_no_more(id).await?;
             return Err(CopyError::NotWhole);
         }
-        let moves_heard = self.links.moves_of(id).unwrap_or_default();
         let taken = self.instances.registry.transact(id, |records| {
             let is_expected = |record: &&Record| record.is_expected() && !record.intent.deleting;
             let expected = records.get(&id).filter(is_expected);
             let mut record = expected.cloned().ok_or(CopyError::NotWhole)?;
-            record.intent.moves = record.intent.moves.max(moves_heard).saturating_add(1);
+            let base = record.complete_term(now());
+            self.claim_ownership(&mut record, base);
             if let Some(arrival) = &mut record.intent.arrival {
                 arrival.is_taken = true;
             }
@@ -271,6 +277,7 @@ impl Copies {
         });
         let record = taken.await?.ok_or(CopyError::NotWhole)?;
         self.instances.reconciler.wake(id);
+        self.wake.notify_one();
         tracing::info!(instance = %id, name = record.spec.name, "its guest has come");
         Ok(record.to_api())
     }

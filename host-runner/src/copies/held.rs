@@ -1,9 +1,6 @@
-//! Copies of other machines' instances, on this machine's disk.
+//! The replicas that this host stores for other hosts' instances.
 //!
-//! A copy is a folder like an instance's own: the sealed files of its disks, and over each disk an empty top. So it becomes the instance by another name.
-//!
-//! Where the instance's disks are on a storage that this machine has, too, the copy's are there as well: the same files by second names. So it costs neither
-//! time nor room, and what either machine does with its own names takes nothing from the other.
+//! A replica has the layout of an instance: the sealed layers of its disks, each under an empty top. So promoting it is a rename.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -12,32 +9,34 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use api::{CopyLacks, CopyOffer, CopyPiece, HeldCopy, Mib, MissingFile, SharedFiles};
+use api::{Checkpoint, CopyLacks, CopyOffer, CopyPiece, HeldCopy, Mib, MissingFile};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::sync::OwnedMutexGuard;
 use uuid::Uuid;
 
+use super::ownership::DataVersion;
+use super::replica_layout::ReplicaLayout;
+use super::shared_storage::{offer_shared_disks, offered_shared_disks, owner_folder};
 use super::{Bases, CopyError};
 use crate::apart::apart;
 use crate::description::Description;
-use crate::disks::{self, Disk, LENT};
-use crate::files::{
-    FileError, failed, private_dir, remove_dir, remove_if_there, rename, sync_dir, write_json,
-};
+use crate::disks::{self, LENT};
+use crate::files::{FileError, failed, remove_dir, remove_if_there, rename, sync_dir};
 use crate::first_boot;
 use crate::instance_files::{BESIDE, InstanceFiles, UEFI_VARIABLES, storage_of_copy};
-use crate::storages::{SILENT, of_instance, sign_of};
+use crate::state_file::{OnCorruption, StateFile};
 
 /// Says which moment a copy shows.
 const FILE: &str = "copy.json";
+const VERSION: u32 = 2;
 /// The same in a backup.
 pub const MOMENT: &str = "moment.json";
 /// Ends the name of a file that is being received, before the boot in which that began: what a power cut has left of one may have holes that it should
 /// not have.
-const PART: &str = ".part-";
+pub const PART: &str = ".part-";
 /// What lies beside an instance's disks, and goes with them.
 pub const SMALL_FILES: [&str; 3] = [first_boot::DISK, first_boot::PASSWORD, UEFI_VARIABLES];
 /// Under this name a guest's memory lies beside the disks.
@@ -54,12 +53,37 @@ pub struct Held {
     /// What was offered, and is here.
     #[serde(flatten)]
     pub offer: CopyOffer,
+    /// The storage of each disk; `None` for the replica's own folder. Version 1 has all disks in one place.
+    #[serde(default)]
+    pub storages: Vec<Option<String>>,
+    /// Whether it was unpacked from a backup, and not sent by the owner.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_backup: bool,
 }
 
 impl Held {
-    /// What an offer is once it is here.
-    pub fn of(offer: CopyOffer) -> Self {
-        Self { version: 1, offer }
+    /// Identifies its data; `None` if its description is invalid.
+    pub fn version(&self) -> Option<DataVersion> {
+        let record = self.description()?.into_record()?;
+        Some(DataVersion {
+            claim: record.claim(self.offer.from),
+            checkpoint: Checkpoint {
+                term: record.intent.lineage.term,
+                sequence: record.intent.lineage.sequence,
+                taken_at: self.offer.taken_at,
+            },
+            lineage: record.intent.lineage,
+        })
+    }
+
+    /// The layers of each disk that must not be merged away: the checkpoint's and the snapshots'.
+    pub fn kept_layers(&self) -> Vec<Vec<String>> {
+        let snapshots = self.description().map_or(Vec::new(), |kept| kept.snapshots);
+        let of_disk = |(index, sealed): (usize, &String)| {
+            let snapshots = snapshots.iter().filter_map(|snapshot| snapshot.sealed.get(index));
+            snapshots.chain([sealed]).cloned().collect()
+        };
+        self.offer.sealed.iter().enumerate().map(of_disk).collect()
     }
 
     /// The snapshot whose memory came with it.
@@ -79,6 +103,14 @@ impl Held {
 struct Turn {
     lock: Arc<tokio::sync::Mutex<()>>,
     waiting: AtomicU32,
+    /// The folder of each file that the last offer lacked.
+    destinations: Mutex<BTreeMap<String, PathBuf>>,
+}
+
+impl Turn {
+    fn destinations(&self) -> MutexGuard<'_, BTreeMap<String, PathBuf>> {
+        self.destinations.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// All of them.
@@ -105,61 +137,46 @@ impl HeldCopies {
         self.files.copy_dir(id)
     }
 
-    /// The storage that has the disks of a copy, or is to have them once it comes; `None` where they are in the copy's own folder.
-    pub fn storage_of(&self, id: Uuid, offer: &CopyOffer) -> Option<String> {
-        let dir = self.dir(id);
-        if dir.join(FILE).exists() {
-            return storage_of_copy(&dir);
-        }
-        self.files.storage_called(offer.shared.as_ref()?.storage)
+    fn metadata_file(&self, id: Uuid) -> StateFile<Held> {
+        let remedy = "the replica cannot be started until its owner has replicated again";
+        StateFile::new(self.dir(id).join(FILE), VERSION, OnCorruption::Fail { remedy })
     }
 
-    /// Whether the machine that a copy came from writes nothing any more on the storage that both have: then it is off, or has lost that storage, too.
-    pub async fn is_silent(&self, id: Uuid) -> bool {
-        let Some(offer) = self.get(id).map(|held| held.offer) else {
-            return false;
-        };
-        let Some(storage) = offer
-            .shared
-            .and_then(|shared| self.files.storage_called(shared.storage))
-        else {
-            return false;
-        };
-        let (files, from) = (self.files.clone(), offer.from);
-        let sign = async || {
-            let (files, storage) = (files.clone(), storage.clone());
-            let read = apart(move || Ok::<_, FileError>(sign_of(&files.storages().folder(&storage)?, from)));
-            read.await.ok()?.ok()
-        };
-        let before = sign().await;
-        tokio::time::sleep(SILENT).await;
-        before.is_some() && sign().await == before
-    }
-
-    /// The folder of the instance itself on a storage that both have; `None` where there is none.
-    pub fn folder_shared(&self, shared: &SharedFiles) -> Option<PathBuf> {
-        let (id, number) = shared.folder.split_at_checked(36)?;
-        let is_number = number.len() == 9
-            && number.starts_with('-')
-            && number.bytes().skip(1).all(|byte| byte.is_ascii_hexdigit());
-        let is_ours = Uuid::parse_str(id).is_ok() && is_number;
-        let storage = self.files.storage_called(shared.storage).filter(|_| is_ours)?;
-        let there = self.files.storages().folder(&storage).ok()?;
-        Some(of_instance(&there, &shared.folder))
-    }
-
-    /// The folder with an instance's disks as they were last, where that is at hand.
+    /// Decides where an offer's disks go. One on a storage that this host has too stays there; another stays where the present replica has it.
     ///
     /// # Errors
-    /// Its storage cannot be used now. That is no reason to take the older disks of a copy.
-    pub fn last_disks(&self, shared: &SharedFiles) -> Result<Option<PathBuf>, FileError> {
-        self.files.is_within_reach(shared.storage)?;
-        let Some(last) = self.folder_shared(shared) else {
-            // It may have gone out of reach just now.
-            return self.files.is_within_reach(shared.storage).map(|()| None);
-        };
-        let is_there = last.try_exists().map_err(failed("look for", &last))?;
-        Ok(is_there.then_some(last))
+    /// Such a storage cannot be used now.
+    pub fn plan(&self, id: Uuid, offer: CopyOffer) -> Result<Held, FileError> {
+        let mut storages = self.get(id).map(|held| held.storages).unwrap_or_default();
+        storages.resize(offer.sealed.len(), None);
+        for storage in &mut storages {
+            storage.take_if(|name| !self.files.storages().has(name));
+        }
+        for group in offered_shared_disks(&offer) {
+            self.files.is_within_reach(group.files.storage)?;
+            let Some(name) = self.files.storage_called(group.files.storage) else {
+                continue;
+            };
+            for index in group.indexes {
+                if let Some(storage) = storages.get_mut(index) {
+                    *storage = Some(name.clone());
+                }
+            }
+        }
+        Ok(Held {
+            version: VERSION,
+            offer,
+            storages,
+            is_backup: false,
+        })
+    }
+
+    /// Replaces a replica's metadata. The caller holds its [turn](Self::turn).
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn save(&self, id: Uuid, held: &Held) -> Result<(), FileError> {
+        self.metadata_file(id).save(held)
     }
 
     fn turn_of(&self, id: Uuid) -> Arc<Turn> {
@@ -178,10 +195,16 @@ impl HeldCopies {
 
     /// One of them; `None` where there is no whole one.
     pub fn get(&self, id: Uuid) -> Option<Held> {
-        let text = fs::read(self.dir(id).join(FILE)).ok()?;
-        let held = serde_json::from_slice(&text);
-        held.inspect_err(|error| tracing::warn!(instance = %id, %error, "a copy cannot be read"))
-            .ok()
+        let loaded = self.metadata_file(id).load();
+        let loaded = loaded.inspect_err(|error| {
+            tracing::warn!(instance = %id, error = error as &dyn std::error::Error, "cannot read a replica");
+        });
+        let mut held = loaded.ok()??;
+        if held.version < VERSION {
+            held.storages = vec![storage_of_copy(&self.dir(id)); held.offer.sealed.len()];
+            held.version = VERSION;
+        }
+        Some(held)
     }
 
     /// All that are whole.
@@ -230,11 +253,31 @@ impl HeldCopies {
             instance["launch"] = serde_json::Value::Null;
             instance["created_at"] = serde_json::json!(crate::ledger::now());
         }
-        bases.take_image(&offer, &self.dir(id))?;
-        let (dir, held) = (self.dir(id), Held::of(CopyOffer { image: None, ..offer }));
-        stand(&dir, &held)?;
-        write_json(&dir.join(FILE), &held)?;
-        Ok(sweep(&dir, &dir, &held)?)
+        // The disks on the former host's storage are newer than the backup, and not what was asked for.
+        offer_shared_disks(&mut offer, &[]);
+        let held = Held {
+            version: VERSION,
+            storages: vec![storage_of_copy(&self.dir(id)); offer.sealed.len()],
+            offer,
+            is_backup: true,
+        };
+        let layout = ReplicaLayout::create(&self.files, id, &held.storages)?;
+        self.commit(id, held, &layout, bases)
+    }
+
+    /// Makes `held`, whose files are all here, the replica. The one before stays complete until its metadata is replaced.
+    fn commit(
+        &self,
+        id: Uuid,
+        mut held: Held,
+        layout: &ReplicaLayout,
+        bases: &Bases,
+    ) -> Result<(), CopyError> {
+        bases.take_image(&held.offer, layout.disk_dir(0))?;
+        held.offer.image = None;
+        layout.reset_tops(&held)?;
+        self.save(id, &held)?;
+        Ok(layout.prune(&held, self.files.folders_elsewhere(&layout.dir).into_values())?)
     }
 
     /// Removes one; none there is as good.
@@ -242,7 +285,15 @@ impl HeldCopies {
     /// # Errors
     /// A file cannot be removed.
     pub async fn remove(&self, id: Uuid) -> Result<(), CopyError> {
-        let (dir, files, turn) = (self.dir(id), self.files.clone(), self.turn(id).await);
+        self.remove_during(id, self.turn(id).await).await
+    }
+
+    /// The same for a caller that holds the replica's [turn](Self::turn).
+    ///
+    /// # Errors
+    /// A file cannot be removed.
+    pub async fn remove_during(&self, id: Uuid, turn: OwnedMutexGuard<()>) -> Result<(), CopyError> {
+        let (dir, files) = (self.dir(id), self.files.clone());
         let removed = apart(move || {
             let _turn = turn;
             match files.remove_folder(&dir) {
@@ -254,13 +305,20 @@ impl HeldCopies {
         Ok(removed.await??)
     }
 
-    /// What is missing of a copy that is offered; once that is nothing, it is kept in place of the one before. `bases` are the disks of this machine's
-    /// images, by the names that they have in copies.
+    /// Lists what is missing of an offer; once that is nothing, the offer replaces the replica. Files that `bases` has are linked and not requested.
+    ///
+    /// The caller has checked, during `turn`, that the offer may replace the replica.
     ///
     /// # Errors
-    /// There is no room, or it is no copy of an instance.
-    pub async fn take(&self, id: Uuid, offer: CopyOffer, bases: Bases) -> Result<CopyLacks, CopyError> {
-        let (this, turn) = (self.clone(), self.turn(id).await);
+    /// There is no room, or the offer is malformed.
+    pub async fn take(
+        &self,
+        id: Uuid,
+        offer: CopyOffer,
+        bases: Bases,
+        turn: OwnedMutexGuard<()>,
+    ) -> Result<CopyLacks, CopyError> {
+        let this = self.clone();
         let taken = apart(move || {
             let _turn = turn;
             this.take_now(id, offer, &bases)
@@ -273,9 +331,6 @@ impl HeldCopies {
     }
 
     fn take_now(&self, id: Uuid, mut offer: CopyOffer, bases: &Bases) -> Result<CopyLacks, CopyError> {
-        let dir = self.dir(id);
-        private_dir(&self.files.copies_dir())?;
-        private_dir(&dir)?;
         let names = offer.files.iter().map(|file| &file.name);
         check_names(names.chain(offer.chains.iter().flatten()).chain(&offer.sealed))?;
         check_names(offer.beside.values())?;
@@ -288,45 +343,57 @@ impl HeldCopies {
                 "something lies beside its disks that does not belong there",
             ));
         }
-        let storage = self.storage_of(id, &offer);
-        if let Some(storage) = &storage {
-            self.files.put_copy_on(id, storage)?;
-        }
-        let disks = self.files.disks_of_copy(&dir)?;
-        if let Some(shared) = offer.shared.as_mut() {
-            let there = self.folder_shared(shared).filter(|_| storage.is_some());
-            let paths = std::mem::take(&mut shared.paths);
-            if let Some(there) = there {
-                link_all(&there, &paths, &disks);
-            }
-        }
         // Whoever had the turn before may have brought it.
         offer.image = offer.image.filter(|image| !bases.has_image(&image.name));
-        let (mut missing, mut needed) = (Vec::new(), Mib::ZERO);
-        for name in lacking(&dir, &disks, &offer, &bases.files) {
+        let mut held = self.plan(id, offer)?;
+        let layout = ReplicaLayout::create(&self.files, id, &held.storages)?;
+        let mut groups = offered_shared_disks(&held.offer);
+        for group in &mut groups {
+            // The paths are valid only during this transfer, so they are not stored.
+            let paths = std::mem::take(&mut group.files.paths);
+            if let Some((there, index)) = owner_folder(&self.files, &group.files).zip(group.indexes.first()) {
+                link_all(&there, &paths, layout.disk_dir(*index));
+            }
+        }
+        offer_shared_disks(&mut held.offer, &groups);
+        let missing = self.request_missing(id, &held.offer, &layout, bases)?;
+        if missing.is_empty() {
+            self.commit(id, held, &layout, bases)?;
+        }
+        Ok(CopyLacks { missing })
+    }
+
+    /// Lists the missing files, checks that there is room for them, and remembers where each goes.
+    fn request_missing(
+        &self,
+        id: Uuid,
+        offer: &CopyOffer,
+        layout: &ReplicaLayout,
+        bases: &Bases,
+    ) -> Result<Vec<MissingFile>, CopyError> {
+        let (mut missing, mut destinations) = (Vec::new(), BTreeMap::new());
+        let mut needed_in: BTreeMap<&Path, Mib> = BTreeMap::new();
+        for (name, dir) in layout.find_missing(offer, &bases.files) {
             let file = offer.files.iter().find(|file| file.name == name);
             let file = file.ok_or_else(|| malformed("a disk is made of a file that is not offered"))?;
-            let part = self.part(&place(&dir, &disks, name), &file.stamp);
+            let part = self.part(&dir.join(name), &file.stamp);
             let received_mib = fs::metadata(part).map_or(Mib::ZERO, |part| Mib::floor_from_bytes(part.len()));
-            needed = needed.saturating_add(file.size_mib.saturating_sub(received_mib));
+            let needed = needed_in.entry(dir).or_insert(Mib::ZERO);
+            *needed = needed.saturating_add(file.size_mib.saturating_sub(received_mib));
+            destinations.insert(file.name.clone(), dir.to_owned());
             missing.push(MissingFile {
                 name: file.name.clone(),
                 received_mib,
             });
         }
-        if !missing.is_empty() {
-            let free = free_at(&disks)?.min(free_at(&dir)?).saturating_sub(SPARE);
+        for (dir, needed) in needed_in {
+            let free = free_at(dir)?.saturating_sub(SPARE);
             if needed > free {
                 return Err(CopyError::NoRoom { needed, free });
             }
-            return Ok(CopyLacks { missing });
         }
-        bases.take_image(&offer, &disks)?;
-        let held = Held::of(CopyOffer { image: None, ..offer });
-        stand(&disks, &held)?;
-        write_json(&dir.join(FILE), &held)?;
-        sweep(&dir, &disks, &held)?;
-        Ok(CopyLacks::default())
+        *self.turn_of(id).destinations() = destinations;
+        Ok(missing)
     }
 
     fn part(&self, path: &Path, stamp: &str) -> PathBuf {
@@ -353,8 +420,9 @@ impl HeldCopies {
         let (this, name, turn) = (self.clone(), name.to_owned(), self.turn(id).await);
         let written = apart(move || {
             let _turn = turn;
-            let dir = this.dir(id);
-            let path = place(&dir, &this.files.disks_of_copy(&dir)?, &name);
+            // After a restart of this agent the sender must offer again.
+            let dir = this.turn_of(id).destinations().get(&name).cloned();
+            let path = dir.ok_or(CopyError::Gap)?.join(&name);
             write_piece(&path, &this.part(&path, &piece.stamp), &piece, &bytes)
         });
         written.await?
@@ -362,11 +430,11 @@ impl HeldCopies {
 
     /// Joins the files of a copy that nobody needs apart, until somebody else wants to change it.
     fn tidy(&self, id: Uuid) {
-        let (dir, files, turn) = (self.dir(id), self.files.clone(), self.turn_of(id));
-        let Some(held) = self.get(id) else { return };
+        let (this, turn) = (self.clone(), self.turn_of(id));
         let work = apart(move || {
             let _turn = turn.lock.blocking_lock();
-            let Ok(dir) = files.disks_of_copy(&dir) else {
+            let Some(held) = this.get(id) else { return };
+            let Ok(layout) = ReplicaLayout::create(&this.files, id, &held.storages) else {
                 return;
             };
             let mut watch = |_percent: u8| {
@@ -376,37 +444,15 @@ impl HeldCopies {
                     ControlFlow::Break(())
                 }
             };
-            let kept: BTreeSet<String> = moments(&held).into_iter().flatten().collect();
+            let kept: BTreeSet<String> = held.kept_layers().into_iter().flatten().collect();
             for index in 0..held.offer.sealed.len() {
-                let disk = Disk::in_folder(&dir, index);
+                let disk = layout.disk(index);
                 while disk.tidy(&kept, false, &mut watch).unwrap_or(false) {}
             }
         });
         // It goes on by itself, and with the next copy where it does not end.
         drop(work);
     }
-}
-
-/// Removes what neither the copy needs nor its instance's snapshots, from its own folder and from that of its disks.
-fn sweep(dir: &Path, disks: &Path, held: &Held) -> Result<(), FileError> {
-    let needed = needed(disks, held)?;
-    for folder in BTreeSet::from([dir, disks]) {
-        for entry in fs::read_dir(folder).map_err(failed("read", folder))?.flatten() {
-            let name = entry.file_name().to_string_lossy().into_owned();
-            let is_part = name.contains(PART);
-            let is_file = disks::is_sealed(&name) || name.starts_with(BESIDE) || name.starts_with(MEMORY);
-            if is_part || (is_file && !needed.contains(&name)) {
-                remove_if_there(&entry.path())?;
-            }
-        }
-        sync_dir(folder)?;
-    }
-    Ok(())
-}
-
-/// Where a file of a copy goes: what its disks are made of to them, all else beside them.
-fn place(dir: &Path, disks: &Path, name: &str) -> PathBuf {
-    if disks::is_sealed(name) { disks } else { dir }.join(name)
 }
 
 /// Gives files of a storage second names in a folder there. What has none is sent like any other.
@@ -421,75 +467,6 @@ fn link_all(there: &Path, paths: &BTreeMap<String, String>, to: &Path) {
             disks::link(&there.join(path), &to.join(name));
         }
     }
-}
-
-/// The sealed files that are to stay apart, disk by disk: of the copy's moment, and of its instance's snapshots.
-fn moments(held: &Held) -> Vec<Vec<String>> {
-    let snapshots = held.description().map_or(Vec::new(), |kept| kept.snapshots);
-    let of_disk = |(index, sealed): (usize, &String)| {
-        let snapshots = snapshots.iter().filter_map(|snapshot| snapshot.sealed.get(index));
-        snapshots.chain([sealed]).cloned().collect()
-    };
-    held.offer.sealed.iter().enumerate().map(of_disk).collect()
-}
-
-/// The files that are not here, those first that others lie over: who has one has all below it.
-fn lacking<'a>(
-    dir: &Path,
-    disks: &Path,
-    offer: &'a CopyOffer,
-    bases: &BTreeMap<String, PathBuf>,
-) -> Vec<&'a str> {
-    let disk = Disk::in_folder(disks, 0);
-    let mut lacking: Vec<&str> = Vec::new();
-    for chain in &offer.chains {
-        for name in chain {
-            let path = disks.join(name);
-            let links = |base: &PathBuf| fs::hard_link(base, &path).is_ok();
-            let is_whole = disk.chain_of(name).is_ok();
-            if is_whole || lacking.contains(&name.as_str()) || bases.get(name).is_some_and(links) {
-                break;
-            }
-            if !path.exists() {
-                lacking.push(name);
-            }
-        }
-    }
-    lacking.reverse();
-    let beside = offer.beside.values().map(String::as_str);
-    lacking.extend(beside.filter(|name| !dir.join(name).exists()));
-    let image = offer
-        .image
-        .iter()
-        .flat_map(|image| &image.files)
-        .map(String::as_str);
-    for name in image {
-        if !lacking.contains(&name) && !bases.contains_key(name) && !disks.join(name).exists() {
-            lacking.push(name);
-        }
-    }
-    lacking
-}
-
-fn needed(dir: &Path, held: &Held) -> Result<BTreeSet<String>, FileError> {
-    let mut needed: BTreeSet<String> = held.offer.beside.values().cloned().collect();
-    for (index, moments) in moments(held).iter().enumerate() {
-        let disk = Disk::in_folder(dir, index);
-        for sealed in moments {
-            needed.extend(disk.chain_of(sealed)?.iter().map(disks::DiskFile::name));
-        }
-    }
-    Ok(needed)
-}
-
-/// Puts an empty top over each disk as it was at the copy's moment.
-///
-/// # Errors
-/// A file of it is missing, or is none of a disk's.
-pub fn stand(dir: &Path, held: &Held) -> Result<(), FileError> {
-    needed(dir, held)?;
-    let mut disks = held.offer.sealed.iter().enumerate();
-    disks.try_for_each(|(index, sealed)| Disk::in_folder(dir, index).stand_on(sealed))
 }
 
 fn malformed(problem: &str) -> CopyError {
@@ -589,7 +566,6 @@ mod tests {
         let files = InstanceFiles::open(folder.path(), folder.path()).unwrap();
         let held = HeldCopies::new(&files, "0123456789");
         let id = Uuid::from_u128(7);
-        fs::create_dir_all(held.dir(id)).unwrap();
         let name = "layer-1.raw";
         let total = 4 << 20;
         let write = async |at, before, bytes: &'static [u8]| {
@@ -601,7 +577,6 @@ mod tests {
             };
             held.write(id, name, piece, Bytes::from_static(bytes)).await
         };
-        write(1 << 20, 0, b"some").await.unwrap();
         let offer = CopyOffer {
             from: Uuid::nil(),
             taken_at: api::Timestamp::default(),
@@ -618,8 +593,16 @@ mod tests {
             runs_there: false,
             shared: None,
         };
-        let lacks = held.take(id, offer.clone(), Bases::default()).await.unwrap();
-        assert_eq!(lacks.missing[0].received_mib, Mib(1));
+        let take = async || {
+            let turn = held.turn(id).await;
+            held.take(id, offer.clone(), Bases::default(), turn)
+                .await
+                .unwrap()
+        };
+        assert!(matches!(write(0, 0, b"early").await, Err(CopyError::Gap)));
+        assert_eq!(take().await.missing[0].received_mib, Mib::ZERO);
+        write(1 << 20, 0, b"some").await.unwrap();
+        assert_eq!(take().await.missing[0].received_mib, Mib(1));
         assert!(write(total, 0, b"more").await.is_err());
         // What came before this piece is not here.
         let gap = write(3 << 20, 2 << 20, b"more").await;
@@ -627,12 +610,25 @@ mod tests {
         let end = (1 << 20) + 4;
         write(total, end, b"").await.unwrap();
         write(total, end, b"").await.unwrap();
-        let lacks = held.take(id, offer, Bases::default()).await.unwrap();
-        assert_eq!(lacks, CopyLacks::default());
+        assert_eq!(take().await, CopyLacks::default());
         let bytes = fs::read(held.dir(id).join(name)).unwrap();
         assert!(bytes.len() == 4 << 20 && bytes[1 << 20..].starts_with(b"some\0"));
         assert!(held.dir(id).join("disk.qcow2").exists(), "it can be started from");
         held.remove(id).await.unwrap();
         assert!(held.get(id).is_none());
+    }
+
+    #[test]
+    fn version_1_replica_has_all_disks_on_its_one_storage() {
+        let folder = tempfile::tempdir().unwrap();
+        let files = InstanceFiles::open(folder.path(), folder.path()).unwrap();
+        let (held, id) = (HeldCopies::new(&files, "boot"), Uuid::from_u128(7));
+        fs::create_dir_all(held.dir(id)).unwrap();
+        let released = r#"{"version": 1, "from": "00000000-0000-0000-0000-000000000001", "taken_at": "2026-12-01T08:00:00Z",
+            "instance": {}, "sealed": ["layer-1.raw", "layer-2.raw"], "chains": [], "files": [], "beside": {}}"#;
+        fs::write(held.dir(id).join(FILE), released).unwrap();
+        assert_eq!(held.get(id).unwrap().storages, [None, None]);
+        fs::write(held.dir(id).join("elsewhere.json"), r#"{"nas": "folder"}"#).unwrap();
+        assert_eq!(held.get(id).unwrap().storages, vec![Some("nas".to_owned()); 2]);
     }
 }

@@ -6,8 +6,8 @@
 //!                 copy.json    where it comes from, and which moment it shows
 //! ```
 //!
-//! An instance is never on two machines, and never on none. Who gives it away writes that down first, and starts it no more; who takes it over counts one
-//! more move. So whatever ends in between, the next look of either agent goes on, and of two machines that have one instance the smaller count gives way:
+//! Every takeover raises the instance's ownership epoch, and every offer, start and restore compares it: see [`ownership`]. The source of a migration records
+//! the handover before the target acts, so either agent can be killed at any step:
 //!
 //! | the agent of one or the other ends | afterwards |
 //! |---|---|
@@ -17,44 +17,61 @@
 //! | after the first machine has written down that the other one takes over | the first asks until the other answers |
 //! | after the other one has it | the first removes its own |
 
+mod alerts;
 mod asleep;
 mod carrying;
+mod claims;
 mod error;
 mod expecting;
+mod handover;
 mod held;
 mod images;
 mod moving;
+mod ownership;
+mod promotion;
+mod replica_layout;
+mod replication;
 mod sending;
+mod shared_storage;
+mod start_check;
+mod survey;
 mod sweeping;
 mod taking_over;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use api::client::{Client, RequestContext};
+use api::client::Client;
 use api::{
-    ApiError, COPY_MINUTES_MAX, CopyLacks, CopyOffer, ErrorCode, Instance, InstanceHere, InstanceMove,
-    KeepCopy, MoveStep, PowerAction, Recovered, RunState, StartCopy, StopInstance, Timestamp,
+    ApiError, CopyLacks, CopyOffer, ErrorCode, HaObstacle, Instance, InstanceHere, PowerAction, Problem,
+    StopInstance,
 };
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 pub use self::error::CopyError;
 pub use self::held::{HeldCopies, MOMENT};
 pub use self::images::Bases;
+pub use self::promotion::{AssignedFailover, HaCoordinator};
 pub use self::sending::Moment;
 
+use self::alerts::{AlertContext, QUORUM_GRACE, find_problems};
+use self::claims::ClaimTable;
 use self::held::Held;
+use self::ownership::{OfferVerdict, judge_offer};
+use self::replication::ReplicationStatus;
+use self::shared_storage::DescriptionPublisher;
 
+use crate::apart::apart;
 use crate::deleted::make_room;
 use crate::description::Description;
 use crate::engines::qemu::Coming;
 use crate::host::PresentFacts;
 use crate::instance_error::InstanceError;
 use crate::instances::Instances;
-use crate::ledger::{CopyOrder, Record, Successor, now};
+use crate::ledger::{Record, Successor, now};
 use crate::links::Links;
 use crate::network::PoolNetwork;
 use crate::power::switch;
@@ -62,10 +79,8 @@ use crate::registry::Records;
 
 /// How often it is looked whether there is anything to do.
 const LOOK: Duration = Duration::from_secs(1);
-/// How long until a copy that has failed is tried again.
-const AGAIN: Duration = Duration::from_secs(60);
-/// How long a machine may be silent that has copies, before others have them: by then it is taken out of the pool's store, too.
-const GONE_AFTER: Duration = Duration::from_secs(600);
+/// How long an offer waits for an instance that this host is giving up.
+const RETIRE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How often a machine that does not answer is asked again.
 const ASK_AGAIN: Duration = Duration::from_secs(3);
 /// How long an instance whose place is taken may need to end: its guest has a minute to shut down.
@@ -87,8 +102,13 @@ pub struct Copies {
     coming: Mutex<BTreeMap<Uuid, Coming>>,
     /// Instances that something is being done for.
     at_work: Mutex<BTreeSet<Uuid>>,
-    /// Since when copies fail, and when one did last.
-    failed: Mutex<BTreeMap<Uuid, (Instant, Instant)>>,
+    /// The latest known owner of each instance.
+    pub claims: Arc<ClaimTable>,
+    statuses: Mutex<BTreeMap<Uuid, ReplicationStatus>>,
+    /// Snapshots that backups are about to read. A pin ends when its backup drops it.
+    pins: Mutex<Vec<Weak<Uuid>>>,
+    ha: OnceLock<Weak<dyn HaCoordinator>>,
+    problems: watch::Sender<Vec<Problem>>,
     wake: Notify,
     born: Instant,
 }
@@ -109,7 +129,11 @@ impl Copies {
             held,
             coming: Mutex::default(),
             at_work: Mutex::default(),
-            failed: Mutex::default(),
+            claims: Arc::new(ClaimTable::open(instances.files.machine_dir())),
+            statuses: Mutex::default(),
+            pins: Mutex::default(),
+            ha: OnceLock::new(),
+            problems: watch::Sender::default(),
             wake: Notify::new(),
             born: Instant::now(),
         }
@@ -119,8 +143,9 @@ impl Copies {
         self.at_work.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn failed(&self) -> MutexGuard<'_, BTreeMap<Uuid, (Instant, Instant)>> {
-        self.failed.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Follows the health problems of replication and HA.
+    pub fn problems(&self) -> watch::Receiver<Vec<Problem>> {
+        self.problems.subscribe()
     }
 
     /// This machine.
@@ -203,79 +228,6 @@ impl Copies {
         name.unwrap_or_else(|| "the other machine".to_owned())
     }
 
-    /// Has a second copy kept on another machine, and one made at once.
-    ///
-    /// # Errors
-    /// There is no such instance, it has no disk, or the machine is not linked with this one.
-    pub async fn keep(&self, id: Uuid, keep: KeepCopy) -> Result<Instance, CopyError> {
-        if !(1..=COPY_MINUTES_MAX).contains(&keep.every_minutes) {
-            return Err(CopyError::Minutes {
-                given: keep.every_minutes,
-            });
-        }
-        self.may_send_to(keep.machine)?;
-        self.failed().remove(&id);
-        let mut left = None;
-        let kept = self.instances.intend(id, |held, _| {
-            may_change(held)?;
-            if held.spec.disks.is_empty() {
-                let name = held.spec.name.clone();
-                return Err(InstanceError::NoDisk { name });
-            }
-            let mut record = held.clone();
-            let before = record.intent.copy.take();
-            let (same, other) = match before {
-                Some(before) if before.keep.machine == keep.machine => (Some(before), None),
-                other => (None, other),
-            };
-            left = other.map(|other| other.keep.machine);
-            record.intent.copy = Some(CopyOrder {
-                keep,
-                is_due: true,
-                problem: None,
-                ..same.unwrap_or_else(|| CopyOrder::new(keep))
-            });
-            Ok(Some(record))
-        });
-        let kept = kept.await?;
-        self.forget_at(left, id);
-        self.wake.notify_one();
-        Ok(kept)
-    }
-
-    /// Has none kept any more. The one that there is goes, where its machine answers.
-    ///
-    /// # Errors
-    /// There is no such instance.
-    pub async fn end(&self, id: Uuid) -> Result<Instance, CopyError> {
-        let mut had = None;
-        let ended = self.instances.intend(id, |held, _| {
-            let mut record = held.clone();
-            had = record.intent.copy.take().map(|copy| copy.keep.machine);
-            // A person has decided that it runs here, whatever the pool's store would say.
-            record.intent.guarded &= held.may_be_alive();
-            // What is there is also what it moves with.
-            had = had.filter(|had| held.moves_to().is_none_or(|moving| moving.to != *had));
-            give_up_copies(&mut record, None);
-            Ok((record != *held).then_some(record))
-        });
-        let ended = ended.await?;
-        self.forget_at(had, id);
-        Ok(ended)
-    }
-
-    /// Has another machine remove what it has of an instance. Where it does not answer, the copy stays until somebody removes it there, or [nobody has the instance](Self::sweep_forever) any more.
-    fn forget_at(&self, machine: Option<Uuid>, id: Uuid) {
-        let Some(client) = machine.and_then(|machine| self.links.client(machine)) else {
-            return;
-        };
-        tokio::spawn(async move {
-            if let Err(error) = client.remove_copy(&RequestContext::generate(), id).await {
-                tracing::info!(instance = %id, %error, "a copy stays where it is");
-            }
-        });
-    }
-
     /// Whether an instance is here as this machine's own.
     pub async fn here(&self, id: Uuid) -> InstanceHere {
         let record = self.instances.registry.get(id).await;
@@ -290,22 +242,10 @@ impl Copies {
         }
     }
 
-    /// Sees to it that another machine still gives an instance to this one: what it said may have been long on its way.
-    async fn is_given(&self, id: Uuid, from: Uuid) -> Result<(), CopyError> {
-        let there = self.client(from)?.instance(&RequestContext::generate(), id).await;
-        let gives =
-            |moving: &InstanceMove| moving.machine == self.machine() && moving.step == MoveStep::HandingOver;
-        if there?.moving.as_deref().is_some_and(gives) {
-            Ok(())
-        } else {
-            Err(CopyError::NotGiven)
-        }
-    }
-
-    /// What this machine lacks of a copy that another one offers; once that is nothing, it has the copy.
+    /// Lists what this host lacks of a replica that another one offers; once that is nothing, it has the replica.
     ///
     /// # Errors
-    /// It has no room, or could not run the instance.
+    /// The sender no longer owns the instance, or this host has no room or could not run it.
     pub async fn offered(&self, id: Uuid, mut offer: CopyOffer) -> Result<CopyLacks, CopyError> {
         self.expect_no_more(id).await?;
         let starts = &self.instances.starts;
@@ -314,235 +254,168 @@ impl Copies {
         {
             offer.image = None;
         }
-        let held = Held::of(offer);
-        taking_over::could_run(&self.instances, &self.held, id, &held).await?;
+        let held = self.held.plan(id, offer)?;
         let bases = self.bases().await?;
-        let taken = self.held.take(id, held.offer.clone(), bases.clone()).await;
+        let taken = self.store_offer(id, &held, bases.clone()).await;
         let Err(CopyError::NoRoom { needed, .. }) = taken else {
             return taken;
         };
         make_room(&self.instances.deleted, starts, needed).await;
-        self.held.take(id, held.offer, bases).await
+        self.store_offer(id, &held, bases).await
     }
 
-    /// Starts an instance from its copy that the pool has given to this machine, as its own was lost.
-    ///
-    /// # Errors
-    /// As [`take_over`](Self::take_over).
-    pub async fn recover(&self, id: Uuid, recovered: Recovered) -> Result<Instance, CopyError> {
-        self.take(id, StartCopy::of_lost(true), Some(recovered)).await
-    }
-
-    /// Makes a copy the instance itself. One that is here already is as good.
-    ///
-    /// # Errors
-    /// There is no such copy, or the machine cannot hold it.
-    pub async fn take_over(&self, id: Uuid, order: StartCopy) -> Result<Instance, CopyError> {
-        self.take(id, order, None).await
-    }
-
-    async fn take(
-        &self,
-        id: Uuid,
-        order: StartCopy,
-        recovered: Option<Recovered>,
-    ) -> Result<Instance, CopyError> {
-        self.expect_no_more(id).await?;
-        // The pool has seen to it that its machine has ended it. A person may be mistaken.
-        let is_over = recovered.is_some() || (order.given_by.is_none() && self.held.is_silent(id).await);
-        let turn = self.held.turn(id).await;
-        if let Some(from) = order.given_by
-            && self.held.get(id).is_some()
-        {
-            self.is_given(id, from).await?;
-        }
-        let place = taking_over::Place {
-            machine: self.facts.now().id,
-            moves_heard: self.links.moves_of(id).unwrap_or_default(),
-            recovered,
-            given_by: order.given_by,
-            is_over,
-        };
-        let instance =
-            taking_over::take_over(&self.instances, &self.held, id, order.start, place, turn).await?;
-        self.network.look_soon();
-        Ok(instance)
-    }
-
-    /// Keeps copies as they were ordered and moves instances, until `cancel`.
-    pub async fn keep_up(self: Arc<Self>, cancel: CancellationToken) {
+    async fn store_offer(&self, id: Uuid, offered: &Held, bases: Bases) -> Result<CopyLacks, CopyError> {
+        let version = offered.version().filter(|version| version.claim.instance == id);
+        let version = version.ok_or_else(taking_over::malformed)?;
+        self.accept_claims(vec![version.claim]).await;
         loop {
-            tokio::select! {
-                () = cancel.cancelled() => return,
-                () = self.look(&cancel) => {}
+            self.wait_until_retired(id).await;
+            let turn = self.held.turn(id).await;
+            // A replica without disks holds no data.
+            let stored = self.held.get(id).filter(|held| !held.offer.sealed.is_empty());
+            let stored_version = stored.as_ref().and_then(Held::version);
+            let verdict = judge_offer(&version, stored_version.as_ref(), self.claims.latest(id));
+            if let OfferVerdict::StaleOwner(claim) = verdict {
+                return Err(self.stale_owner(claim));
             }
-            tokio::select! {
-                () = cancel.cancelled() => return,
-                () = self.wake.notified() => {}
-                () = tokio::time::sleep(LOOK) => {}
+            taking_over::could_run(&self.instances, &self.held, id, offered).await?;
+            match stored.filter(|_| verdict == OfferVerdict::Diverged) {
+                Some(stored) => self.keep_as_instance(&stored, offered.offer.from, turn).await?,
+                None => return self.held.take(id, offered.offer.clone(), bases, turn).await,
             }
         }
     }
 
-    async fn look(self: &Arc<Self>, cancel: &CancellationToken) {
-        let concerned = |record: &&Record| {
-            record.intent.copy.is_some() || record.intent.moving.is_some() || record.is_expected()
+    /// Waits briefly for an instance that this host is giving up: its new owner replicates back at once.
+    async fn wait_until_retired(&self, id: Uuid) {
+        let is_retiring = |record: Record| {
+            let is_superseded = self.claims.superseding(&record.claim(self.machine())).is_some();
+            record.intent.deleting || record.intent.superseded.is_some() || is_superseded
         };
-        let (concerned, elsewhere) = (self.instances.registry)
-            .read(|records| {
-                let concerned: Vec<Record> = records.values().filter(concerned).cloned().collect();
-                (concerned, self.links.elsewhere(records))
-            })
-            .await;
-        for (id, machine) in elsewhere {
-            self.give_way(id, machine).await;
+        // Its folder is given away last.
+        let folder = self.instances.files.state_dir(id);
+        let deadline = Instant::now() + RETIRE_TIMEOUT;
+        while Instant::now() < deadline
+            && (self.instances.registry.get(id).await).map_or(folder.exists(), is_retiring)
+        {
+            tokio::time::sleep(LOOK / 10).await;
         }
-        for record in concerned {
-            let id = record.id;
-            let is_idle = !record.intent.deleting && record.intent.superseded.is_none();
-            if !is_idle || !self.at_work().insert(id) {
+    }
+
+    /// Replicates and migrates instances, and tracks who owns them, until `cancel`.
+    pub async fn keep_up(self: Arc<Self>, cancel: CancellationToken) {
+        let reconcile = async {
+            let mut publisher = DescriptionPublisher::default();
+            let mut had_quorum_at = Instant::now();
+            loop {
+                let all = |records: &Records| records.values().cloned().collect::<Vec<_>>();
+                let records = self.instances.registry.read(all).await;
+                self.look(&records, &cancel).await;
+                publisher.publish(&self.instances.files, &records);
+                if self.has_quorum() || !self.is_ha_enabled() {
+                    had_quorum_at = Instant::now();
+                }
+                self.update_problems(&records, had_quorum_at.elapsed());
+                tokio::select! {
+                    () = self.wake.notified() => {}
+                    () = tokio::time::sleep(LOOK) => {}
+                }
+            }
+        };
+        tokio::join!(cancel.run_until_cancelled(reconcile), self.sync_claims(&cancel));
+    }
+
+    async fn look(self: &Arc<Self>, records: &[Record], cancel: &CancellationToken) {
+        let here = self.machine();
+        let active = || {
+            records
+                .iter()
+                .filter(|record| !record.intent.deleting && record.intent.superseded.is_none())
+        };
+        let owned = active().filter(|record| !record.is_expected());
+        self.publish_claims(owned.map(|record| record.claim(here)).collect());
+        self.claims.merge(self.links.claims());
+        self.save_claims().await;
+        for record in active() {
+            // A handover settles its own outcome.
+            let is_settled = !record.is_expected() && !record.is_handed_over();
+            if is_settled && self.claims.superseding(&record.claim(here)).is_some() {
+                self.yield_if_superseded(record.id).await;
                 continue;
             }
-            let (turn, cancel) = (AtWork(Arc::clone(self), id), cancel.clone());
+            let has_work = record.intent.copy.is_some()
+                || record.intent.moving.is_some()
+                || record.is_expected()
+                || self.must_check_ownership(record);
+            if !has_work || !self.at_work().insert(record.id) {
+                continue;
+            }
+            let (turn, cancel) = (AtWork(Arc::clone(self), record.id), cancel.clone());
             tokio::spawn(async move {
                 // What is broken off goes on with the next agent.
                 let _ended = cancel
-                    .run_until_cancelled(Box::pin(turn.0.work_for(&record)))
+                    .run_until_cancelled(Box::pin(turn.0.work_for(turn.1)))
                     .await;
                 drop(turn);
             });
         }
     }
 
-    async fn work_for(&self, record: &Record) {
-        let copy = record.intent.copy.as_ref();
+    /// Checks the present record: a handover may have begun and ended since the caller read it.
+    async fn yield_if_superseded(&self, id: Uuid) {
+        let record = self.instances.registry.get(id).await;
+        let record = record.filter(|record| !record.is_handed_over());
+        if let Some(claim) = record.and_then(|record| self.claims.superseding(&record.claim(self.machine())))
+        {
+            self.give_way(id, claim.host).await;
+        }
+    }
+
+    async fn work_for(&self, id: Uuid) {
+        let Some(record) = self.instances.registry.get(id).await else {
+            return;
+        };
         if let Some(arrival) = record.intent.arrival {
             if !arrival.is_taken {
-                self.watch_for(record.id, arrival).await;
+                self.watch_for(id, arrival).await;
             }
+        } else if self.must_check_ownership(&record) {
+            self.check_ownership(&record).await;
         } else if record.moves_to().is_some() {
-            self.carry(record.id).await;
-        } else if let Some(machine) = record.asks_first(&self.held.boot_id) {
-            self.ask(record, machine).await;
-        } else if let Some(order) = copy.filter(|order| self.is_due(record, order)) {
-            self.copy(record, order.keep).await;
+            self.carry(id).await;
+        } else if let Some(order) = record.intent.copy.as_ref().filter(|_| !record.intent.deleting) {
+            self.maintain_replica(&record, order).await;
         }
     }
 
-    fn is_due(&self, record: &Record, order: &CopyOrder) -> bool {
-        if record.status.state == RunState::Creating {
-            // It has no disks yet.
-            return false;
-        }
-        if let Some((_, last)) = self.failed().get(&record.id) {
-            return last.elapsed() >= AGAIN;
-        }
-        let pause_ms = i64::from(order.keep.every_minutes) * 60_000;
-        let since = |taken_at: Timestamp| now().unix_ms() - taken_at.unix_ms();
-        // A clock that has gone back says that the last copy is of the future.
-        let is_over = |taken_at| since(taken_at) >= pause_ms || since(taken_at) < -pause_ms;
-        order.is_due || order.taken_at.is_none_or(is_over)
+    fn must_check_ownership(&self, record: &Record) -> bool {
+        record.needs_ownership_check(&self.held.boot_id) && !record.is_handed_over()
     }
 
-    /// Sends the disks as they are now to where the second copy is.
-    async fn copy(&self, record: &Record, keep: KeepCopy) {
-        let id = record.id;
-        let begun = |record: &mut Record| {
-            if let Some(copy) = &mut record.intent.copy {
-                copy.is_due = false;
-            }
-        };
-        self.instances.registry.note(id, begun).await;
-        let sent = self.send(id, keep.machine, false).await;
-        let problem = match &sent {
-            Ok(_) => {
-                self.failed().remove(&id);
-                None
-            }
-            Err(error) => {
-                tracing::warn!(instance = %id, %error, "the second copy is not renewed");
-                let now = Instant::now();
-                let since = self.failed().entry(id).or_insert((now, now)).0;
-                self.failed().insert(id, (since, now));
-                let is_gone = !self.is_linked_by_pool(keep.machine)
-                    || (error.is_of_the_way() && since.elapsed() >= GONE_AFTER);
-                if is_gone && let Some(machine) = self.another(keep.machine) {
-                    tracing::warn!(instance = %id, %machine, "another machine has its second copies from now on");
-                    self.failed().remove(&id);
-                    let elsewhere = |record: &mut Record| {
-                        let order = record
-                            .intent
-                            .copy
-                            .as_mut()
-                            .filter(|copy| copy.keep.machine == keep.machine);
-                        if let Some(order) = order {
-                            *order = CopyOrder::new(KeepCopy { machine, ..keep });
-                        }
-                    };
-                    self.change(id, elsewhere).await;
-                    return;
-                }
-                Some(error.to_api())
-            }
-        };
-        let note = |record: &mut Record| {
-            record.live.sent_percent = None;
-            let Some(copy) = &mut record.intent.copy else {
-                return;
-            };
-            if copy.keep.machine != keep.machine {
-                return;
-            }
-            copy.problem = problem;
-            if let Ok(taken_at) = sent {
-                copy.taken_at = Some(taken_at);
-                // The other machine would not have taken it if it ran the instance itself.
-                record.live.is_here = true;
-            }
-        };
-        self.instances.registry.note(id, note).await;
+    fn is_ha_enabled(&self) -> bool {
+        let store = self.facts.pool().ok().and_then(|pool| pool.store);
+        store.is_some_and(|store| !store.machines.is_empty())
     }
 
-    /// The next linked machine that could have copies in the place of one that is gone.
-    fn another(&self, gone: Uuid) -> Option<Uuid> {
-        let pool = self.facts.pool().ok()?;
-        let all: Vec<Uuid> = pool.members.iter().map(|member| member.machine).collect();
-        let at = all
-            .iter()
-            .position(|machine| *machine == gone)
-            .unwrap_or_default();
-        let (before, after) = all.split_at(at);
-        let is_there = |machine: &&Uuid| {
-            **machine != gone && **machine != self.machine() && self.links.client(**machine).is_some()
+    fn update_problems(&self, records: &[Record], without_quorum_for: Duration) {
+        let pool_obstacle = if self.is_ha_enabled() {
+            (without_quorum_for >= QUORUM_GRACE).then_some(HaObstacle::NoQuorum)
+        } else {
+            Some(HaObstacle::NotEnabled)
         };
-        after.iter().chain(before).find(is_there).copied()
-    }
-
-    /// Asks the machine with the copy whether it runs the instance by now: it may, where this one was off for a while.
-    async fn ask(&self, record: &Record, machine: Uuid) {
-        let (id, is_member) = (record.id, self.is_linked_by_pool(machine));
-        let here = match self.links.client(machine) {
-            Some(client) => client.instance_there(&RequestContext::generate(), id).await,
-            // Who has left the pool has none of its instances any more.
-            None if !is_member => Ok(InstanceHere::default()),
-            None => return,
+        let replicated = records.iter().filter(|record| record.intent.copy.is_some());
+        let replicated: BTreeSet<Uuid> = replicated.map(|record| record.id).collect();
+        let mut statuses = self.statuses();
+        statuses.retain(|id, _| replicated.contains(id));
+        let context = AlertContext {
+            statuses: &statuses,
+            pool_obstacle,
+            host_name: &|host| self.name_of(host),
+            now: (now(), Instant::now()),
         };
-        match here {
-            Ok(InstanceHere {
-                moves: Some(moves), ..
-            }) if (moves, machine) > (record.intent.moves, self.facts.now().id) => {
-                self.give_way(id, machine).await;
-            }
-            Ok(_) => {
-                let note = |record: &mut Record| record.live.is_here = true;
-                self.instances.registry.note(id, note).await;
-                self.instances.reconciler.wake(id);
-            }
-            Err(error) => {
-                tracing::debug!(instance = %id, %error, "nobody says whether the instance runs elsewhere");
-                tokio::time::sleep(ASK_AGAIN).await;
-            }
-        }
+        let found = find_problems(records, &context);
+        self.problems
+            .send_if_modified(|known| std::mem::replace(known, found) != *known);
     }
 
     /// Has an instance of this machine give its place to a copy of it: what is on its disks becomes the instance `beside`. None there is as good.
@@ -550,11 +423,15 @@ impl Copies {
     /// # Errors
     /// There is no room for both, or it does not end.
     pub async fn make_way(&self, id: Uuid, beside: Uuid) -> Result<(), CopyError> {
-        if self.instances.registry.get(id).await.is_none() {
+        let Some(replaced) = self.instances.registry.get(id).await else {
             return Ok(());
-        }
+        };
         let held = self.held.get(id).ok_or(CopyError::NoCopy { id })?;
         taking_over::could_replace(&self.instances, &self.held, id, &held).await?;
+        let (store, held) = (self.held.clone(), taking_over::succeed(held, &replaced)?);
+        let turn = self.held.turn(id).await;
+        apart(move || store.save(id, &held)).await??;
+        drop(turn);
         let becomes = |record: &mut Record| {
             record.intent.becomes = Some(Box::new(Successor::Beside(beside)));
         };
@@ -647,7 +524,7 @@ impl Copies {
             };
             (record.intent.copy, record.intent.moving) = (None, None);
             record.intent.guarded = false;
-            give_up_copies(record, None);
+            give_up_copies(record, |_| false);
         };
         if let Err(error) = self.instances.registry.change(id, note).await {
             tracing::error!(instance = %id, %error, "two machines have one instance");
@@ -685,9 +562,9 @@ fn may_change(held: &Record) -> Result<(), InstanceError> {
     Ok(())
 }
 
-/// Gives up the snapshots that were taken to be sent, but for one.
-fn give_up_copies(record: &mut Record, kept: Option<Uuid>) {
+/// Gives up the snapshots that were taken to be sent, except those that `is_kept`.
+fn give_up_copies(record: &mut Record, is_kept: impl Fn(Uuid) -> bool) {
     for snapshot in &mut record.snapshots {
-        snapshot.deleting |= snapshot.is_for_copy && Some(snapshot.shown.id) != kept;
+        snapshot.deleting |= snapshot.is_for_copy && !is_kept(snapshot.shown.id);
     }
 }

@@ -2,14 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use api::client::{ClientError, RequestContext};
-use api::{ApiError, ErrorCode, Instance, InstanceHere, MoveInstance, MoveStep, StartCopy, StopInstance};
+use api::client::RequestContext;
+use api::{ApiError, Instance, MoveInstance, MoveStep, StopInstance, Timestamp};
 use uuid::Uuid;
 
 use super::carrying::Brought;
+use super::handover::HandoverOutcome;
 use super::{ASK_AGAIN, Copies, CopyError, FOUND_WITHIN, may_change};
 use crate::instance_error::InstanceError;
-use crate::ledger::{Moving, Record};
+use crate::ledger::{Moving, Record, now};
 
 /// A copy that took longer than this leaves much to do while the instance is off: there is another one before that.
 const LONG: Duration = Duration::from_secs(10);
@@ -52,14 +53,7 @@ impl Copies {
             }
             may_change(held)?;
             let mut record = held.clone();
-            record.intent.moving = Some(Moving {
-                to: order.machine,
-                start: held.intent.wanted_running,
-                step: MoveStep::Copying,
-                is_taken: false,
-                is_carried: false,
-                problem: None,
-            });
+            record.intent.moving = Some(Moving::new(order.machine, held.intent.wanted_running));
             Ok(Some(record))
         });
         let begun = begun.await?;
@@ -92,8 +86,9 @@ impl Copies {
                 if moving.is_taken || moving.problem.is_none() {
                     return Err(InstanceError::Moves);
                 }
-                // The other one may have it, and does not answer: it gives way as soon as it is heard.
-                record.intent.moves = record.intent.moves.saturating_add(2);
+                // The unreachable target may have taken the next epoch. Skipping that makes it give way once it is back.
+                record.intent.moves = record.intent.moves.saturating_add(1);
+                self.claim_ownership(&mut record, held.complete_term(now()));
             }
             had = Some(moving.to);
             stay(&mut record, None);
@@ -110,7 +105,8 @@ impl Copies {
             let Some(record) = self.instances.registry.get(id).await else {
                 return;
             };
-            let Some(moving) = record.moves_to().filter(|_| !record.intent.deleting) else {
+            let is_ours = !record.intent.deleting && !self.must_check_ownership(&record);
+            let Some(moving) = record.moves_to().filter(|_| is_ours) else {
                 return;
             };
             let error = match self.carry_on(&record, moving).await {
@@ -135,7 +131,7 @@ impl Copies {
         let record = self.instances.registry.get(id).await;
         let copy = record.and_then(|record| Some(record.intent.copy?.keep.machine));
         if to != copy {
-            self.forget_at(to, id);
+            self.release_replicas(to, id);
         }
     }
 
@@ -154,8 +150,8 @@ impl Copies {
                 )
                 .await;
         }
-        if record.intent.guarded && moving.step != MoveStep::Copying {
-            // Else the pool might start it from its copy while it is on its way.
+        if record.intent.guarded && moving.step != MoveStep::Copying && !moving.keeps_ha {
+            // An older target does not release the source's HA entry, so the source does that first.
             return self.wait_for(id, &CopyError::Guarded).await;
         }
         if moving.problem.is_some() && moving.step != MoveStep::HandingOver {
@@ -164,6 +160,7 @@ impl Copies {
             tokio::time::sleep(LOOK).await;
             return Ok(());
         }
+        let (mut keeps_ha, mut replicated_at) = (moving.keeps_ha, moving.replicated_at);
         let next = match moving.step {
             MoveStep::Copying => {
                 if record.live.out_of_reach {
@@ -171,12 +168,10 @@ impl Copies {
                     return Err(CopyError::from(InstanceError::OutOfReach { state, action }).into());
                 }
                 if record.may_be_alive() {
-                    let began = Instant::now();
-                    self.send(id, to, false).await?;
-                    if began.elapsed() > LONG {
-                        self.send(id, to, true).await?;
-                    }
+                    replicated_at = Some(self.precopy(id, to).await?);
                 }
+                let target = self.fetch_report(to, &record.claim(self.machine())).await;
+                keeps_ha = target.is_ok_and(|target| !target.is_legacy);
                 MoveStep::Carrying
             }
             MoveStep::Carrying if !record.may_be_alive() || !record.intent.wanted_running => {
@@ -184,7 +179,7 @@ impl Copies {
             }
             MoveStep::Carrying => match self.bring(record, moving).await? {
                 Brought::There(pipes) => {
-                    let handed_over = self.hand_over(id, moving).await;
+                    let handed_over = self.finish(id, moving).await;
                     drop(pipes);
                     return handed_over;
                 }
@@ -200,10 +195,10 @@ impl Copies {
                 return Ok(());
             }
             MoveStep::Stopping => {
-                self.send(id, to, true).await?;
+                replicated_at = Some(self.send(id, to).await?);
                 MoveStep::HandingOver
             }
-            MoveStep::HandingOver => return self.hand_over(id, moving).await,
+            MoveStep::HandingOver => return self.finish(id, moving).await,
             MoveStep::Failed | MoveStep::Unknown => return Err(Ended::Over),
         };
         let note = |record: &mut Record| {
@@ -212,6 +207,7 @@ impl Copies {
                 return;
             };
             (now.step, now.problem) = (next, None);
+            (now.keeps_ha, now.replicated_at) = (keeps_ha, replicated_at);
             now.is_carried = next == MoveStep::Carrying;
             record.live.sent_percent = None;
             if next == MoveStep::Stopping {
@@ -225,56 +221,22 @@ impl Copies {
         Ok(())
     }
 
-    /// From here on the instance is the other machine's, as soon as that hears of it.
-    async fn hand_over(&self, id: Uuid, moving: &Moving) -> Result<(), Ended> {
-        let order = StartCopy {
-            start: moving.start,
-            given_by: Some(self.machine()),
-        };
-        let context = RequestContext::generate();
-        let client = match self.client(moving.to) {
-            Ok(client) => client,
-            Err(error) => return self.wait_for(id, &error).await,
-        };
-        let answer = if moving.is_carried {
-            client.take_guest(&context, id).await
-        } else {
-            client.start_copy(&context, id, order).await
-        };
-        let Err(error) = answer else {
-            return self.gone(id, moving.to).await;
-        };
-        // One that could not ask back has not said no.
-        let has_refused = matches!(&error, ClientError::Refused { error, .. } if error.code != ErrorCode::Unreachable)
-            && !error.is_late();
-        let there = if has_refused {
-            client.instance_there(&context, id).await.ok()
-        } else {
-            None
-        };
-        let own = self.instances.registry.get(id).await;
-        let moves = own.map_or(0, |own| own.intent.moves);
-        match there.map(|there| whose(there, moves, self.links.moves_of(id))) {
-            Some(Whose::Theirs) => self.gone(id, moving.to).await,
-            Some(Whose::Ours) => Err(CopyError::from(error).into()),
-            Some(Whose::Unknown) => self.wait_for(id, &error.into()).await,
-            None => self.wait_for(id, &CopyError::Silent(error)).await,
+    /// Sends the disks while the guest runs. Returns the time of the checkpoint that the target has.
+    async fn precopy(&self, id: Uuid, to: Uuid) -> Result<Timestamp, CopyError> {
+        let began = Instant::now();
+        let taken_at = self.send(id, to).await?;
+        if began.elapsed() > LONG {
+            return self.send(id, to).await;
         }
+        Ok(taken_at)
     }
 
-    /// The other machine has the instance: what is here of it goes.
-    async fn gone(&self, id: Uuid, machine: Uuid) -> Result<(), Ended> {
-        tracing::info!(instance = %id, %machine, "the instance has moved");
-        let go = |record: &mut Record| {
-            if let Some(moving) = &mut record.intent.moving {
-                moving.is_taken = true;
-                record.intent.deleting = true;
-            }
-        };
-        self.change(id, go).await;
-        // Who is still here of its network finds it there.
-        self.network.look_soon();
-        Err(Ended::Over)
+    async fn finish(&self, id: Uuid, moving: &Moving) -> Result<(), Ended> {
+        match self.hand_over(id, moving).await {
+            HandoverOutcome::Done => Err(Ended::Over),
+            HandoverOutcome::Refused(error) => Err(error.into()),
+            HandoverOutcome::Unknown(error) => self.wait_for(id, &error).await,
+        }
     }
 
     /// Nobody knows whether the other machine has it: so it is asked again, and meanwhile people are told.
@@ -288,27 +250,6 @@ impl Copies {
         self.change(id, note).await;
         tokio::time::sleep(ASK_AGAIN).await;
         Ok(())
-    }
-}
-
-/// Who has an instance that another machine has refused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Whose {
-    Ours,
-    /// It took it by an order before this one, whose answer was lost.
-    Theirs,
-    /// Its copy is not there any more: it may have gone on to a third machine.
-    Unknown,
-}
-
-/// Decides it by what that machine says, by how often the instance had moved before, and by how often it has as far as all others tell. Pure.
-fn whose(there: InstanceHere, moves: u32, heard: Option<u32>) -> Whose {
-    if there.moves.max(heard).is_some_and(|later| later > moves) {
-        Whose::Theirs
-    } else if there.has_copy {
-        Whose::Ours
-    } else {
-        Whose::Unknown
     }
 }
 
@@ -349,28 +290,10 @@ mod tests {
     fn moving(step: MoveStep) -> Record {
         let mut record = record(512, 1_000);
         record.intent.moving = Some(Moving {
-            to: Uuid::from_u128(2),
-            start: true,
             step,
-            is_taken: false,
-            is_carried: false,
-            problem: None,
+            ..Moving::new(Uuid::from_u128(2), true)
         });
         record
-    }
-
-    #[test]
-    fn who_is_refused_keeps_the_instance_unless_it_was_taken_before() {
-        let there = |moves, has_copy| InstanceHere { moves, has_copy };
-        assert_eq!(whose(there(None, true), 3, None), Whose::Ours);
-        assert_eq!(whose(there(Some(4), false), 3, None), Whose::Theirs);
-        assert_eq!(whose(there(None, false), 3, Some(5)), Whose::Theirs, "it went on");
-        assert_eq!(whose(there(None, false), 3, Some(3)), Whose::Unknown);
-        assert_eq!(
-            whose(there(Some(2), true), 3, None),
-            Whose::Ours,
-            "it was there once"
-        );
     }
 
     #[test]

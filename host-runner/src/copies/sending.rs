@@ -5,14 +5,11 @@ use std::collections::btree_map::Entry;
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use api::client::{Client, ClientError, RequestContext};
-use api::{
-    CopyOffer, CopyPiece, DiskSnapshot, ErrorCode, Mib, MissingFile, OfferedFile, PIECE_BYTES_MAX,
-    SharedFiles, Timestamp,
-};
+use api::{CopyOffer, CopyPiece, ErrorCode, Mib, MissingFile, OfferedFile, PIECE_BYTES_MAX, Timestamp};
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
@@ -20,6 +17,7 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::held::{MEMORY, SMALL_FILES};
+use super::shared_storage::{find_shared_disks, offer_shared_disks};
 use super::{Copies, CopyError, give_up_copies, images};
 use crate::apart::apart;
 use crate::description::Description;
@@ -64,51 +62,59 @@ pub struct Moment {
 }
 
 impl Copies {
-    /// Sends an instance's disks as they are now to another machine; unless `is_last`, as they were at the last try where that did not succeed. Returns the
-    /// moment that the copy there shows.
+    /// Sends a new checkpoint of an instance's disks to another host, and returns its time.
     ///
     /// # Errors
-    /// The other machine does not answer, or has no room; what was sent is not sent again.
-    pub(super) async fn send(&self, id: Uuid, to: Uuid, is_last: bool) -> Result<Timestamp, CopyError> {
+    /// The other host is unreachable or refuses. The checkpoint then stays as the [unsent snapshot](Self::unsent_snapshot).
+    pub(super) async fn send(&self, id: Uuid, to: Uuid) -> Result<Timestamp, CopyError> {
         let client = self.client(to)?;
-        let record = self.instances.registry.get(id).await;
-        let record = record.ok_or(InstanceError::NotFound { id })?;
+        let record = self.record(id).await?;
         if record.spec.disks.is_empty() {
             // Nothing of it lasts but what it is.
             let moment = self.gather(record, None).await?;
             self.deliver(&client, id, &moment).await?;
             return Ok(moment.offer.taken_at);
         }
-        // Its files may be there in part. And whoever is away for a day does not find a seal for each try.
-        let pending = record.snapshots.iter().find(|held| {
+        // Part of it may have arrived already. And a host that keeps refusing does not cost a layer for each attempt.
+        if let Some(unsent) = self.unsent_snapshot(&record) {
+            self.send_snapshot(&client, id, unsent).await?;
+        }
+        let snapshot = Uuid::now_v7();
+        self.seal(id, snapshot, false).await?;
+        self.send_snapshot(&client, id, snapshot).await
+    }
+
+    /// The snapshot of an earlier attempt that did not arrive, unless a disk has been added since.
+    fn unsent_snapshot(&self, record: &Record) -> Option<Uuid> {
+        let is_usable = |held: &&HeldSnapshot| {
             held.is_for_copy
                 && !held.is_sent
                 && !held.deleting
-                && !held.sealed.is_empty()
                 && !held.with_memory
-        });
-        let snapshot = match pending.filter(|_| !is_last) {
-            Some(pending) => pending.shown.id,
-            None => self.seal(id, false).await?,
+                && held.sealed.len() == record.spec.disks.len()
+                && !self.is_pinned(held.shown.id)
         };
+        record.snapshots.iter().find(is_usable).map(|held| held.shown.id)
+    }
+
+    async fn send_snapshot(&self, client: &Client, id: Uuid, snapshot: Uuid) -> Result<Timestamp, CopyError> {
+        let moment = self.gather(self.record(id).await?, Some(snapshot)).await?;
+        self.deliver(client, id, &moment).await?;
+        // Older layers may be merged now; the next transfer starts from this one.
+        let note = |record: &mut Record| {
+            give_up_copies(record, |other| other == snapshot || self.is_pinned(other));
+            let mut snapshots = record.snapshots.iter_mut();
+            if let Some(held) = snapshots.find(|held| held.shown.id == snapshot) {
+                held.is_sent = true;
+            }
+        };
+        self.change(id, note).await;
+        Ok(moment.offer.taken_at)
+    }
+
+    async fn record(&self, id: Uuid) -> Result<Record, InstanceError> {
         let record = self.instances.registry.get(id).await;
-        let record = record.ok_or(InstanceError::NotFound { id })?;
-        let moment = self.gather(record, Some(snapshot)).await?;
-        let delivered = self.deliver(&client, id, &moment).await;
-        if delivered.is_ok() {
-            // What was sealed for the copy before may be joined with what came after it; with this moment the next copy begins.
-            let note = |record: &mut Record| {
-                give_up_copies(record, Some(snapshot));
-                let mut snapshots = record.snapshots.iter_mut();
-                if let Some(held) = snapshots.find(|held| held.shown.id == snapshot) {
-                    held.is_sent = true;
-                }
-            };
-            self.change(id, note).await;
-        } else if is_last {
-            self.give_up(id, snapshot).await;
-        }
-        delivered.map(|()| moment.offer.taken_at)
+        record.ok_or(InstanceError::NotFound { id })
     }
 
     /// An instance's disks as they are now, to be read.
@@ -116,13 +122,27 @@ impl Copies {
     /// # Errors
     /// They cannot be sealed.
     pub async fn moment(&self, id: Uuid) -> Result<Moment, CopyError> {
-        let snapshot = self.seal(id, false).await?;
-        let record = self.instances.registry.get(id).await;
-        let record = record.ok_or(InstanceError::NotFound { id })?;
-        let moment = self.gather(record, Some(snapshot)).await;
+        let snapshot = Arc::new(Uuid::now_v7());
+        self.pins().push(Arc::downgrade(&snapshot));
+        self.seal(id, *snapshot, false).await?;
+        let moment = self.gather(self.record(id).await?, Some(*snapshot)).await;
         // The files have second names for as long as they are read.
-        self.give_up(id, snapshot).await;
+        self.give_up(id, *snapshot).await;
         moment
+    }
+
+    fn pins(&self) -> MutexGuard<'_, Vec<Weak<Uuid>>> {
+        let mut pins = self.pins.lock().unwrap_or_else(PoisonError::into_inner);
+        pins.retain(|pin| pin.strong_count() > 0);
+        pins
+    }
+
+    /// Whether a backup is about to read this snapshot, so that replication must leave it alone.
+    pub(super) fn is_pinned(&self, snapshot: Uuid) -> bool {
+        self.pins()
+            .iter()
+            .filter_map(Weak::upgrade)
+            .any(|pin| *pin == snapshot)
     }
 
     pub(super) async fn gather(&self, record: Record, snapshot: Option<Uuid>) -> Result<Moment, CopyError> {
@@ -139,38 +159,23 @@ impl Copies {
     }
 
     /// Has the disks sealed as they are now. With `asleep` the guest's memory is kept, too, and the guest stands still from then on.
-    pub(super) async fn seal(&self, id: Uuid, asleep: bool) -> Result<Uuid, CopyError> {
-        let snapshot = Uuid::now_v7();
+    pub(super) async fn seal(&self, id: Uuid, snapshot: Uuid, asleep: bool) -> Result<(), CopyError> {
         let mut within = SEALED_WITHIN;
         let ask = |record: &mut Record| {
             if asleep {
                 record.intent.asleep = Some(snapshot);
                 within += WRITING * record.spec.memory_mib.0;
             }
+            record.intent.lineage.sequence = record.intent.lineage.sequence.saturating_add(1);
             record.snapshots.push(HeldSnapshot {
-                shown: DiskSnapshot {
-                    id: snapshot,
-                    name: String::new(),
-                    taken_at: now(),
-                    consistency: None,
-                    failure: None,
-                    without_identity: false,
-                    memory_mib: None,
-                    memory_is_unfit: false,
-                },
-                sealed: Vec::new(),
-                deleting: false,
-                is_for_copy: true,
-                is_sent: false,
                 with_memory: asleep,
-                shape: None,
+                ..HeldSnapshot::for_checkpoint(snapshot, now())
             });
         };
         self.change(id, ask).await;
         let sealed = async {
             loop {
-                let record = self.instances.registry.get(id).await;
-                let record = record.ok_or(InstanceError::NotFound { id })?;
+                let record = self.record(id).await?;
                 let found = record.snapshots.iter().find(|held| held.shown.id == snapshot);
                 match found {
                     Some(HeldSnapshot { shown, .. }) if shown.consistency.is_some() => return Ok(()),
@@ -193,7 +198,7 @@ impl Copies {
         if sealed.is_err() {
             self.give_up(id, snapshot).await;
         }
-        sealed.map(|()| snapshot)
+        sealed
     }
 
     pub(super) async fn give_up(&self, id: Uuid, snapshot: Uuid) {
@@ -406,12 +411,7 @@ impl Moment {
             failed("copy the disks in", &files.state_dir(record.id))(std::io::Error::other(changed))
         })?;
         let mut described = record.clone();
-        described.snapshots.retain(|held| {
-            !held.is_for_copy
-                && !held.deleting
-                && !held.sealed.is_empty()
-                && held.sealed.len() <= sealed.len()
-        });
+        (described.snapshots).retain(|held| held.is_user_snapshot() && held.sealed.len() <= sealed.len());
         for held in &mut described.snapshots {
             // It stays: there it may be of no use.
             held.shown.memory_mib = None;
@@ -472,38 +472,26 @@ impl Moment {
             });
         }
         let described = serde_json::to_value(Description::of(&described));
+        let mut offer = CopyOffer {
+            from,
+            taken_at,
+            instance: described.map_err(|err| failed("describe", &folder)(err.into()))?,
+            sealed,
+            chains,
+            files: offered,
+            beside,
+            image: image.map(|(image, _)| image),
+            runs_there: record.moves_to().is_some_and(|moving| moving.start),
+            shared: None,
+        };
+        offer_shared_disks(&mut offer, &find_shared_disks(files, record, &paths));
         Ok(Self {
-            offer: CopyOffer {
-                from,
-                taken_at,
-                instance: described.map_err(|err| failed("describe", &folder)(err.into()))?,
-                sealed,
-                chains,
-                files: offered,
-                beside,
-                image: image.map(|(image, _)| image),
-                runs_there: record.moves_to().is_some_and(|moving| moving.start),
-                shared: shared(files, record, &paths),
-            },
+            offer,
             files: paths,
             _lent: lent,
             _beside: small,
         })
     }
-}
-
-/// Which of these files the receiver may find by itself, on a storage that it has, too.
-fn shared(files: &InstanceFiles, record: &Record, paths: &BTreeMap<String, PathBuf>) -> Option<SharedFiles> {
-    let (storage, folder, there) = files.on_one_storage(record.id, &record.spec.disks)?;
-    let within = |(name, path): (&String, &PathBuf)| {
-        let path = path.strip_prefix(&there).ok()?.to_str()?;
-        Some((name.clone(), path.to_owned()))
-    };
-    Some(SharedFiles {
-        storage,
-        folder,
-        paths: paths.iter().filter_map(within).collect(),
-    })
 }
 
 #[cfg(test)]

@@ -1,48 +1,135 @@
-//! Copies that nobody needs any more: their instance was deleted, or its machine could not be told.
+//! Garbage collection of replicas. The host that stores a replica decides, after asking the owner, so a stale owner can delete nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::client::RequestContext;
 use api::{HeldCopy, InstanceHere, Timestamp};
+use tokio::sync::OwnedMutexGuard;
 use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
 
-use super::Copies;
+use super::held::Held;
+use super::ownership::{ReplicaFate, judge_replica};
+use super::shared_storage::CurrentDisks;
+use super::taking_over::{instance, malformed, put_in_place};
+use super::{Copies, CopyError};
 use crate::apart::apart;
 use crate::deleted::KEPT;
 use crate::ledger::now;
 
-/// How often it is looked for them.
-const EVERY: Duration = Duration::from_secs(60 * 60);
+const GC_INTERVAL: Duration = Duration::from_secs(30);
 
 impl Copies {
-    /// Removes them, until `cancel`.
+    /// Collects obsolete replicas until `cancel`.
     pub async fn sweep_forever(self: Arc<Self>, cancel: CancellationToken) {
         loop {
             tokio::select! {
                 () = cancel.cancelled() => return,
-                () = tokio::time::sleep(EVERY) => {}
+                () = tokio::time::sleep(GC_INTERVAL) => {}
             }
             let _ended = cancel.run_until_cancelled(self.sweep()).await;
         }
     }
 
-    async fn sweep(&self) {
+    async fn sweep(self: &Arc<Self>) {
         let held = self.held.clone();
         let Ok(copies) = apart(move || held.list()).await else {
             return;
         };
-        for copy in copies.iter().filter(|copy| is_old(copy.taken_at, now())) {
-            if !self.is_nowhere(copy).await {
-                continue;
-            }
-            match self.held.remove(copy.id).await {
-                Ok(()) => {
-                    tracing::info!(instance = %copy.id, name = copy.spec.name, "the copy of a deleted instance is removed");
+        for copy in copies {
+            let (this, id) = (Arc::clone(self), copy.id);
+            // A task of its own: turning a replica into an instance must not be cancelled.
+            let collected = tokio::spawn(async move {
+                if is_old(copy.taken_at, now()) && this.is_nowhere(&copy).await {
+                    tracing::info!(instance = %id, name = copy.spec.name, "removing the replica of a deleted instance");
+                    return this.held.remove(id).await;
                 }
-                Err(error) => tracing::warn!(instance = %copy.id, %error, "an old copy stays"),
+                this.collect_replica(id).await
+            });
+            if let Ok(Err(error)) = collected.await
+                && !error.is_of_the_way()
+            {
+                tracing::warn!(instance = %id, %error, "cannot collect a replica");
             }
         }
+    }
+
+    /// Handles another host's notice that it has no use for this host's replica, or for the part of one that has arrived.
+    ///
+    /// # Errors
+    /// The owner is unreachable, or a file cannot be removed.
+    pub async fn release_replica(&self, id: Uuid) -> Result<(), CopyError> {
+        self.expect_no_more(id).await?;
+        let turn = self.held.turn(id).await;
+        if self.held.get(id).is_none() {
+            return self.held.remove_during(id, turn).await;
+        }
+        drop(turn);
+        self.collect_replica(id).await
+    }
+
+    async fn collect_replica(&self, id: Uuid) -> Result<(), CopyError> {
+        let held = self.held.get(id).filter(|held| !held.is_backup);
+        let Some(version) = held.and_then(|held| held.version()) else {
+            return Ok(());
+        };
+        let owner = self
+            .claims
+            .superseding(&version.claim)
+            .unwrap_or(version.claim)
+            .host;
+        let answer = self.fetch_report(owner, &version.claim).await?;
+        let mut report = answer.report;
+        if let Some(instance) = report.instance.as_mut().filter(|_| answer.is_legacy) {
+            // An older agent keeps no lineage, and is judged by its epoch alone.
+            instance.lineage.clone_from(&version.lineage);
+        }
+        let fate = judge_replica(&version, self.machine(), &report);
+        if fate == ReplicaFate::Keep {
+            return Ok(());
+        }
+        let turn = self.held.turn(id).await;
+        // A newer replica may have arrived while the owner was asked.
+        match self
+            .held
+            .get(id)
+            .filter(|held| held.version().as_ref() == Some(&version))
+        {
+            Some(held) if fate == ReplicaFate::KeepAsInstance && !held.offer.sealed.is_empty() => {
+                self.keep_as_instance(&held, owner, turn).await
+            }
+            Some(_) => {
+                tracing::info!(instance = %id, "removing an obsolete replica");
+                self.held.remove_during(id, turn).await
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Turns a replica with writes that `owner` lacks into a stopped instance.
+    pub(super) async fn keep_as_instance(
+        &self,
+        held: &Held,
+        owner: Uuid,
+        turn: OwnedMutexGuard<()>,
+    ) -> Result<(), CopyError> {
+        let mut record = instance(held, false).ok_or_else(malformed)?;
+        let id = record.id;
+        tracing::warn!(instance = %id, taken_at = %held.offer.taken_at, "a replica has writes that the instance lacks; keeping it as a stopped instance");
+        // The reconciler gives a superseded instance an id and a name of its own.
+        (record.intent.superseded, record.intent.copy) = (Some(owner), None);
+        Box::pin(put_in_place(
+            &self.instances,
+            &self.held,
+            (held, CurrentDisks::default()),
+            record,
+            false,
+        ))
+        .await?;
+        drop(turn);
+        self.instances.reconciler.wake(id);
+        Ok(())
     }
 
     /// Whether each machine of the pool says that it does not have the instance, the one that the copy came from among them. One that is silent may be lost,

@@ -1,104 +1,51 @@
 //! A copy becomes the instance itself: where that moves here, and where its own machine is lost.
 
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use api::{ApiError, Instance, KeepCopy, Mib, Recovered, RunState};
-use tokio::sync::OwnedMutexGuard;
+use api::{ApiError, Consistency, KeepCopy, Mib, ReplicaLocation, RunState};
 use uuid::Uuid;
 
-use super::held::{Held, HeldCopies, MEMORY, stand};
+use super::held::{Held, HeldCopies, MEMORY};
+use super::replica_layout::ReplicaLayout;
+use super::shared_storage::CurrentDisks;
 use super::{CopyError, give_up_copies};
 use crate::apart::apart;
+use crate::description::Description;
 use crate::disks::{Disk, occupied};
 use crate::files::{FileError, failed, remove_if_there};
 use crate::instance_error::InstanceError;
-use crate::instance_files::{memory_file, sent_memory};
+use crate::instance_files::{InstanceFiles, memory_file, sent_memory};
 use crate::instances::Instances;
-use crate::ledger::{CopyOrder, Intent, Live, Record, Status, now};
+use crate::ledger::{CopyOrder, HeldSnapshot, Intent, Live, Record, Status};
 use crate::registry::Addition;
 use crate::starts::{AdmissionInputs, could_start, give_up_promised_ports, has_room_for_disk, may_start};
 
-/// Where a copy becomes the instance.
-#[derive(Debug, Clone, Copy)]
-pub struct Place {
-    /// This machine.
-    pub machine: Uuid,
-    /// How often the instance had changed its machine, as far as others have told: more often than this copy knows, if it is an old one.
-    pub moves_heard: u32,
-    /// How it comes here, where the pool does that by itself.
-    pub recovered: Option<Recovered>,
-    /// The machine that gives it away, where one does.
-    pub given_by: Option<Uuid>,
-    /// Whether nobody writes to its disks any more where they were.
-    pub is_over: bool,
-}
-
-/// Makes a copy the instance itself, with its name, its addresses and its disks as they were at the copy's moment. `turn` is that to change the copy.
-pub async fn take_over(
-    instances: &Arc<Instances>,
-    copies: &HeldCopies,
-    id: Uuid,
-    start: bool,
-    place_of: Place,
-    turn: OwnedMutexGuard<()>,
-) -> Result<Instance, CopyError> {
-    if let Some(record) = instances.registry.get(id).await
-        && record.intent.superseded.is_none()
-    {
-        // It has happened, and the answer was lost.
-        return Ok(record.to_api());
-    }
-    let held = copies.get(id).ok_or(CopyError::NoCopy { id })?;
-    let mut record = instance(copies, &held, start).ok_or_else(malformed)?;
-    record.intent.moves = record.intent.moves.max(place_of.moves_heard).saturating_add(1);
-    keep_elsewhere(&mut record, place_of.machine, place_of.given_by);
-    // What the pool has started it may start elsewhere again.
-    (record.intent.recovered, record.intent.guarded) = (place_of.recovered, place_of.recovered.is_some());
-    record.intent.stands_in = start && place_of.given_by.is_none();
-    // Where its disks are at hand, nothing is missing.
-    let shared = held.offer.shared.as_ref().filter(|_| place_of.is_over);
-    let last = match shared {
-        Some(shared) => copies.last_disks(shared)?,
-        None => None,
-    };
-    if let Some(recovered) = record.intent.recovered.as_mut().filter(|_| last.is_some()) {
-        recovered.copied_at = now();
-    }
-    let record = put_in_place(instances, copies, (&held, last), record, start).await?;
-    drop(turn);
-    tracing::info!(instance = %id, name = record.spec.name, taken_at = %held.offer.taken_at, "taken over");
-    instances.reconciler.wake(id);
-    Ok(record.to_api())
-}
-
-/// Has the machine hold a copy's instance, with the copy's folder as its own. Its disks are as the copy has them, or as they are in the `last` folder where
-/// there is one. Whose turn it is to change the copy sees to it that nobody else does.
+/// Has the machine hold a copy's instance, with the copy's folder as its own. Its disks are as the copy has them, except for the `current`
+/// ones. Whose turn it is to change the copy sees to it that nobody else does.
 pub async fn put_in_place(
     instances: &Arc<Instances>,
     copies: &HeldCopies,
-    (held, last): (&Held, Option<PathBuf>),
+    (held, current): (&Held, CurrentDisks),
     mut record: Record,
     start: bool,
 ) -> Result<Record, CopyError> {
     let id = record.id;
     if let Some(launch) = &mut record.launch {
-        // Whoever takes it over has been told that it runs nowhere else.
-        launch.boot_id.clone_from(&copies.boot_id);
+        // An empty boot id asks for the ownership check before the first start.
+        launch.boot_id = if record.live.is_here {
+            copies.boot_id.clone()
+        } else {
+            String::new()
+        };
     }
     let inputs = inputs(instances, copies, &record).await?;
     let (dir, files) = (copies.dir(id), instances.files.clone());
     let place = |record: &Record| {
         let (dir, files, held, record) = (dir.clone(), files.clone(), held.clone(), record.clone());
-        let last = last.clone();
+        let current = current.clone();
         async move {
             let placed = apart(move || {
-                prepare(
-                    &dir,
-                    &files.disks_of_copy(&dir)?,
-                    (&held, last.as_deref()),
-                    &record,
-                )?;
+                prepare(&files, &held, &current, &record)?;
                 files.adopt(&dir, record.id)
             });
             Ok::<_, InstanceError>(placed.await??)
@@ -140,18 +87,40 @@ pub async fn put_in_place(
     }
 }
 
-/// Has the next copies of an instance that comes here be elsewhere: the one that was here is itself by now. Where it comes from there is room for it, if that
-/// machine is there.
-pub fn keep_elsewhere(record: &mut Record, here: Uuid, from: Option<Uuid>) {
-    let keep = record.intent.copy.take().and_then(|copy| {
-        let machine = if copy.keep.machine == here {
-            from?
-        } else {
-            copy.keep.machine
+/// Carries replication over a migration from `source`. A replica that was on this host is the instance now, and the source keeps one in its place.
+pub fn inherit_replication(record: &mut Record, held: &Held, here: Uuid, source: Uuid) {
+    let Some(order) = &mut record.intent.copy else {
+        return;
+    };
+    (order.is_due, order.problem) = (true, None);
+    if order.keep.machine == here {
+        (order.keep.machine, order.taken_at) = (source, None);
+    }
+    if let Some(previous) = order
+        .previous
+        .as_mut()
+        .filter(|previous| previous.machine == here)
+    {
+        *previous = ReplicaLocation {
+            machine: source,
+            taken_at: held.offer.taken_at,
         };
-        Some(KeepCopy { machine, ..copy.keep })
+    }
+    // The source has these layers. Merged into newer ones, they would have to be sent back.
+    let mut base = HeldSnapshot::for_checkpoint(Uuid::now_v7(), held.offer.taken_at);
+    base.shown.consistency = Some(Consistency::AtRest);
+    (base.sealed, base.is_sent) = (held.offer.sealed.clone(), true);
+    record.snapshots.push(base);
+}
+
+/// Starts replication afresh after a failover or a restore. A target among `unusable` gives way to `replacement`; without one, replication is off.
+pub fn restart_replication(record: &mut Record, unusable: &[Uuid], replacement: Option<Uuid>) {
+    record.intent.copy = record.intent.copy.take().and_then(|CopyOrder { keep, .. }| {
+        let machine = Some(keep.machine)
+            .filter(|host| !unusable.contains(host))
+            .or(replacement)?;
+        Some(CopyOrder::new(KeepCopy { machine, ..keep }))
     });
-    record.intent.copy = keep.map(CopyOrder::new);
 }
 
 pub fn malformed() -> CopyError {
@@ -180,16 +149,16 @@ async fn inputs(
 }
 
 /// The instance that a copy becomes.
-pub fn instance(copies: &HeldCopies, held: &Held, start: bool) -> Option<Record> {
+pub fn instance(held: &Held, start: bool) -> Option<Record> {
     let mut record = held.description()?.into_record()?;
     // Its disks are where the copy has them, wherever they were.
-    let storage = copies.storage_of(record.id, &held.offer);
-    for disk in &mut record.spec.disks {
-        disk.storage.clone_from(&storage);
+    for (index, disk) in record.spec.disks.iter_mut().enumerate() {
+        disk.storage = held.storages.get(index).cloned().flatten();
     }
     let mut intent = Intent {
         run: record.intent.run,
         moves: record.intent.moves,
+        lineage: std::mem::take(&mut record.intent.lineage),
         copy: record.intent.copy.take(),
         ..Intent::at_rest()
     };
@@ -197,7 +166,7 @@ pub fn instance(copies: &HeldCopies, held: &Held, start: bool) -> Option<Record>
         intent.power_on();
     }
     record.intent = intent;
-    give_up_copies(&mut record, None);
+    give_up_copies(&mut record, |_| false);
     if let Some(launch) = &mut record.launch {
         launch.ended = true;
         launch.power_cut_after_ms = None;
@@ -216,18 +185,37 @@ pub fn instance(copies: &HeldCopies, held: &Held, start: bool) -> Option<Record>
 
 /// Makes a copy's folder what an instance's own is.
 fn prepare(
-    dir: &Path,
-    disks: &Path,
-    (held, last): (&Held, Option<&Path>),
+    files: &InstanceFiles,
+    held: &Held,
+    current: &CurrentDisks,
     record: &Record,
 ) -> Result<(), FileError> {
-    stand(disks, held)?;
+    ReplicaLayout::create(files, record.id, &held.storages)?.reset_tops(held)?;
+    let storages: Vec<_> = record
+        .spec
+        .disks
+        .iter()
+        .map(|disk| disk.storage.clone())
+        .collect();
+    let layout = ReplicaLayout::create(files, record.id, &storages)?;
+    let dir = &layout.dir;
     for (index, disk) in record.spec.disks.iter().enumerate() {
-        let own = Disk::in_folder(disks, index);
-        if let Some(last) = last {
-            own.become_as(&Disk::in_folder(last, index))?;
+        let own = layout.disk(index);
+        if let Some(folder) = current.folders.get(&index) {
+            let left = Disk::in_folder(folder, index);
+            own.become_as(&left)?;
+            let snapshots = record
+                .snapshots
+                .iter()
+                .filter_map(|snapshot| snapshot.sealed.get(index));
+            for sealed in snapshots.filter(|sealed| own.chain_of(sealed).is_err()) {
+                for file in left.chain_of(sealed)? {
+                    crate::disks::link(&file.path, &layout.disk_dir(index).join(file.name()));
+                }
+            }
         }
-        if disk.size_mib > Mib::ZERO {
+        // The reconciler creates a disk that was added after the last replication.
+        if own.is_there() && disk.size_mib > Mib::ZERO {
             own.grow(disk.size_mib.bytes())?;
         }
     }
@@ -248,7 +236,30 @@ fn prepare(
         let written = std::fs::File::open(&to).and_then(|file| file.sync_all());
         written.map_err(failed("write", &to))?;
     }
-    crate::description::Description::of(record).write(dir)
+    Description::of(record).write(dir)
+}
+
+/// Lets an unpacked backup continue the epoch and the replication settings of the instance that it replaces.
+///
+/// That instance's disks are kept as a stopped instance, so its replicas may be overwritten.
+pub fn succeed(mut held: Held, replaced: &Record) -> Result<Held, CopyError> {
+    let mut record = held
+        .description()
+        .and_then(Description::into_record)
+        .ok_or_else(malformed)?;
+    record.intent.moves = record.intent.moves.max(replaced.intent.moves);
+    if replaced.intent.superseded.is_none() {
+        record.intent.copy.clone_from(&replaced.intent.copy);
+    }
+    let ancestors = &mut record.intent.lineage.ancestors;
+    let inherited = replaced.intent.lineage.ancestors.iter().copied();
+    let inherited = inherited.chain([replaced.complete_term(held.offer.taken_at)]);
+    let new: Vec<_> = inherited
+        .filter(|ancestor| !ancestors.contains(ancestor))
+        .collect();
+    ancestors.extend(new);
+    held.offer.instance = serde_json::to_value(Description::of(&record)).map_err(|_| malformed())?;
+    Ok(held)
 }
 
 /// Whether a copy can take the place of the instance that is here, which then rests beside it.
@@ -258,7 +269,7 @@ pub async fn could_replace(
     id: Uuid,
     held: &Held,
 ) -> Result<(), CopyError> {
-    let record = instance(copies, held, true).ok_or_else(malformed)?;
+    let record = instance(held, true).ok_or_else(malformed)?;
     let inputs = inputs(instances, copies, &record).await?;
     let could = instances.registry.read(|records| {
         let mut after = records.clone();
@@ -273,6 +284,23 @@ pub async fn could_replace(
     Ok(could.await?)
 }
 
+/// Why HA could not start a replica now; `None` if it could, or if the instance has no HA.
+pub async fn find_ha_obstacle(instances: &Instances, copies: &HeldCopies, held: &Held) -> Option<CopyError> {
+    let mut record = instance(held, true)?;
+    record.intent.copy.as_ref().filter(|order| order.keep.failover)?;
+    let inputs = match inputs(instances, copies, &record).await {
+        Ok(inputs) => inputs,
+        Err(error) => return Some(error),
+    };
+    record.intent.stands_in = true;
+    let admitted = instances.registry.read(|records| {
+        instances.name_is_free(record.id, &record.spec.name, records)?;
+        give_up_promised_ports(&mut record, records);
+        may_start(record.id, &record.spec, records, &inputs)
+    });
+    admitted.await.err().map(CopyError::from)
+}
+
 /// What keeps a machine from running an instance of which it is offered a copy: better said before it is sent.
 ///
 /// # Errors
@@ -284,7 +312,7 @@ pub async fn could_run(
     held: &Held,
 ) -> Result<(), CopyError> {
     let runs_there = held.offer.runs_there;
-    let record = instance(copies, held, runs_there).ok_or_else(malformed)?;
+    let record = instance(held, runs_there).ok_or_else(malformed)?;
     let mut inputs = inputs(instances, copies, &record).await?;
     if let Some(image) = &held.offer.image {
         inputs.count_image_as_there(&image.name);

@@ -5,6 +5,7 @@
 //!
 //! Two tasks share the work. One says that the machine is there, and renews the leases: it waits for nothing else. The other does what follows.
 
+mod handover;
 mod pulse;
 mod rules;
 mod seen;
@@ -13,15 +14,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use api::{ErrorCode, FailoverState, HostFailover, KeepCopy, PoolIdentity, PoolMember, Recovered};
+use api::{
+    ErrorCode, FailoverState, HostFailover, KeepCopy, PoolIdentity, PoolMember, ReplicaLocation, Timestamp,
+};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use self::pulse::{Heard, Pulse};
-use self::rules::{Decision, Duty, Judgement, Own, duty, judge};
+use self::rules::{BEAT, Decision, Duty, Judgement, Own, duty, judge};
 use self::seen::{Guarded, Noted, Owner, Seen, beat_key, epoch_key, instance_key};
-use crate::copies::Copies;
+use crate::copies::{AssignedFailover, Copies};
 use crate::files::FileError;
 use crate::host::PresentFacts;
 use crate::instances::Instances;
@@ -130,7 +133,11 @@ impl Failover {
                 self.stand_down(*was_cut_off).await;
                 self.facts.show_failover(None);
             }
-            Pulse::Preparing(trouble) => self.show(FailoverState::Preparing, &nothing, trouble.clone()),
+            Pulse::Preparing(trouble) => {
+                // The local etcd's own problem, such as its version, says more than a failed connection.
+                let trouble = self.store.trouble().or_else(|| trouble.clone());
+                self.show(FailoverState::Preparing, &nothing, trouble);
+            }
             Pulse::CutOff(trouble) => self.show(FailoverState::CutOff, &nothing, Some(trouble.clone())),
             Pulse::Heard(heard) => {
                 if let Err(error) = self.act(heard, refusals).await {
@@ -228,15 +235,18 @@ impl Failover {
         for id in self.permits.known().into_iter().filter(|id| !is_guarded(id)) {
             self.permits.forget(id).await;
         }
-        for record in &records {
-            let copy = wanted(record).filter(|_| !rests);
+        // An incoming instance is still its source's.
+        for record in records.iter().filter(|record| !record.is_expected()) {
+            let known = heard.seen.instances.get(&record.id);
+            // The target of a migration removes the entry at the handover; the source must not add it again.
+            let may_enter = known.is_some() || !record.is_leaving();
+            let copy = wanted(record).filter(|_| !rests && may_enter);
             let own = Own {
                 wants: copy.is_some(),
                 guarded: record.intent.guarded,
                 is_alive: record.may_be_alive(),
                 moves: record.intent.moves,
             };
-            let known = heard.seen.instances.get(&record.id);
             let duty = duty(own, known.map(|known| &known.value), heard.here);
             self.fulfil(heard, record, copy, known, duty).await?;
         }
@@ -256,7 +266,7 @@ impl Failover {
         &self,
         heard: &Heard,
         record: &Record,
-        copy: Option<&CopyOrder>,
+        copy: Option<(&CopyOrder, ReplicaLocation)>,
         known: Option<&Noted<Guarded>>,
         duty: Duty,
     ) -> Result<(), StoreError> {
@@ -281,7 +291,7 @@ impl Failover {
                     warn(self.permits.allow(id, heard.until));
                     self.keep_count(record, known).await;
                 }
-                let Some(guarded) = copy.and_then(|copy| noted(record, copy, heard.here, known)) else {
+                let Some(guarded) = copy.map(|copy| noted(record, copy, heard.here, known)) else {
                     return Ok(());
                 };
                 if known.map(|known| &known.value) != Some(&guarded) {
@@ -297,7 +307,8 @@ impl Failover {
             Duty::GiveWay(machine) => {
                 // As long as it has not started there it may come back.
                 let has_started = known.is_some_and(|known| known.value.lost.is_none());
-                if has_started && record.intent.superseded.is_none() {
+                // A handover finds out by itself whether the new owner has all writes.
+                if has_started && record.intent.superseded.is_none() && !record.is_handed_over() {
                     self.copies.give_way(id, machine).await;
                 }
             }
@@ -320,8 +331,11 @@ impl Failover {
     /// Shows that the pool knows of it, and counts its moves as the pool does.
     async fn keep_count(&self, record: &Record, known: Option<&Noted<Guarded>>) {
         let moves = known.map_or(0, |known| known.value.moves);
-        if record.intent.moves < moves || !record.live.is_noted {
+        let replica_host = known.map(|known| known.value.copy);
+        if record.intent.moves < moves || !record.live.is_noted || record.live.ha_replica_host != replica_host
+        {
             let note = |record: &mut Record| {
+                record.live.ha_replica_host = replica_host;
                 record.live.is_noted = true;
                 record.intent.moves = record.intent.moves.max(moves);
             };
@@ -353,7 +367,7 @@ impl Failover {
                 heard.note(*id, Some(known.revision), &own).await?;
                 continue;
             }
-            let is_here = |record: &Record| record.intent.superseded.is_none();
+            let is_here = |record: &Record| record.intent.superseded.is_none() && !record.is_expected();
             if self
                 .instances
                 .registry
@@ -388,14 +402,18 @@ impl Failover {
         refusals: &mut Refusals,
     ) -> Result<(), StoreError> {
         warn(self.permits.allow(id, heard.until));
-        let recovered = Recovered {
-            from: lost,
-            at: now(),
-            copied_at: known.value.copied_at,
-            is_reset: false,
+        // The host failed before its next heartbeat was due.
+        let down_for = heard.sight.age(lost, heard.read_at).saturating_sub(BEAT);
+        let failed_at_ms = now()
+            .unix_ms()
+            .saturating_sub(i64::try_from(down_for.as_millis()).unwrap_or_default());
+        let failover = AssignedFailover {
+            failed_host: lost,
+            failed_at: Timestamp::from_unix_ms(failed_at_ms).unwrap_or_else(now),
+            epoch: known.value.moves,
         };
         tracing::warn!(instance = %id, name = known.value.name, %lost, "its machine is lost; it starts here from its copy");
-        let Err(error) = self.copies.recover(id, recovered).await else {
+        let Err(error) = self.copies.recover(id, failover).await else {
             refusals.remove(&id);
             return Ok(());
         };
@@ -472,10 +490,10 @@ impl Failover {
     async fn set_guarded(&self, id: Uuid, guarded: bool) {
         let note = |record: &mut Record| {
             record.intent.guarded = guarded;
-            record.live.is_noted = false;
+            (record.live.is_noted, record.live.ha_replica_host) = (false, None);
             let is_alive = record.may_be_alive();
             if let Some(launch) = record.launch.as_mut().filter(|_| !guarded && !is_alive) {
-                // It may have run elsewhere since: the machine with its copy is asked first, as after a reboot.
+                // It may have run elsewhere since: the ownership check comes first, as after a reboot.
                 launch.boot_id.clear();
                 record.live.is_here = false;
             }
@@ -607,27 +625,36 @@ async fn forget_others(heard: &Heard, members: &BTreeSet<Uuid>) -> Result<(), St
     Ok(())
 }
 
-/// The copy from which an instance is to start elsewhere; `None` where it is not to, or could not now.
-fn wanted(record: &Record) -> Option<&CopyOrder> {
-    let copy = record.intent.copy.as_ref();
-    let copy = copy.filter(|copy| copy.keep.failover && copy.taken_at.is_some())?;
+/// The replication settings of an instance that HA must protect now, and the replica to restart it from.
+fn wanted(record: &Record) -> Option<(&CopyOrder, ReplicaLocation)> {
     let intent = &record.intent;
-    let runs_here = intent.wanted_running && !intent.deleting && intent.superseded.is_none();
-    (runs_here && !record.is_leaving() && !record.is_expected()).then_some(copy)
+    let order = intent.copy.as_ref().filter(|order| order.keep.failover)?;
+    let migration = record.moves_to().filter(|_| record.is_leaving());
+    // An offline migration stops an instance that is still meant to run.
+    let is_meant_to_run = migration.map_or(intent.wanted_running, |migration| {
+        migration.keeps_ha && (intent.wanted_running || migration.start)
+    });
+    let is_owned = !intent.deleting && intent.superseded.is_none();
+    Some((order, record.failover_replica()?)).filter(|_| is_meant_to_run && is_owned)
 }
 
 /// What the pool is told of an instance.
-fn noted(record: &Record, copy: &CopyOrder, owner: Owner, known: Option<&Noted<Guarded>>) -> Option<Guarded> {
+fn noted(
+    record: &Record,
+    (order, replica): (&CopyOrder, ReplicaLocation),
+    owner: Owner,
+    known: Option<&Noted<Guarded>>,
+) -> Guarded {
     let (moves, lost) = known.map_or((0, None), |known| (known.value.moves, known.value.lost));
-    Some(Guarded {
+    Guarded {
         name: record.spec.name.clone(),
         owner,
-        copy: copy.keep.machine,
-        copied_at: copy.taken_at?,
-        every_minutes: copy.keep.every_minutes,
+        copy: replica.machine,
+        copied_at: replica.taken_at,
+        every_minutes: order.keep.every_minutes,
         moves: record.intent.moves.max(moves),
         lost: lost.filter(|_| known.is_some_and(|known| known.value.owner == owner)),
-    })
+    }
 }
 
 fn warn(done: Result<(), FileError>) {

@@ -98,7 +98,7 @@ impl Sight {
     }
 
     /// How long ago a machine's last beat was seen.
-    fn age(&self, machine: Uuid, now: Duration) -> Duration {
+    pub fn age(&self, machine: Uuid, now: Duration) -> Duration {
         let last = self.beats.get(&machine);
         last.map_or(Duration::ZERO, |beat| now.saturating_sub(beat.at))
     }

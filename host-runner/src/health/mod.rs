@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use self::disks::DiskUse;
 use self::problems::{Seen, problems};
 use crate::backups::Backups;
+use crate::copies::Copies;
 use crate::failover::Failover;
 use crate::host::{Disk, PresentFacts, disk};
 use crate::ledger::now;
@@ -44,6 +45,7 @@ pub struct HealthWatch {
     notifier: Arc<Notifier>,
     backups: Option<Arc<Backups>>,
     failover: Option<Arc<Failover>>,
+    replication: Option<watch::Receiver<Vec<Problem>>>,
     state_dir: PathBuf,
 }
 
@@ -62,16 +64,18 @@ impl HealthWatch {
             notifier: Arc::clone(notifier),
             backups: None,
             failover: None,
+            replication: None,
             state_dir: state_dir.to_owned(),
         }
     }
 
-    /// Watches over the backups and the pool's other machines, too.
+    /// Watches over the backups, the pool's other machines and replication, too.
     #[must_use]
-    pub fn with(self, backups: &Arc<Backups>, failover: &Arc<Failover>) -> Self {
+    pub fn with(self, backups: &Arc<Backups>, failover: &Arc<Failover>, copies: &Copies) -> Self {
         Self {
             backups: Some(Arc::clone(backups)),
             failover: Some(Arc::clone(failover)),
+            replication: Some(copies.problems()),
             ..self
         }
     }
@@ -81,6 +85,7 @@ impl HealthWatch {
         let mut disk_use = DiskUse::open(&self.state_dir);
         let mut lost_since = BTreeMap::new();
         let mut silent = self.failover.as_ref().map(|failover| failover.silent());
+        let mut replication = self.replication.clone();
         let mut ticks = tokio::time::interval(PERIOD);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -89,6 +94,7 @@ impl HealthWatch {
                 _ = ticks.tick() => {}
                 () = self.notifier.changed() => {}
                 () = changed(&mut silent) => {}
+                () = changed(&mut replication) => {}
             }
             let storages = self.storages.list();
             let disks = self.disks(&storages);
@@ -119,8 +125,8 @@ impl HealthWatch {
                 lost_storages: lost_storages(&storages, &mut lost_since, Instant::now()),
                 failed: self.failed().await,
                 backups: (self.backups.as_ref()).map_or(Vec::new(), |backups| backups.troubles()),
-                silent_machines: (silent.as_mut())
-                    .map_or(Vec::new(), |silent| silent.borrow_and_update().clone()),
+                silent_machines: latest(&mut silent),
+                replication: latest(&mut replication),
                 set_aside: self.registry.set_aside().len(),
                 damaged_state_files,
                 errors: errors_of_today(),
@@ -204,10 +210,16 @@ fn lost_storages(
         .collect()
 }
 
-/// Returns once other machines are silent than before. Who does not watch over any waits forever.
-async fn changed(silent: &mut Option<watch::Receiver<Vec<String>>>) {
-    let is_changed = match silent {
-        Some(silent) => silent.changed().await.is_ok(),
+fn latest<T: Clone>(source: &mut Option<watch::Receiver<Vec<T>>>) -> Vec<T> {
+    source
+        .as_mut()
+        .map_or(Vec::new(), |source| source.borrow_and_update().clone())
+}
+
+/// Returns once a source has a new value; never if there is no source.
+async fn changed<T>(source: &mut Option<watch::Receiver<T>>) {
+    let is_changed = match source {
+        Some(source) => source.changed().await.is_ok(),
         None => false,
     };
     if !is_changed {

@@ -25,6 +25,7 @@ pub(super) struct Seen<'a> {
     pub(super) backups: Vec<Problem>,
     /// Machines of the pool that do not answer, where it is this one's to say so.
     pub(super) silent_machines: Vec<String>,
+    pub(super) replication: Vec<Problem>,
     pub(super) set_aside: usize,
     /// State files that were set aside as unreadable.
     pub(super) damaged_state_files: Vec<PathBuf>,
@@ -57,6 +58,7 @@ pub(super) fn problems(seen: &Seen<'_>) -> Vec<Problem> {
     );
     let failed = seen.failed.iter().cloned();
     found.extend(failed.map(|(id, name)| Problem::InstanceFailed { id, name }));
+    found.extend(seen.replication.iter().cloned());
     found.extend(seen.backups.iter().cloned());
     if kernel.stalled_percent >= STALLED_PERCENT_MIN {
         found.push(Problem::MemoryPressure {
@@ -135,6 +137,7 @@ mod tests {
             failed: Vec::new(),
             backups: Vec::new(),
             silent_machines: Vec::new(),
+            replication: Vec::new(),
             set_aside: 0,
             damaged_state_files: Vec::new(),
             errors: 0,

@@ -113,7 +113,7 @@ impl Permits {
     pub fn obstacle(&self, record: &Record) -> Option<ApiError> {
         let may = self.allows(record);
         (!may).then(|| {
-            let remedy = "to start it here all the same, end its second copy";
+            let remedy = "to start it here regardless, disable its replication";
             let message = "the pool may have started it on another machine, and does not answer this one yet";
             ApiError::new(ErrorCode::MayRunElsewhere, message).with("remedy", remedy)
         })

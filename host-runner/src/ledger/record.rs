@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use api::{
-    ApiError, DiskSnapshot, DiskSpec, EngineChoice, Failure, FirstBootProgress, Instance, InstanceCopy,
-    InstanceMove, InstanceSpec, InstanceUsage, KeepCopy, LanNetwork, Mib, MoveStep, PoolPort, PortRequest,
-    Progress, PublishedPort, Recovered, RunState, StopInstance, Timestamp,
+    Ancestor, ApiError, Checkpoint, DiskSnapshot, DiskSpec, EngineChoice, Failure, FirstBootProgress,
+    Instance, InstanceCopy, InstanceMove, InstanceSpec, InstanceUsage, KeepCopy, LanNetwork, Lineage, Mib,
+    MoveStep, OwnershipClaim, PoolPort, PortRequest, Progress, PublishedPort, Recovered, ReplicaLocation,
+    RunState, StopInstance, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -35,9 +36,12 @@ pub struct Intent {
     /// What its disks were before they were asked to be larger or more, until they are.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disks_before: Option<Vec<DiskSpec>>,
-    /// How often it has changed its machine.
+    /// Its ownership epoch: every migration, failover and restore raises it.
     #[serde(default)]
     pub moves: u32,
+    /// Where its data comes from.
+    #[serde(default)]
+    pub lineage: Lineage,
     /// Where its disks' second copy is kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<CopyOrder>,
@@ -127,6 +131,12 @@ pub struct CopyOrder {
     /// Why the last try did not succeed.
     #[serde(default)]
     pub problem: Option<ApiError>,
+    /// The complete replica on the former host, until this one is complete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous: Option<ReplicaLocation>,
+    /// The spec's generation at the last attempt.
+    #[serde(default)]
+    pub generation: u32,
 }
 
 impl CopyOrder {
@@ -137,12 +147,38 @@ impl CopyOrder {
             taken_at: None,
             is_due: true,
             problem: None,
+            previous: None,
+            generation: 0,
         }
+    }
+
+    /// The same replicas under other settings, due at once.
+    #[must_use]
+    pub fn with(&self, keep: KeepCopy) -> Self {
+        let mut order = Self::new(keep);
+        match self.complete_replica() {
+            Some(replica) if replica.machine == keep.machine => order.taken_at = Some(replica.taken_at),
+            replica => order.previous = replica,
+        }
+        order
+    }
+
+    /// The newest complete replica.
+    pub fn complete_replica(&self) -> Option<ReplicaLocation> {
+        let machine = self.keep.machine;
+        let current = self
+            .taken_at
+            .map(|taken_at| ReplicaLocation { machine, taken_at });
+        current.or(self.previous)
     }
 }
 
 /// A move, as far as it has come. It is written down before each step.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent facts, which the ledger stores by name"
+)]
 pub struct Moving {
     /// The machine that is to have the instance.
     pub to: Uuid,
@@ -159,6 +195,33 @@ pub struct Moving {
     /// Why it failed, or what keeps it waiting.
     #[serde(default)]
     pub problem: Option<ApiError>,
+    /// The time of the complete replica that the target has by now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replicated_at: Option<Timestamp>,
+    /// Whether HA protects the instance until the handover. That takes a target which releases the HA entry itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_ha: bool,
+}
+
+impl Moving {
+    /// A migration that has sent nothing yet.
+    pub fn new(to: Uuid, start: bool) -> Self {
+        Self {
+            to,
+            start,
+            step: MoveStep::Copying,
+            is_taken: false,
+            is_carried: false,
+            problem: None,
+            replicated_at: None,
+            keeps_ha: false,
+        }
+    }
+
+    /// Whether it is under way, and has not failed.
+    pub fn is_active(&self) -> bool {
+        !matches!(self.step, MoveStep::Failed | MoveStep::Unknown)
+    }
 }
 
 impl Intent {
@@ -172,6 +235,7 @@ impl Intent {
             revert_to: None,
             disks_before: None,
             moves: 0,
+            lineage: Lineage::default(),
             copy: None,
             moving: None,
             superseded: None,
@@ -304,6 +368,33 @@ impl Shape {
 }
 
 impl HeldSnapshot {
+    /// A request for a snapshot that replication, a migration or a backup will read.
+    pub fn for_checkpoint(id: Uuid, taken_at: Timestamp) -> Self {
+        Self {
+            shown: DiskSnapshot {
+                id,
+                name: String::new(),
+                taken_at,
+                consistency: None,
+                failure: None,
+                without_identity: false,
+                memory_mib: None,
+                memory_is_unfit: false,
+            },
+            sealed: Vec::new(),
+            deleting: false,
+            is_for_copy: true,
+            is_sent: false,
+            with_memory: false,
+            shape: None,
+        }
+    }
+
+    /// Whether a user has taken it and can roll back to it.
+    pub fn is_user_snapshot(&self) -> bool {
+        !self.is_for_copy && !self.deleting && !self.sealed.is_empty()
+    }
+
     /// Whether it has memory that a guest of this instance can go on with.
     pub fn goes_on_in(&self, spec: &InstanceSpec) -> bool {
         self.shown.memory_mib.is_some() && self.shape.as_ref().is_none_or(|then| *then == Shape::of(spec))
@@ -355,8 +446,12 @@ pub struct Live {
     pub lan_address: Option<Ipv4Addr>,
     /// How much of its disks has been sent to another machine, in hundredths, while that is under way.
     pub sent_percent: Option<u8>,
-    /// Whether the machine with its copy has said, in this boot of the host, that it does not run there.
+    /// Whether it is known, in this boot of the host, that no other host has taken it over.
     pub is_here: bool,
+    /// Why that is not known yet.
+    pub start_blocker: Option<Box<ApiError>>,
+    /// The host that HA would restart it on, according to the cluster store.
+    pub ha_replica_host: Option<Uuid>,
     /// Whether the pool has noted that it may start it elsewhere.
     pub is_noted: bool,
     /// Whether it works for its service no more, and is about to go.
@@ -444,15 +539,47 @@ impl Record {
         }
     }
 
-    /// The machine that is to be asked whether it runs the instance, before that starts here for the first time after a reboot: the one that has its copy.
-    pub fn asks_first(&self, boot_id: &str) -> Option<Uuid> {
-        if self.intent.guarded {
-            // The pool's store knows better.
-            return None;
+    /// Whether the other hosts must be asked before it starts: a replica or a backup of it exists, and this host may have been away.
+    pub fn needs_ownership_check(&self, boot_id: &str) -> bool {
+        let has_left_host = self.intent.lineage.sequence > 0 || self.failover_replica().is_some();
+        let has_run_this_boot = self
+            .launch
+            .as_ref()
+            .is_some_and(|launch| launch.boot_id == boot_id);
+        has_left_host && !has_run_this_boot && !self.live.is_here
+    }
+
+    /// The claim to it that `host`, which has this record, makes.
+    pub fn claim(&self, host: Uuid) -> OwnershipClaim {
+        OwnershipClaim {
+            instance: self.id,
+            created_at: self.created_at,
+            epoch: self.intent.moves,
+            host,
         }
-        let copy = self.intent.copy.as_ref().filter(|copy| copy.taken_at.is_some())?;
-        let launch = self.launch.as_ref()?;
-        (!self.live.is_here && launch.boot_id != boot_id).then_some(copy.keep.machine)
+    }
+
+    /// Its present term as an ancestor with all of its writes, for the term that follows at `now`.
+    pub fn complete_term(&self, now: Timestamp) -> Ancestor {
+        Ancestor {
+            checkpoint: Checkpoint {
+                term: self.intent.lineage.term,
+                sequence: self.intent.lineage.sequence,
+                taken_at: now,
+            },
+            is_complete: true,
+        }
+    }
+
+    /// Its newest complete replica. During a migration that is the target's.
+    pub fn failover_replica(&self) -> Option<ReplicaLocation> {
+        let on_target = self.moves_to().and_then(|moving| {
+            Some(ReplicaLocation {
+                machine: moving.to,
+                taken_at: moving.replicated_at?,
+            })
+        });
+        on_target.or_else(|| self.intent.copy.as_ref()?.complete_replica())
     }
 
     /// Whether it works for its service, where it has one.
@@ -464,7 +591,7 @@ impl Record {
     /// Its move to another machine, while that is under way.
     pub fn moves_to(&self) -> Option<&Moving> {
         let moving = self.intent.moving.as_ref();
-        moving.filter(|moving| !matches!(moving.step, MoveStep::Failed | MoveStep::Unknown))
+        moving.filter(|moving| moving.is_active())
     }
 
     /// Whether it is still another machine's, which is sending its guest here: nobody is told of it yet.
@@ -507,6 +634,7 @@ impl Record {
             taken_at: copy.taken_at,
             percent: percent.filter(|_| self.moves_to().is_none()),
             problem: copy.problem.clone(),
+            previous: copy.previous,
         });
         (moving.map(Box::new), copy.map(Box::new))
     }

@@ -15,6 +15,7 @@ mod door;
 mod error;
 mod keys;
 mod pool_ports;
+mod removed_hosts;
 mod search;
 mod talk;
 mod tls;
@@ -28,9 +29,9 @@ use std::time::{Duration, Instant};
 use api::client::Client;
 use api::{
     DoorPort, DoorPortState, HostLinks, LinkedMachine, MEMBER_ADDRESSES_MAX, MemberLink, Neighbour,
-    Neighbours, NetworkMode, POOL_TEXT_CHARS_MAX, PoolIdentity, PoolMember, SPEC_BOUNDS,
+    Neighbours, NetworkMode, OwnershipClaim, POOL_TEXT_CHARS_MAX, PoolIdentity, PoolMember, SPEC_BOUNDS,
+    Timestamp,
 };
-use axum::Router;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
@@ -40,24 +41,25 @@ use wireguard_uapi::get;
 
 pub use self::error::LinkError;
 pub use self::keys::StoreKeys;
-pub use self::talk::LinkedCaller;
+pub use self::talk::{LinkedCaller, PeerRouters};
 pub use self::tls::{Known, client_of, fingerprint};
 
 use self::device::{Change, Other};
 use self::keys::{Key, Keys, key};
+use self::removed_hosts::{RemovedHost, removed_hosts};
 use self::search::{Search, ordered};
 use self::talk::{OverLink, answer, follow};
 use crate::events::EventLog;
-use crate::files::write_json;
 use crate::host::{HostError, OwnAddress, PresentFacts, own_addresses, revision};
-use crate::ledger::Record;
+use crate::ledger::{Record, now};
 use crate::network::{
     Behind, Beyond, DoorWay, LinkEnd, MACHINE6, NETWORK6, PoolNetwork, Range, first6, has_ipv6,
 };
 use crate::paths::Places;
-use crate::registry::{Records, Registry};
+use crate::registry::Registry;
 use crate::service_book::ServiceBook;
 use crate::spec_rules::is_name;
+use crate::state_file::{OnCorruption, StateFile};
 
 /// How often it is looked whether the links are as they should be.
 const LOOK: Duration = Duration::from_secs(3);
@@ -72,7 +74,7 @@ const LOOKUP: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 pub struct Links {
     state_dir: PathBuf,
-    heard_file: PathBuf,
+    heard_file: StateFile<BTreeMap<Uuid, Vec<Neighbour>>>,
     facts: Arc<PresentFacts>,
     registry: Arc<Registry>,
     events: Arc<EventLog>,
@@ -82,6 +84,8 @@ pub struct Links {
     is_wanted: bool,
     /// What each of the others said last of its instances.
     heard: Mutex<BTreeMap<Uuid, Vec<Neighbour>>>,
+    /// When each of the others last answered.
+    answered_at: Mutex<BTreeMap<Uuid, Timestamp>>,
     /// The ways to the other agents.
     ways: Mutex<BTreeMap<Uuid, Client>>,
     /// How the ports are that this machine has as a door.
@@ -103,8 +107,8 @@ impl Links {
         services: &Arc<ServiceBook>,
     ) -> Self {
         let heard_file = places.runtime_dir.join("neighbours.json");
-        let heard = std::fs::read(&heard_file).ok();
-        let heard = heard.and_then(|text| serde_json::from_slice(&text).ok());
+        let heard_file = StateFile::new(heard_file, 1, OnCorruption::Discard);
+        let heard = heard_file.load_or_log();
         Self {
             state_dir: places.state_dir.clone(),
             heard_file,
@@ -115,6 +119,7 @@ impl Links {
             services: Arc::clone(services),
             is_wanted: false,
             heard: Mutex::new(heard.unwrap_or_default()),
+            answered_at: Mutex::default(),
             ways: Mutex::default(),
             door_ports: Mutex::default(),
             told: watch::Sender::new(None),
@@ -315,23 +320,29 @@ impl Links {
         all.map(|other| other.moves).max()
     }
 
-    /// This machine's instances that another one has by now, each with that machine.
-    pub fn elsewhere(&self, records: &Records) -> Vec<(Uuid, Uuid)> {
-        let here = self.facts.now().id;
+    /// The ownership claims implied by the instances that other hosts advertise. Older agents announce no others.
+    pub fn claims(&self) -> Vec<OwnershipClaim> {
         let heard = self.heard();
-        let all = heard
-            .iter()
-            .flat_map(|(machine, said)| said.iter().map(move |other| (*machine, other)));
-        let is_elsewhere = |(machine, other): &(Uuid, &Neighbour)| {
-            records.get(&other.id).is_some_and(|own| {
-                let is_given_away = own.moves_to().is_some_and(|moving| moving.to == *machine);
-                // Two that took it over at once would give way to nobody.
-                let is_right = (other.moves, *machine) > (own.intent.moves, here) && other.moves > 0;
-                is_right && own.intent.superseded.is_none() && !is_given_away && !own.is_expected()
+        let claims = heard.iter().flat_map(|(host, instances)| {
+            instances.iter().map(|other| OwnershipClaim {
+                instance: other.id,
+                created_at: other.created_at,
+                epoch: other.moves,
+                host: *host,
             })
-        };
-        let elsewhere = all.filter(is_elsewhere);
-        elsewhere.map(|(machine, other)| (other.id, machine)).collect()
+        });
+        claims.collect()
+    }
+
+    /// The latest time at which a host that no longer answers may still have been up; `None` if it has not answered since this agent started.
+    pub fn last_alive(&self, host: Uuid) -> Option<Timestamp> {
+        let answered_at = *self.answered_at().get(&host)?;
+        // It would have answered again within this time.
+        Timestamp::from_unix_ms(answered_at.unix_ms() + i64::try_from(NEWS.as_millis()).ok()?)
+    }
+
+    fn answered_at(&self) -> MutexGuard<'_, BTreeMap<Uuid, Timestamp>> {
+        self.answered_at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The instances of the others, each with its machine.
@@ -386,7 +397,7 @@ impl Links {
         }
         let mut heard = self.heard();
         heard.insert(from, instances);
-        let kept = write_json(&self.heard_file, &*heard);
+        let kept = self.heard_file.save(&heard);
         drop(heard);
         if let Err(error) = kept {
             tracing::warn!(
@@ -408,11 +419,11 @@ impl Links {
         self.wake.notify_one();
     }
 
-    /// Keeps the links as the pool has them until `cancel`. `router` answers the other agents.
-    pub async fn keep_up(self: Arc<Self>, router: Router, cancel: CancellationToken) {
+    /// Keeps the links as the pool has them until `cancel`. `routers` answer the other agents.
+    pub async fn keep_up(self: Arc<Self>, routers: PeerRouters, cancel: CancellationToken) {
         let mut upkeep = Upkeep {
             links: self,
-            router,
+            routers,
             wanted: None,
             ends: None,
             others: BTreeMap::new(),
@@ -476,7 +487,9 @@ fn checked(mut hosts: Vec<String>) -> Result<Vec<String>, LinkError> {
 struct Ends {
     keys: Keys,
     end: LinkEnd,
+    /// Who may connect: members, and removed hosts.
     known: Arc<Known>,
+    members: Arc<Known>,
     _answering: AbortOnDropHandle<()>,
     _telling: AbortOnDropHandle<()>,
 }
@@ -491,7 +504,7 @@ struct Peer {
 /// The work of keeping the links up, and what it needs from one look to the next.
 struct Upkeep {
     links: Arc<Links>,
-    router: Router,
+    routers: PeerRouters,
     /// Where the machine is to be on its links.
     wanted: Option<LinkEnd>,
     ends: Option<Ends>,
@@ -548,11 +561,13 @@ impl Upkeep {
             .collect();
         (self.links.heard()).retain(|machine, _| linked.iter().any(|member| member.machine == *machine));
         let neighbours = self.links.neighbours_by_machine();
+        let removed = removed_hosts(&pool, facts.id);
         self.wanted = Some(end);
         // The walls before the way in.
         let beyond = Beyond {
             end: Some(end),
             neighbours: neighbours.values().flatten().cloned().collect(),
+            removed_hosts: removed.iter().map(|host| host.address).collect(),
             doors: self.links.ways_through_doors(&pool),
             address: pool.upkeep.and_then(|upkeep| upkeep.address),
             ..beyond
@@ -563,8 +578,9 @@ impl Upkeep {
         self.links.network.set_beyond(beyond).await?;
         device::make().await?;
         device::place(end).await?;
-        self.answer(&keys, end, &linked).await?;
-        self.meet(&pool, &keys, &linked, &own, &neighbours).await?;
+        self.answer(&keys, end, &linked, &removed).await?;
+        self.meet(&pool, &keys, (&linked, &removed), &own, &neighbours)
+            .await?;
         self.show(None);
         Ok(())
     }
@@ -585,20 +601,29 @@ impl Upkeep {
     }
 
     /// Has the other agents find this one.
-    async fn answer(&mut self, keys: &Keys, end: LinkEnd, linked: &[&PoolMember]) -> Result<(), LinkError> {
+    async fn answer(
+        &mut self,
+        keys: &Keys,
+        end: LinkEnd,
+        linked: &[&PoolMember],
+        removed: &[RemovedHost],
+    ) -> Result<(), LinkError> {
         let certificates = linked.iter().filter_map(|member| member.link.as_ref());
-        let certificates = certificates.map(|link| link.certificate.clone()).collect();
+        let of_members: BTreeSet<String> = certificates.map(|link| link.certificate.clone()).collect();
+        let mut certificates = of_members.clone();
+        certificates.extend(removed.iter().map(|host| host.certificate.clone()));
         if let Some(ends) = &self.ends
             && ends.keys == *keys
             && ends.end == end
         {
+            ends.members.set(of_members);
             ends.known.set(certificates);
             return Ok(());
         }
         // Whom it knows under its former keys or address is met anew.
         self.ends = None;
         self.others.clear();
-        let known = Known::new(certificates);
+        let (known, members) = (Known::new(certificates), Known::new(of_members));
         let tls = tls::server(keys, Arc::clone(&known))?;
         let listener = TcpListener::bind((end.address, end.port)).await;
         let listener = listener.map_err(|error| LinkError::PortTaken {
@@ -607,11 +632,12 @@ impl Upkeep {
         })?;
         let links = Arc::clone(&self.links);
         let telling = async move { links.tell_forever().await };
-        let answering = tokio::spawn(answer(listener, tls, self.router.clone()));
+        let answering = tokio::spawn(answer(listener, tls, self.routers.clone(), Arc::clone(&members)));
         self.ends = Some(Ends {
             keys: keys.clone(),
             end,
             known,
+            members,
             _answering: AbortOnDropHandle::new(answering),
             _telling: AbortOnDropHandle::new(tokio::spawn(telling)),
         });
@@ -623,7 +649,7 @@ impl Upkeep {
         &mut self,
         pool: &PoolIdentity,
         keys: &Keys,
-        linked: &[&PoolMember],
+        (linked, removed): (&[&PoolMember], &[RemovedHost]),
         own: &[OwnAddress],
         neighbours: &BTreeMap<Uuid, Vec<Neighbour>>,
     ) -> Result<(), LinkError> {
@@ -689,6 +715,17 @@ impl Upkeep {
                     hosts: &link.hosts,
                     number: attempt,
                 });
+            }
+        }
+        for host in removed {
+            gone.remove(&host.key);
+            let peer = host.peer();
+            if !seen
+                .get(&host.key)
+                .is_some_and(|seen| leads_to(seen, &peer.networks))
+            {
+                // Anew, to forget its endpoint: it is never called, only answered.
+                changes.extend([Change::Remove(host.key), Change::Set(peer)]);
             }
         }
         attempts.extend(self.attempts_at_doors(pool, &seen, &mut gone, now));
@@ -757,7 +794,12 @@ impl Upkeep {
         };
         (self.links.ways()).insert(machine, Client::new(Arc::new(way.clone())));
         let links = Arc::clone(&self.links);
-        let following = follow(way, move |said| links.hear(machine, said));
+        let following = follow(way, move |news| {
+            links.answered_at().insert(machine, now());
+            if let Some(news) = news {
+                links.hear(machine, news);
+            }
+        });
         Ok(AbortOnDropHandle::new(tokio::spawn(following)))
     }
 

@@ -17,7 +17,8 @@ use tokio::sync::Semaphore;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tokio_util::sync::CancellationToken;
 
-use super::tls::fingerprint;
+use super::removed_hosts::MemberStream;
+use super::tls::{Known, fingerprint};
 use crate::http1;
 
 /// How long the two ends may take to know each other.
@@ -31,8 +32,22 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LinkedCaller(pub String);
 
-/// Answers the other agents until this is dropped.
-pub async fn answer(listener: TcpListener, tls: Arc<ServerConfig>, router: Router) {
+/// The routes that other agents may call.
+#[derive(Debug, Clone)]
+pub struct PeerRouters {
+    /// For members of the pool.
+    pub members: Router,
+    /// For hosts that were removed from it.
+    pub removed_hosts: Router,
+}
+
+/// Answers the other agents until this is dropped. A caller that `tls` accepts and that is not among `members` is a removed host.
+pub async fn answer(
+    listener: TcpListener,
+    tls: Arc<ServerConfig>,
+    routers: PeerRouters,
+    members: Arc<Known>,
+) {
     let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let acceptor = TlsAcceptor::from(tls);
     // Connections end with who accepts them.
@@ -51,19 +66,26 @@ pub async fn answer(listener: TcpListener, tls: Arc<ServerConfig>, router: Route
                 continue;
             }
         };
-        let (handshake, router, cancel) = (acceptor.accept(stream), router.clone(), cancel.clone());
+        let (handshake, routers, cancel) = (acceptor.accept(stream), routers.clone(), cancel.clone());
+        let members = Arc::clone(&members);
         tokio::spawn(async move {
             match tokio::time::timeout(HANDSHAKE, handshake).await {
                 Ok(Ok(stream)) => {
                     let shown = stream.get_ref().1.peer_certificates();
                     let caller = shown.and_then(|shown| shown.first());
-                    let caller = caller.map(|shown| LinkedCaller(fingerprint(shown)));
-                    let introduce = move |request: &mut Request<Incoming>| {
-                        if let Some(caller) = &caller {
-                            request.extensions_mut().insert(caller.clone());
-                        }
+                    let Some(caller) = caller.map(|shown| LinkedCaller(fingerprint(shown))) else {
+                        return;
                     };
-                    http1::serve(stream, router, introduce, cancel).await;
+                    let fingerprint = caller.0.clone();
+                    let introduce = move |request: &mut Request<Incoming>| {
+                        request.extensions_mut().insert(caller.clone());
+                    };
+                    if members.contains(&fingerprint) {
+                        let stream = MemberStream::new(stream, fingerprint, members);
+                        http1::serve(stream, routers.members, introduce, cancel).await;
+                    } else {
+                        http1::serve(stream, routers.removed_hosts, introduce, cancel).await;
+                    }
                 }
                 Ok(Err(error)) => tracing::warn!(%error, "somebody on the link is no agent of this pool"),
                 Err(_) => {}
@@ -109,8 +131,8 @@ impl Connector for OverLink {
     }
 }
 
-/// Asks another agent for its instances, again and again, and gives what it says to `hear`.
-pub async fn follow(way: OverLink, hear: impl Fn(Neighbours) + Send + 'static) {
+/// Polls another agent for its instances. Calls `on_answer` for each answer, with its content if that has changed.
+pub async fn follow(way: OverLink, on_answer: impl Fn(Option<Neighbours>) + Send + 'static) {
     let place = way.place;
     let client = Client::new(Arc::new(way));
     let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(15));
@@ -120,10 +142,8 @@ pub async fn follow(way: OverLink, hear: impl Fn(Neighbours) + Send + 'static) {
         match client.neighbours(&context, known.as_deref()).await {
             Ok(said) => {
                 backoff.after_success();
-                if known.as_ref() != Some(&said.revision) {
-                    known = Some(said.revision.clone());
-                    hear(said);
-                }
+                let has_changed = known.replace(said.revision.clone()).as_ref() != Some(&said.revision);
+                on_answer(has_changed.then_some(said));
             }
             Err(error) => {
                 tracing::debug!(%place, %error, "another agent does not say which instances it has");

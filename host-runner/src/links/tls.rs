@@ -45,9 +45,14 @@ impl Known {
         *self.fingerprints.write().unwrap_or_else(PoisonError::into_inner) = fingerprints;
     }
 
-    fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
+    /// Whether this fingerprint is one of them.
+    pub fn contains(&self, fingerprint: &str) -> bool {
         let known = self.fingerprints.read().unwrap_or_else(PoisonError::into_inner);
-        if known.contains(&fingerprint(certificate)) {
+        known.contains(fingerprint)
+    }
+
+    fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
+        if self.contains(&fingerprint(certificate)) {
             Ok(())
         } else {
             Err(CertificateError::UnknownIssuer.into())

@@ -1,6 +1,6 @@
 //! The words of a notification: names, numbers and sentences of our own, never what a guest wrote.
 
-use api::{CapabilityName, Problem};
+use api::{CapabilityName, HaObstacle, Problem};
 use serde_json::{Value, json};
 use url::Url;
 
@@ -121,6 +121,9 @@ fn title(problem: &Problem) -> String {
         Problem::LedgerDamaged { .. } => "the ledger is damaged".to_owned(),
         Problem::AgentErrors { .. } => "the agent has met errors".to_owned(),
         Problem::MachineSilent { machine } => format!("{} does not answer", plain(machine)),
+        Problem::ReplicationFailing { host, .. } => format!("replication to {} is failing", plain(host)),
+        Problem::ReplicationLate { host, .. } => format!("replication to {} is late", plain(host)),
+        Problem::HaUnavailable { .. } => "high availability is not working".to_owned(),
         Problem::Unknown => "something needs attention".to_owned(),
     }
 }
@@ -188,9 +191,39 @@ fn sentence(problem: &Problem) -> String {
         Problem::MachineSilent { .. } => {
             "See whether it is on, and whether its network is. Instances that the pool guards start elsewhere by themselves.".to_owned()
         }
+        Problem::ReplicationFailing { instances, reason, .. } => {
+            format!("Affected: {}. Last error: {}.", list_names(instances), plain(reason))
+        }
+        Problem::ReplicationLate { instances, .. } => {
+            format!("Affected: {}. Check the network, or choose a longer interval.", list_names(instances))
+        }
+        Problem::HaUnavailable { cause, instances } => {
+            format!("If this host fails, nothing restarts {}: {}.", list_names(instances), describe_obstacle(*cause))
+        }
         Problem::Unknown => String::new(),
     };
     format!("{head}. {more}")
+}
+
+/// The first few of some instances' names.
+fn list_names(names: &[String]) -> String {
+    const SHOWN: usize = 5;
+    let shown: Vec<String> = names.iter().take(SHOWN).map(|name| plain(name)).collect();
+    match names.len().saturating_sub(SHOWN) {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
+}
+
+fn describe_obstacle(obstacle: HaObstacle) -> &'static str {
+    match obstacle {
+        HaObstacle::NotEnabled => "HA is not enabled for the pool, which takes three linked hosts",
+        HaObstacle::NoQuorum => "the pool has no quorum",
+        HaObstacle::ReplicaCannotStart => {
+            "the replica's host lacks the memory or another resource to start it"
+        }
+        HaObstacle::Unknown => "the cause is unknown",
+    }
 }
 
 fn capability_name(capability: CapabilityName) -> &'static str {

@@ -71,6 +71,7 @@ fn before(record: &Record, records: &Records) -> Option<Record> {
     before.intent = Intent {
         run: before.intent.run,
         moves: before.intent.moves,
+        lineage: std::mem::take(&mut before.intent.lineage),
         copy: before.intent.copy.take(),
         ..Intent::at_rest()
     };

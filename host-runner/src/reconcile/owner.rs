@@ -173,8 +173,9 @@ impl Owner {
         } else if let Some(obstacle) = self.world.permits.obstacle(&record) {
             self.waits_for = Some(obstacle);
             decision = Decision::wait();
-        } else if record.asks_first(&self.world.boot_id).is_some() {
-            self.waits_for = Some(may_run_elsewhere());
+        } else if record.needs_ownership_check(&self.world.boot_id) {
+            let blocker = record.live.start_blocker.as_deref().cloned();
+            self.waits_for = Some(blocker.unwrap_or_else(ownership_unchecked));
             decision = Decision::wait();
         } else if let Some(wait) = self.world.turns.wait(self.id) {
             decision = Decision {
@@ -800,10 +801,9 @@ fn cuts_power(record: &Record, seen: &Seen, step: Step) -> Option<u32> {
     (matches!(step, Step::Quit | Step::Kill) && is_up && was_asked).then_some(stop.deadline_ms)
 }
 
-fn may_run_elsewhere() -> ApiError {
-    let remedy = "to start it here all the same, end its second copy";
-    let message = "the machine with its second copy does not answer, and may run it since this one was off";
-    ApiError::new(ErrorCode::MayRunElsewhere, message).with("remedy", remedy)
+fn ownership_unchecked() -> ApiError {
+    let message = "the other hosts are being asked whether one of them has taken it over";
+    ApiError::new(ErrorCode::MayRunElsewhere, message)
 }
 
 fn note_end(record: &mut Record) {

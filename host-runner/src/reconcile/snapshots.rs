@@ -189,6 +189,10 @@ pub async fn act(
             tracing::info!(snapshot = %id, "the disks are as they were");
             let done = |record: &mut Record| {
                 record.intent.revert_to = None;
+                if let Some(replication) = &mut record.intent.copy {
+                    // Otherwise a failover would undo the rollback.
+                    replication.is_due = true;
+                }
                 record.intent.remember = found.filter(|found| found.goes_on_in(&record.spec)).map(|_| id);
             };
             registry.change(record.id, done).await

@@ -60,12 +60,9 @@ mod tests {
     fn leaving(step: MoveStep) -> Intent {
         Intent {
             moving: Some(Moving {
-                to: Uuid::from_u128(2),
-                start: true,
                 step,
-                is_taken: false,
                 is_carried: true,
-                problem: None,
+                ..Moving::new(Uuid::from_u128(2), true)
             }),
             ..running()
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::{
     ApiError, BODY_BYTES_MAX, CopyLacks, CopyOffer, CopyPiece, ErrorCode, HeldCopy, Instance, InstanceHere,
-    KeepCopy, MoveInstance, StartCopy, strict,
+    KeepCopy, MoveInstance, StartReplica, strict,
 };
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -112,20 +112,22 @@ pub async fn list(State(api): State<Api>) -> Result<Answer<Vec<HeldCopy>>, Failu
 
 /// Makes a copy the instance itself, on this machine, with its name and its addresses: where its own machine is lost. Safe to repeat. If that machine only lost its
 /// network, it ends the instance there as soon as it hears of this one, and keeps what was on its disks.
+///
+/// Needs `force` while the owner is known to be up, or another host has a newer replica.
 #[utoipa::path(
     post, path = "/v1/copies/{id}/start",
     params(("id" = uuid::Uuid, Path, description = "The instance's id")),
-    request_body = StartCopy,
+    request_body = StartReplica,
     responses(
         (status = 202, body = Instance),
         (status = 404, body = ApiError, description = "There is no copy of it here"),
-        (status = 409, body = ApiError, description = "The machine cannot take it, or something else has its name"),
+        (status = 409, body = ApiError, description = "The host cannot take it, something else has its name, or it needs `force` (`may_run_elsewhere`)"),
     )
 )]
 pub async fn start(
     State(api): State<Api>,
     InstanceId(id): InstanceId,
-    JsonBody(order): JsonBody<StartCopy>,
+    JsonBody(order): JsonBody<StartReplica>,
 ) -> Accepted {
     let started = done(&api, |copies| async move { copies.take_over(id, order).await });
     Ok((StatusCode::ACCEPTED, Answer(started.await?)))
@@ -143,6 +145,13 @@ pub async fn remove(State(api): State<Api>, InstanceId(id): InstanceId) -> Resul
         copies.held.remove(id).await
     })
     .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Lets another host release this host's replica. It is removed only if the instance's current owner has its data and does not need it.
+#[utoipa::path(delete, path = "/v1/copies/{id}", params(("id" = uuid::Uuid, Path)), responses((status = 204)))]
+pub async fn release(State(api): State<Api>, InstanceId(id): InstanceId) -> Result<StatusCode, Failure> {
+    done(&api, |copies| async move { copies.release_replica(id).await }).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

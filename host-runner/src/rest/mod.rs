@@ -19,6 +19,7 @@ mod link;
 mod log;
 mod notifications;
 mod openapi;
+mod ownership;
 mod plans;
 mod power;
 mod query;
@@ -59,7 +60,7 @@ use crate::events::EventLog;
 use crate::failover::Failover;
 use crate::images::ImageStore;
 use crate::instances::Instances;
-use crate::links::Links;
+use crate::links::{Links, PeerRouters};
 use crate::notifications::Notifier;
 use crate::pool_view::PoolView;
 use crate::services::Services;
@@ -203,7 +204,9 @@ pub fn router(api: Api) -> Router {
 fn endpoints_for_links() -> OpenApiRouter<Api> {
     OpenApiRouter::new()
         .routes(routes!(link::neighbours))
-        .routes(routes!(copies::offer, copies::here, copies::remove))
+        .routes(routes!(copies::offer, copies::here, copies::release))
+        .routes(routes!(ownership::list_claims, ownership::accept_claims))
+        .routes(routes!(ownership::report))
         .routes(routes!(copies::take))
         .routes(routes!(copies::start))
         .routes(routes!(copies::begin_move, copies::cancel_move))
@@ -233,8 +236,19 @@ fn endpoints_for_links() -> OpenApiRouter<Api> {
         .routes(routes!(power::sleep))
 }
 
+/// What other agents may call.
+pub fn peer_routers(api: &Api) -> PeerRouters {
+    let for_removed_hosts = OpenApiRouter::new()
+        .routes(routes!(ownership::list_claims))
+        .routes(routes!(ownership::report_claim));
+    PeerRouters {
+        members: router_for_links(api.clone()),
+        removed_hosts: served(for_removed_hosts, api.clone()),
+    }
+}
+
 /// Answers linked machines.
-pub fn router_for_links(api: Api) -> Router {
+fn router_for_links(api: Api) -> Router {
     // What restic sends and reads takes its time, and is no JSON.
     let served =
         served(endpoints_for_links(), api.with_own_streams()).layer(from_fn(whole_pool::name_caller));

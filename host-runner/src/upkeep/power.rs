@@ -59,7 +59,13 @@ pub fn save(snapshots: &[Snapshot], asleep: &[Snapshot], loads: &Loads, now_s: i
 fn needed_awake(snapshots: &[Snapshot]) -> BTreeSet<Uuid> {
     let copies = snapshots.iter().flat_map(|said| &said.instances);
     let copies: BTreeSet<Uuid> = copies
-        .filter_map(|instance| Some(instance.copy.as_ref()?.machine))
+        .filter_map(|instance| instance.copy.as_deref())
+        .flat_map(|copy| {
+            copy.previous
+                .map(|previous| previous.machine)
+                .into_iter()
+                .chain([copy.machine])
+        })
         .collect();
     let stays = |said: &Snapshot| is_needed_awake(&said.host) || copies.contains(&said.host.id);
     let awake = snapshots.iter().filter(|said| stays(said));
@@ -120,6 +126,7 @@ mod tests {
             is_guarded: false,
             taken_at: None,
             percent: None,
+            previous: None,
             problem: None,
         }));
         let all = [first, second];

@@ -1,5 +1,5 @@
 import type { Instance, PoolMachine, Problem } from '../api/generated/contract';
-import { formatDay, formatDuration } from './format';
+import { formatDay, formatDuration, formatList } from './format';
 import type { Message } from './message';
 import { littleRoom } from './room';
 import { linkText } from './verdict';
@@ -117,6 +117,18 @@ function troubleOf(problem: Problem, locale: string): Trouble {
     case 'state_file_damaged': {
       const { file } = problem;
       return plain(`${kind} ${file}`, { key: 'problem.state_file_damaged' }, { key: 'problem.state_file_damaged.line', values: { file } });
+    }
+    case 'replication_failing': {
+      const values = { host: problem.host, names: formatList(problem.instances, locale) };
+      return plain(`${kind} ${problem.host}`, { key: 'problem.replication_failing', values }, { key: 'problem.replication_failing.line', values });
+    }
+    case 'replication_late': {
+      const values = { host: problem.host, names: formatList(problem.instances, locale) };
+      return plain(`${kind} ${problem.host}`, { key: 'problem.replication_late', values }, { key: 'problem.replication_late.line', values });
+    }
+    case 'ha_unavailable': {
+      const values = { names: formatList(problem.instances, locale) };
+      return plain(`${kind} ${problem.cause}`, { key: 'problem.ha_unavailable' }, { key: `problem.ha_unavailable.${problem.cause}`, values });
     }
     case 'machine_silent': {
       const { machine } = problem;

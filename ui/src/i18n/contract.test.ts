@@ -21,6 +21,7 @@ const SENTENCES: Readonly<Record<string, ((value: string) => readonly string[]) 
   ErrorCode: (code) => [`error.${code}`],
   LogLevel: (level) => [`log.level.${level}`],
   FailoverState: (state) => [`failover.${state}`],
+  HaObstacle: (cause) => [`problem.ha_unavailable.${cause}`],
   InstallStep: (step) => [`install.step.${step}`],
   InstallWay: (way) => [`install.way.${way}`],
   InstanceAction: (action) => [`action.${action}`, `action.${action}.title`],

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     CopyLacks, CopyOffer, CopyPiece, ExpectGuest, GUEST_PROTOCOL, GuestExpected, GuestPart, HeldCopy,
-    Instance, InstanceHere, KeepCopy, MoveInstance, StartCopy,
+    Instance, InstanceHere, KeepCopy, MoveInstance, StartCopy, StartReplica,
 };
 
 /// To look through a copy's files takes its time, and so does a disk that was asleep.
@@ -96,6 +96,19 @@ impl Client {
         context: &RequestContext,
         instance: Uuid,
         order: StartCopy,
+    ) -> Result<Instance, ClientError> {
+        self.start_replica(context, instance, order.into()).await
+    }
+
+    /// [`start_copy`](Self::start_copy) with the option to force the takeover.
+    ///
+    /// # Errors
+    /// Refused with [`MayRunElsewhere`](crate::ErrorCode::MayRunElsewhere) where it needs `force`; otherwise as a create.
+    pub async fn start_replica(
+        &self,
+        context: &RequestContext,
+        instance: Uuid,
+        order: StartReplica,
     ) -> Result<Instance, ClientError> {
         let path = format!("/v1/copies/{instance}/start");
         let call = send("start a copy", Method::POST, path, Some(&order))?;

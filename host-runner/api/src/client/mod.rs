@@ -38,6 +38,7 @@ pub(crate) mod error;
 mod events;
 mod failover;
 mod http;
+mod ownership;
 mod plans;
 mod pool;
 mod services;

@@ -60,6 +60,30 @@ pub struct InstanceCopy {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub problem: Option<ApiError>,
+    /// The replica on the former host, which is kept until `machine` has a complete one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub previous: Option<ReplicaLocation>,
+}
+
+impl InstanceCopy {
+    /// The replica that a failover would start from; `None` until there is a complete one.
+    pub fn complete_replica(&self) -> Option<ReplicaLocation> {
+        let machine = self.machine;
+        let current = self
+            .taken_at
+            .map(|taken_at| ReplicaLocation { machine, taken_at });
+        current.or(self.previous)
+    }
+}
+
+/// A complete replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+pub struct ReplicaLocation {
+    /// The host that stores it.
+    pub machine: Uuid,
+    /// The time of its data.
+    pub taken_at: Timestamp,
 }
 
 /// Body of `PUT /v1/instances/{id}/move`.
@@ -121,6 +145,34 @@ pub struct HeldCopy {
 }
 
 /// Body of `POST /v1/copies/{id}/start`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = StartCopy)]
+pub struct StartReplica {
+    /// False to have the instance here without starting it.
+    #[serde(default = "yes")]
+    #[schema(required = false)]
+    pub start: bool,
+    /// The source of a migration, which is asked whether it still hands the instance over. Absent in a failover.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub given_by: Option<Uuid>,
+    /// True to take over even though the owner is up or another host has a newer replica. A reachable owner shuts the instance down first, and keeps its
+    /// disks as a stopped instance.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    pub force: bool,
+}
+
+impl From<StartCopy> for StartReplica {
+    fn from(StartCopy { start, given_by }: StartCopy) -> Self {
+        Self {
+            start,
+            given_by,
+            force: false,
+        }
+    }
+}
+
+/// A [`StartReplica`] without `force`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct StartCopy {
     /// False to have the instance here without starting it.

@@ -49,6 +49,21 @@ pub enum FailoverState {
     Unknown,
 }
 
+/// Why HA could not restart an instance now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema, TS)]
+#[serde(rename_all = "snake_case")]
+pub enum HaObstacle {
+    /// HA is not enabled for the pool.
+    NotEnabled,
+    /// The host does not reach a majority of the cluster store.
+    NoQuorum,
+    /// The replica's host would refuse to start the instance, usually for lack of memory.
+    ReplicaCannotStart,
+    /// One that this version does not know.
+    #[serde(other)]
+    Unknown,
+}
+
 /// How an instance came to its machine when its own was lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct Recovered {
@@ -58,6 +73,10 @@ pub struct Recovered {
     pub at: Timestamp,
     /// The moment that its disks show: what was written after that is not here.
     pub copied_at: Timestamp,
+    /// How many seconds of writes are missing: from `copied_at` until the failed host's last sign of life. 0 if all disks are on shared storage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub lost_s: Option<u32>,
     /// Whether it was reset since: it is here for the same reason, and has new disks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[ts(as = "Option<bool>", optional)]

@@ -3,7 +3,7 @@ use ts_rs::TS;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::{CapabilityName, Timestamp};
+use super::{CapabilityName, HaObstacle, Timestamp};
 
 /// The longest address that notifications go to, in characters.
 pub const NOTIFICATION_TARGET_CHARS_MAX: usize = 1000;
@@ -112,6 +112,29 @@ pub enum Problem {
         /// Its name.
         machine: String,
     },
+    /// Replication to a host keeps failing, so the replicas there are ageing or missing.
+    ReplicationFailing {
+        /// The name of the replicas' host.
+        host: String,
+        /// The names of the instances.
+        instances: Vec<String>,
+        /// The error of one of them.
+        reason: String,
+    },
+    /// Replicas are older than their interval allows.
+    ReplicationLate {
+        /// The name of the replicas' host.
+        host: String,
+        /// The names of the instances.
+        instances: Vec<String>,
+    },
+    /// Instances have HA enabled, but would not be restarted if this host failed.
+    HaUnavailable {
+        /// Why not.
+        cause: HaObstacle,
+        /// The names of the instances.
+        instances: Vec<String>,
+    },
     /// One that this version does not know.
     #[serde(other)]
     Unknown,
@@ -138,8 +161,11 @@ impl Problem {
             | Self::DiskFilling { folder: name, .. }
             | Self::FilesystemDamaged { device: name }
             | Self::MachineSilent { machine: name }
+            | Self::ReplicationFailing { host: name, .. }
+            | Self::ReplicationLate { host: name, .. }
             | Self::StorageLost { storage: name } => name.clone(),
             Self::InstanceFailed { id, .. } => id.to_string(),
+            Self::HaUnavailable { cause, .. } => format!("{cause:?}"),
             Self::MemoryPressure { .. }
             | Self::ClockUnset
             | Self::RestartPending

@@ -19,6 +19,7 @@ mod instance;
 mod later;
 mod link;
 mod log;
+mod ownership;
 mod placement;
 mod plan;
 mod pool;
@@ -38,7 +39,7 @@ pub use bounds::{Bounds, SPEC_BOUNDS, STOP_DEADLINE_MS, SpecBounds};
 pub use copy::{
     COPY_MINUTES_MAX, COPY_MINUTES_USUAL, CopyLacks, CopyOffer, CopyPiece, ExpectGuest, GuestExpected,
     GuestPart, HeldCopy, InstanceCopy, InstanceHere, InstanceMove, KeepCopy, MissingFile, MoveInstance,
-    MoveStep, OfferedFile, OfferedImage, SharedFiles, StartCopy,
+    MoveStep, OfferedFile, OfferedImage, ReplicaLocation, SharedFiles, StartCopy, StartReplica,
 };
 pub use disk_snapshot::{
     CloneInstance, Consistency, DISK_SNAPSHOT_NAME_CHARS_MAX, DISK_SNAPSHOTS_MAX, DiskSnapshot, TakeSnapshot,
@@ -49,7 +50,7 @@ pub use door::{
 };
 pub use download::{CatalogueImage, DownloadImage, DownloadStep, FilePiece, ImageDownload, PIECE_BYTES_MAX};
 pub use event::{Event, EventBody, EventCursor, Snapshot};
-pub use failover::{BeginFailover, FailoverState, HostFailover, Recovered};
+pub use failover::{BeginFailover, FailoverState, HaObstacle, HostFailover, Recovered};
 pub use health::{Health, NOTIFICATION_TARGET_CHARS_MAX, NotificationTarget, Notifications, Problem};
 pub use host::{
     Capability, CapabilityName, CapabilityState, ChangeHost, HardwareVirtualization, HostFacts, HostUsage,
@@ -66,6 +67,9 @@ pub use link::{
     HostLinks, LinkHost, LinkedMachine, Neighbour, Neighbours, NeighboursQuery, PeerState, PoolPort,
 };
 pub use log::{LogLevel, LogLine, LogQuery};
+pub use ownership::{
+    Ancestor, Checkpoint, InstanceReport, Lineage, OwnershipClaim, OwnershipReport, ReplicaReport,
+};
 pub use placement::Placement;
 pub use plan::{
     CarriedMove, CarriedPlan, CarriedState, CarriedStep, CarriedWhy, CarryOut, PlanProgress, SteerPlan,

@@ -1819,6 +1819,11 @@ name: string,
 taken_at: Timestamp, };
 
 /**
+ * Why HA could not restart an instance now.
+ */
+export type HaObstacle = "not_enabled" | "no_quorum" | "replica_cannot_start" | "unknown";
+
+/**
  * Whether the CPU can run guests itself.
  *
  * An open `/dev/kvm` is not enough: without `vmx` or `svm` among the CPU's flags, guests are emulated.
@@ -2595,7 +2600,11 @@ percent?: number,
 /**
  * Why the last try did not succeed. There will be others.
  */
-problem?: ApiError, };
+problem?: ApiError, 
+/**
+ * The replica on the former host, which is kept until `machine` has a complete one.
+ */
+previous?: ReplicaLocation, };
 
 /**
  * The disks of one instance.
@@ -4085,7 +4094,35 @@ errors: number, } | { "kind": "machine_silent",
 /**
  * Its name.
  */
-machine: string, } | { "kind": "unknown" };
+machine: string, } | { "kind": "replication_failing", 
+/**
+ * The name of the replicas' host.
+ */
+host: string, 
+/**
+ * The names of the instances.
+ */
+instances: Array<string>, 
+/**
+ * The error of one of them.
+ */
+reason: string, } | { "kind": "replication_late", 
+/**
+ * The name of the replicas' host.
+ */
+host: string, 
+/**
+ * The names of the instances.
+ */
+instances: Array<string>, } | { "kind": "ha_unavailable", 
+/**
+ * Why not.
+ */
+cause: HaObstacle, 
+/**
+ * The names of the instances.
+ */
+instances: Array<string>, } | { "kind": "unknown" };
 
 /**
  * How far a running guest has come, as seen on its serial console or told by itself. A guest that prints, tells and serves nothing stays at
@@ -4143,6 +4180,10 @@ at: Timestamp,
  * The moment that its disks show: what was written after that is not here.
  */
 copied_at: Timestamp, 
+/**
+ * How many seconds of writes are missing: from `copied_at` until the failed host's last sign of life. 0 if all disks are on shared storage.
+ */
+lost_s?: number, 
 /**
  * Whether it was reset since: it is here for the same reason, and has new disks.
  */
@@ -4314,6 +4355,19 @@ filter: FilterName,
  * Machines that it is the first to refuse.
  */
 machines: number, };
+
+/**
+ * A complete replica.
+ */
+export type ReplicaLocation = { 
+/**
+ * The host that stores it.
+ */
+machine: string, 
+/**
+ * The time of its data.
+ */
+taken_at: Timestamp, };
 
 /**
  * The state of a backup repository's integrity checks.

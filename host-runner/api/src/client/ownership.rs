@@ -1,0 +1,49 @@
+//! Calls between linked agents about who owns an instance.
+
+use hyper::Method;
+use uuid::Uuid;
+
+use super::{Client, ClientError, ITEM_BYTES_MAX, LIST_BYTES_MAX, RequestContext, get, send};
+use crate::{OwnershipClaim, OwnershipReport};
+
+const CLAIMS: &str = "/v1/ownership";
+
+impl Client {
+    /// Lists the ownership claims that a linked host knows.
+    ///
+    /// # Errors
+    /// Refused with [`NoSuchEndpoint`](crate::ErrorCode::NoSuchEndpoint) by agents that predate ownership claims.
+    pub async fn ownership_claims(
+        &self,
+        context: &RequestContext,
+    ) -> Result<Vec<OwnershipClaim>, ClientError> {
+        let call = get("list ownership claims", CLAIMS.into(), LIST_BYTES_MAX);
+        self.json(context, call).await
+    }
+
+    /// Sends ownership claims to a linked host. Safe to repeat.
+    ///
+    /// # Errors
+    /// As [`ownership_claims`](Self::ownership_claims).
+    pub async fn announce_claims(
+        &self,
+        context: &RequestContext,
+        claims: &[OwnershipClaim],
+    ) -> Result<(), ClientError> {
+        let call = send("announce ownership", Method::POST, CLAIMS.into(), Some(&claims))?;
+        self.http.call(context, call).await.map(drop)
+    }
+
+    /// Asks a linked host what it knows about an instance.
+    ///
+    /// # Errors
+    /// As [`ownership_claims`](Self::ownership_claims).
+    pub async fn ownership_report(
+        &self,
+        context: &RequestContext,
+        instance: Uuid,
+    ) -> Result<OwnershipReport, ClientError> {
+        let call = get("check ownership", format!("{CLAIMS}/{instance}"), ITEM_BYTES_MAX);
+        self.json(context, call).await
+    }
+}

@@ -1,0 +1,216 @@
+//! The rules that decide which host may run an instance and which data may be replaced. Pure.
+//!
+//! Two questions are kept apart. The **ownership epoch** says who may run an instance: the greatest [claim](OwnershipClaim) wins. The
+//! [**lineage**](Lineage) says whether one state of its disks includes another. Data is replaced or deleted only by data that includes it; anything else
+//! is kept as a stopped instance.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::{Ancestor, Checkpoint, Lineage, OwnershipClaim, OwnershipReport};
+use uuid::Uuid;
+
+/// How many earlier terms a lineage keeps. A replica from before those counts as diverged, which errs towards keeping it.
+const ANCESTORS_MAX: usize = 64;
+
+/// Identifies the data in a replica or an offer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DataVersion {
+    /// The claim of the host that sent it.
+    pub claim: OwnershipClaim,
+    /// Where the data comes from.
+    pub lineage: Lineage,
+    /// The state of the disks.
+    pub checkpoint: Checkpoint,
+}
+
+/// Whether `claim` takes the instance away from the holder of `own`.
+pub fn supersedes(claim: &OwnershipClaim, own: &OwnershipClaim) -> bool {
+    let is_same_instance = (claim.instance, claim.created_at) == (own.instance, own.created_at);
+    is_same_instance && claim.host != own.host && claim.epoch > 0 && claim > own
+}
+
+/// Whether data with this lineage includes everything written up to `checkpoint`.
+pub fn includes(lineage: &Lineage, checkpoint: &Checkpoint) -> bool {
+    if checkpoint.term == lineage.term {
+        return checkpoint.sequence <= lineage.sequence;
+    }
+    // The time orders the checkpoints of agents that did not count them.
+    let position = |checkpoint: &Checkpoint| (checkpoint.sequence, checkpoint.taken_at);
+    lineage.ancestors.iter().any(|ancestor| {
+        ancestor.checkpoint.term == checkpoint.term
+            && (ancestor.is_complete || position(checkpoint) <= position(&ancestor.checkpoint))
+    })
+}
+
+/// Whether data with this lineage includes every write of an earlier term.
+pub fn includes_term(lineage: &Lineage, term: Uuid) -> bool {
+    let mut ancestors = lineage.ancestors.iter();
+    ancestors.any(|ancestor| ancestor.is_complete && ancestor.checkpoint.term == term)
+}
+
+/// Starts the term `term`, whose data continues from `base`.
+pub fn start_term(lineage: &mut Lineage, base: Ancestor, term: Uuid) {
+    lineage.ancestors.push(base);
+    let excess = lineage.ancestors.len().saturating_sub(ANCESTORS_MAX);
+    lineage.ancestors.drain(..excess);
+    lineage.term = term;
+    // Zero would say that no other host or backup ever had the data.
+    lineage.sequence = lineage.sequence.max(1);
+}
+
+/// What a host does with a replica that it is offered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OfferVerdict {
+    /// Store it, replacing the present replica.
+    Accept,
+    /// Refuse it: this claim has superseded the sender's.
+    StaleOwner(OwnershipClaim),
+    /// The present replica has writes that the offer lacks. Keep it as a stopped instance, then store the offer.
+    Diverged,
+}
+
+/// Compares an offer with the stored replica and with the latest known claim.
+pub fn judge_offer(
+    offered: &DataVersion,
+    stored: Option<&DataVersion>,
+    latest: Option<OwnershipClaim>,
+) -> OfferVerdict {
+    let claims = latest.into_iter().chain(stored.map(|stored| stored.claim));
+    if let Some(claim) = claims.filter(|claim| supersedes(claim, &offered.claim)).max() {
+        return OfferVerdict::StaleOwner(claim);
+    }
+    let Some(stored) = stored else {
+        return OfferVerdict::Accept;
+    };
+    // An agent that predates lineages sends none, and is judged by its epoch alone.
+    let is_included = offered.lineage == Lineage::default() || includes(&offered.lineage, &stored.checkpoint);
+    if is_included && stored.claim.created_at == offered.claim.created_at {
+        OfferVerdict::Accept
+    } else {
+        OfferVerdict::Diverged
+    }
+}
+
+/// What the other hosts said about an instance.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Survey {
+    /// The answers, by host.
+    pub reports: BTreeMap<Uuid, OwnershipReport>,
+    /// The hosts that are expected to be up and did not answer.
+    pub unreachable: BTreeSet<Uuid>,
+}
+
+/// Whether an instance may start after its host was away.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StartVerdict {
+    /// No other host has taken it over.
+    Start,
+    /// This host has taken it over.
+    Superseded(Uuid),
+    /// This host, its former owner, is still shutting it down.
+    StillRunning(Uuid),
+    /// Some hosts may not have been found yet.
+    AwaitPeers,
+    /// This host has a replica, may have started it, and cannot be asked.
+    ReplicaHostUnreachable(Uuid),
+}
+
+/// What a host knows, apart from the survey, when it checks whether it may start an instance.
+#[derive(Debug, Clone)]
+pub struct StartContext {
+    /// Its own claim.
+    pub own: OwnershipClaim,
+    /// The members of the pool that have a complete replica.
+    pub replica_hosts: Vec<Uuid>,
+    /// Whether the pool has HA and this host reaches the cluster store.
+    pub has_quorum: bool,
+    /// Whether the agent started so recently that an unreachable host may just not have been found yet.
+    pub is_discovering_peers: bool,
+}
+
+/// Decides it.
+pub fn judge_start(context: &StartContext, survey: &Survey) -> StartVerdict {
+    let claims = survey.reports.values().filter_map(|report| report.latest);
+    if let Some(claim) = claims.filter(|claim| supersedes(claim, &context.own)).max() {
+        return StartVerdict::Superseded(claim.host);
+    }
+    for (host, report) in &survey.reports {
+        let instance = report.instance.as_ref();
+        if instance.is_some_and(|other| other.is_running && other.claim.created_at == context.own.created_at)
+        {
+            return StartVerdict::StillRunning(*host);
+        }
+    }
+    // A takeover is announced to every reachable host, so one of a majority has heard of it.
+    let has_majority = survey.reports.len() + 1 > survey.unreachable.len();
+    if context.has_quorum && has_majority {
+        return StartVerdict::Start;
+    }
+    if context.is_discovering_peers && !survey.unreachable.is_empty() {
+        return StartVerdict::AwaitPeers;
+    }
+    let mut replica_hosts = context.replica_hosts.iter();
+    match replica_hosts.find(|host| !survey.reports.contains_key(host)) {
+        Some(host) => StartVerdict::ReplicaHostUnreachable(*host),
+        None => StartVerdict::Start,
+    }
+}
+
+/// Returns the reachable host that has the instance, running or not. Its data is newer than any replica or backup.
+pub fn find_live_owner(survey: &Survey) -> Option<Uuid> {
+    let is_owner = |report: &OwnershipReport| {
+        let instance = report.instance.as_ref();
+        instance.is_some_and(|instance| instance.is_running || !instance.is_retiring)
+    };
+    let mut reports = survey.reports.iter();
+    reports
+        .find(|(_, report)| is_owner(report))
+        .map(|(host, _)| *host)
+}
+
+/// Returns the reachable host with the newest replica, if that is newer than `own`.
+pub fn find_newer_replica(own: &DataVersion, survey: &Survey) -> Option<Uuid> {
+    let rank =
+        |claim: OwnershipClaim, checkpoint: Checkpoint| (claim, checkpoint.sequence, checkpoint.taken_at);
+    let replicas = survey.reports.iter().filter_map(|(host, report)| {
+        let replica = report.replica.as_ref()?;
+        Some((rank(replica.claim, replica.checkpoint), *host))
+    });
+    let (newest, host) = replicas.max()?;
+    (newest > rank(own.claim, own.checkpoint)).then_some(host)
+}
+
+/// What becomes of a stored replica once its instance's owner has been asked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReplicaFate {
+    /// It is needed, or nothing proves that it is not.
+    Keep,
+    /// The owner has all of its data and no use for it.
+    Delete,
+    /// The owner has no use for it, but lacks some of its writes.
+    KeepAsInstance,
+}
+
+/// Decides it for the replica on `holder`.
+pub fn judge_replica(stored: &DataVersion, holder: Uuid, owner: &OwnershipReport) -> ReplicaFate {
+    let Some(instance) = &owner.instance else {
+        return ReplicaFate::Keep;
+    };
+    let is_authoritative = !instance.is_retiring
+        && instance.claim.created_at == stored.claim.created_at
+        && !supersedes(&stored.claim, &instance.claim)
+        && !owner
+            .latest
+            .is_some_and(|latest| supersedes(&latest, &instance.claim));
+    if !is_authoritative || instance.awaits_replica || instance.replica_hosts.contains(&holder) {
+        ReplicaFate::Keep
+    } else if includes(&instance.lineage, &stored.checkpoint) {
+        ReplicaFate::Delete
+    } else {
+        ReplicaFate::KeepAsInstance
+    }
+}
+
+#[cfg(test)]
+#[path = "ownership_tests.rs"]
+mod tests;
