@@ -32,10 +32,15 @@ it.each([
 });
 
 it('says of an instance that was started elsewhere why, and how old its disk is', async () => {
-  await guarded();
-  const recovered = [...session.pool.getState().pool.instances.values()].flat().find((one) => one.recovered);
-  session.view.getState().select({ kind: 'instance', id: recovered?.id ?? '', tab: 'overview' });
+  const { platform } = await guarded();
+  const placed = [...session.pool.getState().pool.instances].flatMap(([machine, held]) => held.map((instance) => ({ machine, instance })));
+  const { machine = '', instance: recovered } = placed.find(({ instance }) => instance.recovered) ?? {};
+  if (!recovered?.recovered) throw new Error('the scene has no failover');
+  const instance = { ...recovered, recovered: { ...recovered.recovered, lost_s: 518 } };
+  act(() => platform.change({ instances: [{ machine, instance }] }));
+  session.view.getState().select({ kind: 'instance', id: instance.id, tab: 'overview' });
   expect(await screen.findByText(/^It started here 12 min.*, as atlas did not answer\. Its disk is as it was 21 min/)).toBeVisible();
+  expect(screen.getByText('The last 8 min 38 s of writes were lost.')).toBeVisible();
 });
 
 it('leads back to how it was once a lost machine answers again', async () => {

@@ -31,15 +31,22 @@ async function served(scene: string, name: string) {
   return { ...opened, instance, machine: place.machine };
 }
 
-it('says where people reach a server that starts again elsewhere, and that it has no second copy then', async () => {
-  const { user, machine } = await served('copied', 'web');
+it('starts a failed host’s instance from its replica and says where it is reached', async () => {
+  const { user, machine, platform, instance } = await served('copied', 'web');
   act(() => session.view.getState().openDialog({ kind: 'start_again', machine }));
   const dialog = await screen.findByRole('dialog');
   expect(within(dialog).getByText(/^web starts on borea .* Others in its network reach it at 192\.168\.50\.13:80 from then on\.$/)).toBeInTheDocument();
   await user.click(within(dialog).getByRole('button', { name: 'It is off: start them' }));
-  const notice = await screen.findByText(/reach it at 192\.168\.50\.13:80 from now on\. It has no second copy now\.$/);
-  await user.click(within(notice.parentElement ?? notice).getByRole('button', { name: 'Keep a second copy…' }));
-  expect(await screen.findByText('Keep a second copy of web?')).toBeInTheDocument();
+  await waitFor(() => expect(platform.asked).toContainEqual(expect.objectContaining({ name: 'copy_start', args: { instance: instance.id } })));
+});
+
+it('offers the previous replica while the one on the new host is incomplete', async () => {
+  const { machine, platform, instance } = await served('copied', 'web');
+  const { machine: holder = '', taken_at: takenAt = '' } = instance.copy ?? {};
+  const copy = { machine: 'another host', every_minutes: 15, previous: { machine: holder, taken_at: takenAt } };
+  act(() => platform.change({ instances: [{ machine, instance: { ...instance, copy } }] }));
+  act(() => session.view.getState().openDialog({ kind: 'start_again', machine }));
+  expect(within(await screen.findByRole('dialog')).getByText(/^web starts on borea /)).toBeInTheDocument();
 });
 
 it('says where people reach a server that moves, before and after the click', async () => {

@@ -4,6 +4,7 @@ import { diskOf } from './limits';
 import { unlinkedText } from './links';
 import type { Message } from './message';
 import { findInstance, type Pool } from './pool';
+import { completeReplica } from './replicas';
 
 /** How many minutes can be between two copies. */
 export const COPY_MINUTES = [5, 15, 60, 1440] as const;
@@ -149,9 +150,10 @@ export function restartReason(instance: Instance, from: PoolMachine, to: PoolMac
 /** What of a machine that is lost can start again elsewhere, and what cannot. */
 export function lostOn(pool: Pool, machine: string): { readonly saved: readonly Instance[]; readonly others: readonly Instance[] } {
   const all = (pool.instances.get(machine) ?? []).filter(({ spec }) => spec.disks.length > 0);
-  const isSaved = ({ id, copy }: Instance) => {
-    const holder = copy?.taken_at === undefined ? undefined : machineOfHost(pool, copy.machine);
-    return findInstance(pool, id) !== undefined && holder?.link.state === 'connected';
+  const isSaved = (instance: Instance) => {
+    const replica = completeReplica(instance);
+    const holder = replica && machineOfHost(pool, replica.machine);
+    return findInstance(pool, instance.id) !== undefined && holder?.link.state === 'connected';
   };
   return { saved: all.filter(isSaved), others: all.filter((one) => !isSaved(one)) };
 }

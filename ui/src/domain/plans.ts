@@ -13,6 +13,7 @@ import { failoverOf } from './failover';
 import type { Message } from './message';
 import { machineOfHost } from './moves';
 import type { Pool } from './pool';
+import { completeReplica } from './replicas';
 import { refusalText } from './verdict';
 
 /** A machine's or an instance's name within a sentence, by its id. */
@@ -48,7 +49,8 @@ export function fatesOf(pool: Pool, machine: string): readonly Fate[] {
     const keepsData = spec.placement?.keeps_data === true;
     if (spec.placement?.service !== undefined && !keepsData) return { instance, comes: 'replaced', on: undefined };
     if (spec.disks.length === 0 && !keepsData) return { instance, comes: 'anew', on: undefined };
-    const on = copy?.taken_at === undefined ? undefined : holderOf(copy.machine);
+    const replica = completeReplica(instance);
+    const on = replica && holderOf(replica.machine);
     if (on === undefined) return { instance, comes: keepsData ? 'awaited' : 'not', on };
     return { instance, comes: copy?.is_guarded === true && isDecided ? 'by_itself' : 'by_hand', on };
   });

@@ -1,6 +1,7 @@
 import type { Instance, PoolChange, PoolMachine, PoolPicture } from '../api/generated/contract';
 import { phaseOf } from './lifecycle';
 import { knownAs } from './naming';
+import { completeReplica } from './replicas';
 
 /** The pool as the window holds it: indexed, and shared in structure so that what did not change stays identical. */
 export interface Pool {
@@ -251,7 +252,10 @@ const withDisks = once((list) => list.filter(({ spec, left_of: leftOf }) => spec
  */
 export function uncopiedIn(pool: Pick<Pool, 'instances' | 'machines'>): readonly Instance[] {
   const holders = new Set([...pool.machines.values()].map(({ host }) => host?.id));
-  const isCopied = ({ copy }: Instance) => copy?.taken_at !== undefined && holders.has(copy.machine);
+  const isCopied = (instance: Instance) => {
+    const replica = completeReplica(instance);
+    return replica !== undefined && holders.has(replica.machine);
+  };
   return [...pool.instances.values()].flatMap(withDisks).filter((instance) => !isCopied(instance));
 }
 

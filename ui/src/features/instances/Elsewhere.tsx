@@ -6,6 +6,7 @@ import { diskOf } from '../../domain/limits';
 import { isUnderWay, machineOfHost, travelBlocked } from '../../domain/moves';
 import { machineNamer } from '../../domain/naming';
 import { reachedAt } from '../../domain/reached';
+import { lostWritesText } from '../../domain/replicas';
 import { sharedBetween } from '../../domain/storages';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
@@ -59,6 +60,7 @@ export function Elsewhere({ machine, instance }: ElsewhereProps) {
           <Copy
             copy={copy}
             name={nameOf(copy.machine)}
+            previousName={copy.previous && nameOf(copy.previous.machine)}
             own={machineNamer(words).within(machine)}
             shared={holder && sharedBetween(instance, machine, holder)}
             bearsLoss={failoverOf(pool)?.bearsLoss ?? false}
@@ -103,8 +105,18 @@ export function Elsewhere({ machine, instance }: ElsewhereProps) {
   );
 }
 
+interface CopyProps {
+  copy: InstanceCopy;
+  name: string;
+  /** The host of the replica that is kept until this one is complete. */
+  previousName: string | undefined;
+  own: string;
+  shared: string | undefined;
+  bearsLoss: boolean;
+}
+
 /** How old the copy is, and what became of the last try. */
-function Copy({ copy, name, own, shared, bearsLoss }: { copy: InstanceCopy; name: string; own: string; shared: string | undefined; bearsLoss: boolean }) {
+function Copy({ copy, name, previousName, own, shared, bearsLoss }: CopyProps) {
   const words = useWords();
   const now = useNow(10_000);
   const { taken_at: taken, percent, problem } = copy;
@@ -121,6 +133,9 @@ function Copy({ copy, name, own, shared, bearsLoss }: { copy: InstanceCopy; name
         trouble={trouble && words.row(words.t('moves.copy.failed'), trouble.cause)}
         details={trouble && { title: words.t('details.technical'), text: trouble.details ?? problem.message }}
       />
+      {copy.previous && (
+        <p>{words.t('moves.copy.previous', { machine: previousName ?? '', age: formatAge(new Date(copy.previous.taken_at), new Date(now), words.locale) })}</p>
+      )}
       {copy.failover && (
         <p>{copy.is_guarded ? words.t(bearsLoss ? 'failover.guarded' : 'failover.guarded.thin', { machine: own }) : words.t('failover.unguarded')}</p>
       )}
@@ -137,6 +152,7 @@ function Recovery({ recovered, name, reached }: { recovered: Recovered; name: st
   return (
     <>
       <p>{words.t('failover.recovered', { age: age(recovered.at), copied: age(recovered.copied_at), machine: name })}</p>
+      {recovered.lost_s !== undefined && <p>{lostWritesText(recovered.lost_s, words)}</p>}
       {reached !== '' && <p>{words.t('failover.recovered.reached', { addresses: reached })}</p>}
     </>
   );

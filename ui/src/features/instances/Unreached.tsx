@@ -4,6 +4,7 @@ import { orderedAway } from '../../domain/health';
 import { phaseOf } from '../../domain/lifecycle';
 import { lostOn, machineOfHost } from '../../domain/moves';
 import { machineNamer } from '../../domain/naming';
+import { completeReplica } from '../../domain/replicas';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
 import { Actions, Notice, Section, Stack } from '../../primitives/Panel';
@@ -17,7 +18,6 @@ export function Unreached({ machine, instance }: { machine: PoolMachine; instanc
   const now = useNow(10_000);
   const pool = session.pool((state) => state.pool);
   const { link } = machine;
-  const { copy } = instance;
   const { title, within } = machineNamer(words);
   const away = orderedAway(machine);
   if (away) {
@@ -28,7 +28,8 @@ export function Unreached({ machine, instance }: { machine: PoolMachine; instanc
     );
   }
   const isSaved = link.state === 'unreachable' && lostOn(pool, machine.id).saved.some(({ id }) => id === instance.id);
-  const holder = copy && machineOfHost(pool, copy.machine);
+  const replica = completeReplica(instance);
+  const holder = replica && machineOfHost(pool, replica.machine);
   return (
     <Section title={words.t('instance.state')}>
       <Stack>
@@ -46,7 +47,7 @@ export function Unreached({ machine, instance }: { machine: PoolMachine; instanc
             <p>
               {words.t('instance.rescue', {
                 machine: within(holder),
-                age: formatAge(new Date(copy.taken_at ?? now), new Date(now), words.locale),
+                age: formatAge(new Date(replica.taken_at), new Date(now), words.locale),
               })}
             </p>
             <Actions>

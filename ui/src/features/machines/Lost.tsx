@@ -2,6 +2,7 @@ import type { PoolMachine } from '../../api/generated/contract';
 import { failoverOf } from '../../domain/failover';
 import { isMissed } from '../../domain/health';
 import { lostOn } from '../../domain/moves';
+import { completeReplica } from '../../domain/replicas';
 import { useWords } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
 import { Actions, Section, Stack } from '../../primitives/Panel';
@@ -16,7 +17,7 @@ export function Lost({ machine }: { machine: PoolMachine }) {
   const held = (pool.instances.get(machine.id) ?? []).filter(({ spec }) => spec.placement?.service === undefined);
   if (!isMissed(machine) || (held.length === 0 && saved.length === 0)) return null;
   if (saved.length === 0) {
-    const why = held.some(({ copy }) => copy?.taken_at !== undefined)
+    const why = held.some((instance) => completeReplica(instance) !== undefined)
       ? words.t('lost.copies_away')
       : words.t('lost.no_copies', { count: held.length });
     return (

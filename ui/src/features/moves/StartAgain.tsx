@@ -6,6 +6,7 @@ import { formatAge, formatList } from '../../domain/format';
 import { lostOn, machineOfHost } from '../../domain/moves';
 import { machineNamer } from '../../domain/naming';
 import { reachedAt } from '../../domain/reached';
+import { completeReplica } from '../../domain/replicas';
 import { sharedBetween } from '../../domain/storages';
 import { useWords } from '../../i18n/useWords';
 import { CommandRefused } from '../../platform';
@@ -14,9 +15,6 @@ import { Notice } from '../../primitives/Panel';
 import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
 import { useCloseDialog } from '../../session/useCloseDialog';
-
-/** How long the notice stays that says what is to be done next. */
-const NEXT_MS = 60_000;
 
 /** The question before what ran on a lost machine starts again from its copies: nobody but a person knows whether it is off. */
 export function StartAgain({ machine: id }: { machine: string }) {
@@ -36,32 +34,24 @@ export function StartAgain({ machine: id }: { machine: string }) {
     return holder ? namer.within(holder) : words.t('moves.machine.unknown');
   };
   const reachedFrom = (instance: Instance) => {
-    const holder = machineOfHost(pool, instance.copy?.machine ?? '');
+    const holder = machineOfHost(pool, completeReplica(instance)?.machine ?? '');
     return holder ? formatList(reachedAt(pool, instance, holder, words), words.locale) : '';
   };
   const comesAs = (instance: Instance) => {
-    const holder = machineOfHost(pool, instance.copy?.machine ?? '');
-    const values = { name: instance.spec.name, machine: holderOf(instance.copy?.machine ?? '') };
+    const holder = machineOfHost(pool, completeReplica(instance)?.machine ?? '');
+    const values = { name: instance.spec.name, machine: holderOf(completeReplica(instance)?.machine ?? '') };
     const storage = holder && sharedBetween(instance, machine, holder);
     if (storage !== undefined) return words.t('lost.from.shared', { ...values, storage, lost: namer.within(machine) });
-    return words.t('lost.from', { ...values, age: formatAge(new Date(instance.copy?.taken_at ?? now), new Date(now), words.locale) });
+    return words.t('lost.from', { ...values, age: formatAge(new Date(completeReplica(instance)?.taken_at ?? now), new Date(now), words.locale) });
   };
   const start = async () => {
     setBusy(true);
     const failed: string[] = [];
     for (const one of saved) {
-      const { id: instance, spec, copy } = one;
-      const addresses = reachedFrom(one);
+      const { id: instance, spec } = one;
       try {
+        // The instance then has `recovered`, which is announced as after any failover.
         await session.platform.call('copy_start', { instance });
-        const values = { name: spec.name, machine: holderOf(copy?.machine ?? ''), addresses };
-        const key = addresses === '' ? 'lost.started' : 'lost.started.reached';
-        const { show, dismiss } = session.toasts.getState();
-        const run = () => {
-          dismiss(toast);
-          session.view.getState().openDialog({ kind: 'keep_copy', id: instance });
-        };
-        const toast = show({ kind: 'said', message: { key, values } }, { ms: NEXT_MS, act: { label: { key: 'moves.copy.open' }, run } });
       } catch (thrown) {
         if (!(thrown instanceof CommandRefused)) throw thrown;
         failed.push(`${spec.name}: ${refusalText(thrown.error, words)}`);

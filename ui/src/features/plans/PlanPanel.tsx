@@ -24,6 +24,7 @@ import {
 } from '../../domain/plans';
 import { calledNow, findInstance } from '../../domain/pool';
 import { reachedAt } from '../../domain/reached';
+import { completeReplica } from '../../domain/replicas';
 import { useWords, type Words } from '../../i18n/useWords';
 import { Button } from '../../primitives/Button';
 import { Icon } from '../../primitives/Icon';
@@ -213,7 +214,7 @@ function LostDisks({ machines, nameOf }: { machines: readonly MachineDisks[]; na
     const others = [...pool.machines.values()].filter((other) => other.id !== found?.machine.id);
     const storage = found && others.map((other) => sharedBetween(found.instance, found.machine, other)).find((name) => name !== undefined);
     if (storage !== undefined) return words.t('plan.lost.nothing', { instance, storage });
-    const taken = found?.instance.copy?.taken_at;
+    const taken = found && completeReplica(found.instance)?.taken_at;
     if (taken === undefined) return words.t('plan.lost.disk', { instance, size });
     return words.t('plan.lost.since', { instance, age: formatAge(new Date(taken), new Date(now), words.locale) });
   };
@@ -247,9 +248,10 @@ function Fates({ machine, nameOf }: { machine: string; nameOf: NameOf }) {
     return (
       <Section key={kind} title={words.t(`plan.fate.${kind}`, { count: all.length })}>
         <ul className={styles.plain}>
-          {all.map(({ instance: { id, spec, copy }, on }) => {
+          {all.map(({ instance, on }) => {
+            const { id, spec } = instance;
             const name = namedWithNote(spec);
-            const taken = copy?.taken_at;
+            const taken = completeReplica(instance)?.taken_at;
             return (
               <li key={id}>
                 {on === undefined || taken === undefined

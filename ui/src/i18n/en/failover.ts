@@ -42,6 +42,8 @@ export const failover = {
   'failover.guarded': 'If {{machine}} is lost, it starts there by itself.',
   'failover.unguarded': 'It does not start there by itself yet: that takes a whole copy, and a pool that looks after its instances.',
   'failover.recovered': 'It started here {{age}}, as {{machine}} did not answer. Its disk is as it was {{copied}}.',
+  'failover.lost_writes': 'The last {{time}} of writes were lost.',
+  'failover.lost_writes.none': 'No writes were lost.',
   'failover.recovered.reached': 'Others in its network reach it at {{addresses}} now.',
   'failover.coming': '{{machine}} does not answer. If that lasts, {{names}} start elsewhere by themselves within half a minute.',
   'failover.recovered.said': '{{name}} started again on {{machine}}, as its own machine did not answer.',

@@ -7,7 +7,8 @@ export const moves = {
   'moves.copy': 'Second copy on {{machine}}: as it was {{age}}.',
   'moves.copy.first': 'The first copy is on its way to {{machine}}.',
   'moves.copy.next': 'The next copy is on its way.',
-  'moves.copy.failed': 'The last copy did not succeed. There will be another try in a minute.',
+  'moves.copy.failed': 'Replication failed. It is retried automatically.',
+  'moves.copy.previous': 'The replica on {{machine}}, taken {{age}}, is kept until the new one is complete.',
   'moves.copy.every_one': 'Every minute',
   'moves.copy.every_other': 'Every {{count}} minutes',
   'moves.copy.every.hour': 'Every hour',
@@ -101,7 +102,4 @@ export const moves = {
   'lost.others': 'Without a copy, and so not among them: {{names}}',
   'lost.back': 'If {{machine}} comes back, it starts none of them a second time. What they had written there stays, as instances of their own.',
   'lost.yes': 'It is off: start them',
-  'lost.started': '{{name}} starts on {{machine}}. It has no second copy now, and its backups are those that {{machine}} makes.',
-  'lost.started.reached':
-    '{{name}} starts on {{machine}}. Others in its network reach it at {{addresses}} from now on. It has no second copy now.',
 } as const;

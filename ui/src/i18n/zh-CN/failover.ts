@@ -45,6 +45,8 @@ export const failover: InWords<typeof english> = {
   'failover.guarded': '如果 {{machine}} 失联，它会自动在存放副本的机器上启动。',
   'failover.unguarded': '它还不会自动在存放副本的机器上启动：这需要一份完整的副本，以及照看实例的资源池。',
   'failover.recovered': '它于{{age}}在这里启动，因为 {{machine}} 没有应答。它的磁盘是{{copied}}的状态。',
+  'failover.lost_writes': '最后 {{time}}的写入已丢失。',
+  'failover.lost_writes.none': '没有丢失任何写入。',
   'failover.recovered.reached': '它所在网络中的其他人现在通过 {{addresses}} 访问它。',
   'failover.coming': '{{machine}} 没有应答。如果持续下去，{{names}} 会在半分钟内自动在别处启动。',
   'failover.recovered.said': '{{name}} 已在 {{machine}} 上重新启动，因为原来的机器没有应答。',

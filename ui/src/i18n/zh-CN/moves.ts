@@ -10,7 +10,8 @@ export const moves: InWords<typeof english> = {
   'moves.copy': '{{machine}} 上有第二份副本：{{age}}的状态。',
   'moves.copy.first': '第一份副本正在发送到 {{machine}}。',
   'moves.copy.next': '正在发送新的副本。',
-  'moves.copy.failed': '上一次复制没有成功。一分钟后会重试。',
+  'moves.copy.failed': '复制失败，将自动重试。',
+  'moves.copy.previous': '{{machine}} 上{{age}}的副本会保留到新副本完成为止。',
   'moves.copy.every_one': '每分钟',
   'moves.copy.every_other': '每 {{count}} 分钟',
   'moves.copy.every.hour': '每小时',
@@ -102,6 +103,4 @@ export const moves: InWords<typeof english> = {
   'lost.others': '没有副本，因此不在其中：{{names}}',
   'lost.back': '如果 {{machine}} 恢复，它不会再次启动这些实例。它们在那里写入的内容会作为单独的实例保留。',
   'lost.yes': '已关机：启动它们',
-  'lost.started': '{{name}} 正在 {{machine}} 上启动。它现在没有第二份副本，备份由 {{machine}} 负责。',
-  'lost.started.reached': '{{name}} 正在 {{machine}} 上启动。从现在起，网络中的其他人通过 {{addresses}} 访问它。它现在没有第二份副本。',
 };
