@@ -20,7 +20,7 @@ OLDEST := x86_64-unknown-linux-gnu.2.28
 SCENE ?=
 # Of `make bench`: one suite, or all.
 SUITE ?= all
-# Of `make chaos`: how many schedules of faults, and the number of the first.
+# Of `make chaos` and `make sequences`: how many seeds, and the first.
 SEEDS ?=
 FROM ?=
 # Of `make fuzz`: one target, or each; and for how long.
@@ -32,7 +32,7 @@ $(if $(filter-out all,$(LAB)),$(error LAB is nothing or all, and not $(LAB)))
 # Of `make lab`: what to run on the lab host.
 CMD ?= $(BUILT)/debug/host-runner --state-dir /run/state --runtime-dir /run/agent doctor
 
-.PHONY: help setup run package package-windows dev demo gallery test test-long check chaos lab bench fuzz clean
+.PHONY: help setup run package package-windows dev demo gallery test test-long check chaos sequences lab bench fuzz clean
 
 # Runs tests, says what was skipped, and fails where something outlives them. Most of them wait for guests and deadlines half of the time.
 RUN_TESTS = LAB='$(LAB)' $(BUILT)/debug/run-tests
@@ -136,6 +136,12 @@ chaos: ## A pool of real agents whose machines fail in turn, and a server that m
 	$(CARGO) build $(TESTED) --all-targets
 	SEEDS='$(or $(SEEDS),10)' FROM='$(or $(FROM),1)' $(CARGO) test $(TESTED) -p tests --test integration -- --exact --nocapture \
 		chaos::a_server_never_runs_twice_whatever_fails_and_runs_once_all_is_well
+
+sequences: ## Random sequences of migrations, failures and restores on real agents, checked against a model: make sequences [SEEDS=200] [FROM=1]
+	tests/setup.sh test
+	$(CARGO) build $(TESTED) --all-targets
+	SEEDS='$(or $(SEEDS),200)' FROM='$(or $(FROM),1)' JOBS=$$((4 * $$(nproc))) $(CARGO) test $(TESTED) --test integration -- --exact --nocapture \
+		data_safety::sequences::random_sequences_keep_the_invariants
 
 lab: ## A command on a lab host with hardware virtualization, emulated: make lab CMD='…'
 	tests/setup.sh test

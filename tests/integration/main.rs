@@ -12,6 +12,7 @@ mod authorized_key;
 mod backups;
 mod backups_elsewhere;
 mod chaos;
+mod data_safety;
 mod dependencies;
 mod desktop_app;
 mod doors;

@@ -1,0 +1,77 @@
+//! A guest that boots in a moment, idles at no cost, and appends each character from its console to a journal on its disk.
+
+use std::path::Path;
+use std::process::Command;
+
+use api::FirstBoot;
+use support::{host_runner, run};
+
+use crate::pool_scene::Scene;
+
+/// The name of the guest's image.
+pub const IMAGE: &str = "journal";
+
+/// The journal is the disk's second sector. A character is echoed once it is on the disk, and is not appended twice in a row.
+#[rustfmt::skip]
+const BOOT_SECTOR: &[u8] = &[
+    0x31, 0xc0, 0x8e, 0xd8, 0x8e, 0xc0, 0xfc, 0xfb, 0xb8, 0x01, 0x02, 0xe8, 0x30, 0x00, // read the journal to 0x8000
+    0xf4, 0xba, 0xfd, 0x03, 0xec, 0xa8, 0x01, 0x74, 0xf7, 0xb2, 0xf8, 0xec, 0x89, 0xc6, // idle: halt until the serial port has a character
+    0x30, 0xc0, 0xbf, 0x00, 0x80, 0xb9, 0x00, 0x02, 0xf2, 0xae, // find the journal's end
+    0x89, 0xf0, 0x38, 0x45, 0xfe, 0x74, 0x09, // skip a repetition
+    0x88, 0x45, 0xff, 0xb8, 0x01, 0x03, 0xe8, 0x08, 0x00, // append, and write the sector
+    0x89, 0xf0, 0xba, 0xf8, 0x03, 0xee, 0xeb, 0xd0, // echo, and back to idle
+    0xbb, 0x00, 0x80, 0xb9, 0x02, 0x00, 0xba, 0x80, 0x00, 0xcd, 0x13, 0x72, 0xfe, 0xc3, // BIOS disk call; hang if it fails
+];
+
+/// Imports the image on a host.
+pub fn import_image(host: &Scene) {
+    let mut disk = BOOT_SECTOR.to_vec();
+    disk.resize(510, 0);
+    disk.extend([0x55, 0xaa]);
+    disk.resize(1 << 20, 0);
+    let file = host.machine.folder().join("journal.raw");
+    std::fs::write(&file, disk).expect("the disk is written");
+    let mut import = host.machine.command(host_runner().expect("the agent is built"));
+    import
+        .args(["image", "import", "--name", IMAGE, "--disk"])
+        .arg(&file);
+    run(import.arg("--state-dir").arg(host.agent.state_dir())).expect("the image is imported");
+}
+
+/// With cloud-init settings the guest gets no clipboard, which would prevent live migration.
+pub fn first_boot() -> FirstBoot {
+    FirstBoot {
+        user: "ada".to_owned(),
+        ssh_keys: Vec::new(),
+        time_zone: None,
+        user_data: None,
+    }
+}
+
+/// Runs a command of `qemu-io` on the first disk in the folder of an instance or replica. QEMU's tools are a check on the agent's own reader.
+fn qemu_io(dir: &Path, options: &[&str], command: &str) -> Option<String> {
+    let mut tops = ["qcow2", "raw"]
+        .into_iter()
+        .map(|format| (format, dir.join(format!("disk.{format}"))));
+    let (format, top) = tops.find(|(_, top)| top.exists())?;
+    run(Command::new("qemu-io")
+        .args(options)
+        .args(["-f", format, "-c", command])
+        .arg(top))
+    .ok()
+}
+
+/// Writes so many MiB behind the journal of a stopped instance.
+pub fn fill(dir: &Path, mib: u64) {
+    qemu_io(dir, &[], &format!("write -P 0x5a 1M {mib}M")).expect("the disk is written");
+}
+
+/// Reads the journal; `None` if there is no readable disk.
+pub fn read(dir: &Path) -> Option<String> {
+    let dump = qemu_io(dir, &["-r", "-U"], "read -v 512 128")?;
+    let hex = dump
+        .lines()
+        .flat_map(|line| line.split_whitespace().skip(1).take(16));
+    let bytes = hex.map_while(|byte| u8::from_str_radix(byte, 16).ok().filter(|byte| *byte != 0));
+    Some(bytes.map(char::from).collect())
+}

@@ -1,0 +1,307 @@
+//! One test for each way in which data was once lost or left unprotected.
+
+use api::{DetailValue, DiskSpec, ErrorCode, HaObstacle, Instance, Mib, MoveStep, Problem};
+use rustix::process::Signal;
+
+use super::cluster::{Cluster, HOSTS};
+use super::journal;
+use crate::failover::cables;
+use crate::pool_scene::{Scene, share};
+
+fn on_storage(storage: &str, size: u32) -> DiskSpec {
+    DiskSpec {
+        storage: Some(storage.to_owned()),
+        ..DiskSpec::new(Mib(size))
+    }
+}
+
+/// What a host has received from the others so far, in MiB.
+fn received_mib(host: &Scene) -> u64 {
+    let bytes = host.there("cat", &["/sys/class/net/to-switch/statistics/rx_bytes"]);
+    bytes.trim().parse::<u64>().expect("a counter") >> 20
+}
+
+async fn replication_alert(cluster: &Cluster) -> Option<Problem> {
+    let mut problems = cluster.problems(0).await.into_iter();
+    problems.find(
+        |problem| matches!(problem, Problem::ReplicationFailing { instances, .. } if instances == &["db"]),
+    )
+}
+
+async fn refusal_reason(cluster: &Cluster, host: usize) -> Option<DetailValue> {
+    let error = cluster
+        .start_replica(host, false)
+        .await
+        .expect_err("it is refused")
+        .to_api();
+    assert_eq!(error.code, ErrorCode::MayRunElsewhere, "{error}");
+    error.details.get("why").cloned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn returning_host_neither_runs_nor_replicates_its_outdated_disks() {
+    let mut cluster = Cluster::with_replica(false).await;
+    cluster.append(0).await;
+    cluster.power_off(0);
+    let promoted = cluster.start_replica(1, false).await.expect("it starts");
+    assert!(promoted.recovered.expect("a failover").lost_s > Some(0));
+    cluster.append(1).await;
+    cluster.migrate(1, 2).await;
+    cluster.append(2).await;
+    cluster.replicate(2, 1).await;
+    cluster.power_off(2);
+
+    cluster.power_on(0);
+    cluster.wait_for_orphan(0, "01").await;
+    assert_eq!(cluster.replica_journal(1).as_deref(), Some("023"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replica_of_a_running_instance_starts_only_with_force_and_after_the_owner_has_stopped() {
+    let mut cluster = Cluster::start(false).await;
+    cluster.create(vec![DiskSpec::new(Mib(8))]).await;
+    cluster.append(0).await;
+    cluster.replicate(0, 1).await;
+    cluster.append(0).await;
+    assert_eq!(refusal_reason(&cluster, 1).await, Some("owner_alive".into()));
+
+    cluster.start_replica(1, true).await.expect("force is accepted");
+    let is_shutting_down = |one: &Instance| one.state == api::RunState::Stopping;
+    cluster
+        .wait_for(0, "the owner shuts it down", is_shutting_down)
+        .await;
+    let is_waiting = |one: &Instance| {
+        one.failure
+            .as_ref()
+            .is_some_and(|why| why.message.contains("still shutting down"))
+    };
+    cluster
+        .wait_for(1, "the replica waits for that", is_waiting)
+        .await;
+    // This guest ignores the power button.
+    cluster.hosts[0].machine.signal("qemu-system", Signal::KILL);
+    cluster.wait_until_running(1).await;
+    cluster.wait_for_orphan(0, "01").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn migration_to_the_replica_host_keeps_the_source_disks_as_the_replica() {
+    const PAYLOAD_MIB: u64 = 24;
+    let mut cluster = Cluster::start(false).await;
+    cluster.create(vec![DiskSpec::new(Mib(32))]).await;
+    cluster.append(0).await;
+    cluster.stop(0).await;
+    journal::fill(&cluster.instance_dir(0), PAYLOAD_MIB);
+    cluster.replicate(0, 1).await;
+    // First stopped, then running.
+    for (source, target, journal) in [(0, 1, "0"), (1, 0, "01")] {
+        let before = received_mib(&cluster.hosts[source]);
+        cluster.migrate(source, target).await;
+        assert_eq!(cluster.replica_journal(source).as_deref(), Some(journal));
+        let scene = &cluster.hosts[target];
+        scene
+            .client
+            .start(&scene.context, cluster.id)
+            .await
+            .expect("it starts");
+        cluster.append(target).await;
+        cluster.replicate(target, source).await;
+        assert!(received_mib(&cluster.hosts[source]) - before < PAYLOAD_MIB / 2);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn previous_replica_stays_current_until_the_new_one_is_complete() {
+    let mut cluster = Cluster::with_replica(false).await;
+    cluster.power_off(2);
+    cluster.append(0).await;
+    cluster.set_replica_host(0, 2).await;
+    let is_refreshed = async || cluster.replica_journal(1).filter(|journal| journal == "01");
+    cluster
+        .wait("the previous replica is refreshed", is_refreshed)
+        .await;
+    cluster
+        .wait("the failure is an alert", async || {
+            replication_alert(&cluster).await
+        })
+        .await;
+    cluster
+        .change_disks(0, |disks| disks.push(DiskSpec::new(Mib(4))))
+        .await;
+
+    cluster.power_on(2);
+    let has_moved = async || {
+        (cluster
+            .replica(2)
+            .await
+            .zip(cluster.replica(1).await.is_none().then_some(())))
+        .map(|(new, ())| new)
+    };
+    assert_eq!(
+        cluster
+            .wait("only the new replica is left", has_moved)
+            .await
+            .spec
+            .disks
+            .len(),
+        2
+    );
+    cluster
+        .wait("the alert ends", async || {
+            replication_alert(&cluster).await.is_none().then_some(())
+        })
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disk_on_shared_storage_stays_there_beside_a_local_disk() {
+    let mut cluster = Cluster::start(false).await;
+    let (_nas, nas) = share(&[&cluster.hosts[0], &cluster.hosts[1]]).await;
+    cluster
+        .create(vec![DiskSpec::new(Mib(8)), on_storage(&nas, 4)])
+        .await;
+    cluster.append(0).await;
+    for (source, target, expected) in [(0, 1, Some(&nas)), (1, 0, Some(&nas)), (0, 2, None)] {
+        cluster.migrate(source, target).await;
+        let disks = cluster.wait_until_running(target).await.spec.disks;
+        assert_eq!(
+            [disks[0].storage.as_ref(), disks[1].storage.as_ref()],
+            [None, expected]
+        );
+    }
+    assert_eq!(journal::read(&cluster.instance_dir(2)).as_deref(), Some("0"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ha_without_a_cluster_store_is_an_alert() {
+    let mut cluster = Cluster::with_replica(false).await;
+    cluster.has_ha = true;
+    cluster.set_replica_host(0, 1).await;
+    let expected = Problem::HaUnavailable {
+        cause: HaObstacle::NotEnabled,
+        instances: vec!["db".to_owned()],
+    };
+    let is_reported = async || cluster.problems(0).await.contains(&expected).then_some(());
+    cluster.wait("it is an alert", is_reported).await;
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn removed_host_learns_of_a_restore_and_a_newer_replica_is_kept() {
+        let mut cluster = Cluster::with_replica(false).await;
+        let backup = cluster.back_up(0).await;
+        cluster.append(0).await;
+        cluster.replicate(0, 1).await;
+        cluster.append(0).await;
+        let refused = cluster.restore(2, &backup).await.expect_err("its owner is up");
+        assert_eq!(refused.to_api().code, ErrorCode::MayRunElsewhere);
+
+        cluster.power_off(0);
+        cluster.remove_host(0).await;
+        cluster.restore(2, &backup).await.expect("it is restored");
+        cluster.wait_for_orphan(1, "01").await;
+        cluster.power_off(2);
+        cluster.power_on(0);
+        cluster.wait_for_orphan(0, "012").await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn failover_on_shared_storage_uses_the_spec_that_was_never_replicated() {
+        let mut cluster = Cluster::start(false).await;
+        let (_nas, nas) = share(&[&cluster.hosts[0], &cluster.hosts[1]]).await;
+        cluster.create(vec![on_storage(&nas, 8)]).await;
+        cluster.append(0).await;
+        cluster.replicate(0, 1).await;
+        cables(&cluster.hosts[0], "down");
+        let disks = vec![on_storage(&nas, 16), on_storage(&nas, 4)];
+        cluster.change_disks(0, |old| old.clone_from(&disks)).await;
+        let snapshot = cluster.take_snapshot(0).await;
+        cluster.append(0).await;
+        cluster
+            .wait_for(0, "replication fails", |one| {
+                one.copy.as_ref().is_some_and(|copy| copy.problem.is_some())
+            })
+            .await;
+        cluster.power_off(0);
+
+        let promoted = cluster.start_replica(1, false).await.expect("it starts");
+        assert_eq!(promoted.spec.disks, disks);
+        assert_eq!(promoted.recovered.expect("a failover").lost_s, Some(0));
+        cluster.replicate(1, 2).await;
+        assert_eq!(cluster.replica_journal(2).as_deref(), Some("01"));
+        cluster.roll_back(1, snapshot).await;
+        let is_rolled_back = async || cluster.replica_journal(2).filter(|journal| journal == "0");
+        cluster.wait("the rollback is replicated", is_rolled_back).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn ha_restarts_an_instance_whose_source_dies_at_any_step_of_a_migration() {
+        for step in [MoveStep::Copying, MoveStep::Carrying] {
+            let mut cluster = Cluster::with_replica(true).await;
+            cluster.hosts[0].there(
+                "tc",
+                &[
+                    "qdisc",
+                    "add",
+                    "dev",
+                    "to-switch",
+                    "root",
+                    "tbf",
+                    "rate",
+                    "4mbit",
+                    "burst",
+                    "16k",
+                    "latency",
+                    "50ms",
+                ],
+            );
+            cluster.append(0).await;
+            cluster.start_migration(0, 2).await;
+            let is_at_step = |one: &Instance| one.moving.as_ref().is_some_and(|moving| moving.step == step);
+            cluster
+                .wait_for(0, "the migration is at its step", is_at_step)
+                .await;
+            cluster.power_off(0);
+            let restarted = async || cluster.instance(1).await.or(cluster.instance(2).await)?.recovered;
+            assert_eq!(
+                cluster.wait("HA restarts it", restarted).await.from,
+                cluster.host_ids[0]
+            );
+            cluster.power_on(0);
+            cluster.wait_for_orphan(0, "01").await;
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn quorum_starts_an_instance_whose_replica_host_stays_off_after_a_shutdown() {
+        let mut cluster = Cluster::with_replica(true).await;
+        for host in HOSTS {
+            let machine = &cluster.hosts[host].machine;
+            machine.signal("\0serve\0", Signal::TERM);
+            let has_ended = async || machine.processes("\0serve\0").is_empty().then_some(());
+            cluster.wait("the agent ends", has_ended).await;
+            cluster.power_off(host);
+        }
+        cluster.power_on(0);
+        cluster.power_on(2);
+        cluster.wait_until_running(0).await;
+        cluster
+            .wait("the missing replica host is an alert", async || {
+                replication_alert(&cluster).await
+            })
+            .await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn guest_that_outlives_its_agent_blocks_the_start_of_its_replica() {
+        let mut cluster = Cluster::start(false).await;
+        let with_disk = |spec: &mut api::InstanceSpec| spec.disks = vec![DiskSpec::new(Mib(64))];
+        cluster.id = cluster.hosts[0].create_as("db", with_disk).await;
+        cluster.hosts[0].until_ready(cluster.id).await;
+        cluster.replicate(0, 1).await;
+        cluster.hosts[0].agent.kill();
+        assert_eq!(refusal_reason(&cluster, 1).await, Some("owner_alive".into()));
+    }
+}

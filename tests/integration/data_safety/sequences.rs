@@ -1,0 +1,429 @@
+//! Random sequences of operations on real agents, checked against a model after every step.
+//!
+//! The invariants:
+//! - The instance never runs twice. [`Cluster::wait`] checks that all the time.
+//! - The owner has exactly the acknowledged records, less those that a failover, rollback or restore gave up.
+//! - What a failover or restore gave up stays on the host that had it.
+//! - Once there was a complete replica there always is one, except right after it has been promoted or passed over.
+//! - A change of disks and a rollback reach the replica without being asked for.
+//!
+//! `make sequences SEEDS=200 FROM=1` runs many; every third seed has HA.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use api::{DiskSpec, ErrorCode, Instance, Mib};
+use rand::seq::IndexedRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
+use uuid::Uuid;
+
+use super::cluster::{Backup, Cluster, HOSTS, Host};
+use super::journal;
+
+const STEPS: usize = 10;
+const DISKS_MAX: usize = 3;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Operation {
+    Migrate(Host),
+    Fail(Host),
+    Return(Host),
+    StartReplica(Host),
+    Restore(Host),
+    Snapshot,
+    Revert,
+    Resize,
+    AddDisk,
+    ChangeReplicaHost(Host),
+    RemoveHost(Host),
+}
+
+/// What must be true of the cluster.
+struct Model {
+    cluster: Cluster,
+    /// The host with the latest epoch, up or not.
+    owner: Host,
+    /// The owner's journal.
+    journal: String,
+    /// The sizes of the owner's disks.
+    disks: Vec<Mib>,
+    /// The host that the owner replicates to.
+    target: Host,
+    /// The host with the newest complete replica.
+    replica: Option<Host>,
+    /// Whether the owner has something to replicate without being asked.
+    is_replication_due: bool,
+    snapshot: Option<(Uuid, String)>,
+    backup: Option<(Backup, String, Vec<Mib>)>,
+    /// Hosts that failed as owners and have not learned of a takeover, with their journals.
+    stale_owners: BTreeMap<Host, String>,
+    /// Journals that must stay on their hosts.
+    preserved: Vec<(Host, String)>,
+    /// The hosts that know the latest epoch.
+    informed: BTreeSet<Host>,
+    removed: Option<Host>,
+}
+
+impl Model {
+    async fn new(has_ha: bool, has_backup: bool) -> Self {
+        let cluster = Cluster::with_replica(has_ha).await;
+        let (journal, disks) = ("0".to_owned(), vec![Mib(8)]);
+        let mut backup = None;
+        if has_backup {
+            backup = Some((cluster.back_up(0).await, journal.clone(), disks.clone()));
+        }
+        Self {
+            cluster,
+            owner: 0,
+            journal,
+            disks,
+            target: 1,
+            replica: Some(1),
+            is_replication_due: false,
+            snapshot: None,
+            backup,
+            stale_owners: BTreeMap::new(),
+            preserved: Vec::new(),
+            informed: HOSTS.into(),
+            removed: None,
+        }
+    }
+
+    /// Whether a host is up and a member.
+    fn is_usable(&self, host: Host) -> bool {
+        self.cluster.is_up[host] && self.removed != Some(host)
+    }
+
+    fn usable_hosts(&self) -> impl Iterator<Item = Host> {
+        HOSTS.into_iter().filter(|host| self.is_usable(*host))
+    }
+
+    /// The operations that make sense now. A takeover that no reachable host can know of is left out, as nothing could order it.
+    fn operations(&self) -> Vec<Operation> {
+        let is_epoch_known = self.usable_hosts().any(|host| self.informed.contains(&host));
+        let usable = self.usable_hosts().count();
+        let mut operations = Vec::new();
+        for host in HOSTS {
+            if self.is_usable(host) {
+                // With HA a second failure would cost the quorum.
+                if usable > if self.cluster.has_ha { 2 } else { 1 } {
+                    operations.extend([Operation::Fail(host)].repeat(if host == self.owner { 3 } else { 1 }));
+                }
+            } else if !self.cluster.is_up[host] {
+                operations.extend(
+                    self.can_return(host, is_epoch_known)
+                        .then_some(Operation::Return(host)),
+                );
+                if self.removed.is_none()
+                    && usable == 2
+                    && (host != self.owner || self.replica.is_some() || self.backup.is_some())
+                {
+                    operations.push(Operation::RemoveHost(host));
+                }
+            }
+        }
+        let can_restore =
+            |host: &Host| self.backup.is_some() && self.cluster.replica_journal(*host).is_none();
+        if self.is_usable(self.owner) {
+            let others = || {
+                HOSTS
+                    .into_iter()
+                    .filter(|host| *host != self.owner && self.removed != Some(*host))
+            };
+            operations.extend(
+                others()
+                    .filter(|host| self.is_usable(*host))
+                    .map(Operation::Migrate),
+            );
+            operations.extend(others().map(Operation::ChangeReplicaHost));
+            operations.extend(Some(self.owner).filter(can_restore).map(Operation::Restore));
+            operations.push(Operation::Resize);
+            operations.extend((self.disks.len() < DISKS_MAX).then_some(Operation::AddDisk));
+            operations.extend(
+                [self.snapshot
+                    .as_ref()
+                    .map_or(Operation::Snapshot, |_| Operation::Revert); 2],
+            );
+        } else if is_epoch_known {
+            operations.extend(
+                self.replica
+                    .filter(|host| self.is_usable(*host))
+                    .map(Operation::StartReplica),
+            );
+            operations.extend(self.usable_hosts().filter(can_restore).map(Operation::Restore));
+        }
+        operations
+    }
+
+    /// Whether the model can predict what a host does when it returns.
+    fn can_return(&self, host: Host, is_epoch_known: bool) -> bool {
+        if host == self.owner {
+            // A removed owner is a pool of its own, and one without its replica's host waits.
+            self.removed != Some(host) && self.replica.is_none_or(|replica| self.is_usable(replica))
+        } else {
+            is_epoch_known || !self.stale_owners.contains_key(&host)
+        }
+    }
+
+    async fn apply(&mut self, operation: Operation) {
+        let owner = self.owner;
+        match operation {
+            Operation::Migrate(target) => self.migrate(target).await,
+            Operation::Fail(host) => self.fail(host).await,
+            Operation::Return(host) => self.bring_back(host).await,
+            Operation::StartReplica(host) => {
+                let (journal, disks) = self.read_replica(host).await;
+                self.cluster
+                    .start_replica(host, false)
+                    .await
+                    .expect("the replica starts");
+                self.taken_over(host, journal, disks).await;
+            }
+            Operation::Restore(host) => self.restore(host).await,
+            Operation::Snapshot => {
+                self.snapshot = Some((self.cluster.take_snapshot(owner).await, self.journal.clone()))
+            }
+            Operation::Revert => {
+                let (snapshot, journal) = self.snapshot.clone().expect("there is a snapshot");
+                self.cluster.roll_back(owner, snapshot).await;
+                (self.journal, self.is_replication_due) = (journal, true);
+            }
+            Operation::Resize => self.change_disks(|disks| disks[0].0 += 4).await,
+            Operation::AddDisk => self.change_disks(|disks| disks.push(Mib(4))).await,
+            Operation::ChangeReplicaHost(target) => {
+                self.cluster.set_replica_host(owner, target).await;
+                (self.target, self.is_replication_due) = (target, true);
+            }
+            Operation::RemoveHost(host) => {
+                self.cluster.remove_host(host).await;
+                self.removed = Some(host);
+                self.replica.take_if(|replica| *replica == host);
+            }
+        }
+    }
+
+    async fn change_disks(&mut self, change: impl FnOnce(&mut Vec<Mib>)) {
+        change(&mut self.disks);
+        let disks = self.disks.iter().copied().map(DiskSpec::new).collect();
+        self.cluster.change_disks(self.owner, |old| *old = disks).await;
+        self.is_replication_due = true;
+    }
+
+    async fn migrate(&mut self, target: Host) {
+        let source = self.owner;
+        self.cluster.migrate(source, target).await;
+        if self.replica == Some(target) {
+            self.replica = Some(source);
+        }
+        if self.target == target {
+            self.target = source;
+        }
+        (self.owner, self.is_replication_due) = (target, true);
+        self.informed = self.usable_hosts().collect();
+    }
+
+    async fn fail(&mut self, host: Host) {
+        let heir = self.replica.filter(|_| self.cluster.has_ha && host == self.owner);
+        self.cluster.power_off(host);
+        if let Some(heir) = heir {
+            let (journal, disks) = self.read_replica(heir).await;
+            self.taken_over(heir, journal, disks).await;
+        }
+    }
+
+    async fn bring_back(&mut self, host: Host) {
+        self.cluster.power_on(host);
+        if let Some(journal) = self.stale_owners.remove(&host) {
+            self.cluster.wait_for_orphan(host, &journal).await;
+        }
+        if self.cluster.has_ha && self.is_usable(host) {
+            self.cluster.wait_for_quorum(host).await;
+        }
+    }
+
+    async fn restore(&mut self, host: Host) {
+        let (backup, journal, disks) = self.backup.as_ref().expect("there is a backup");
+        let (journal, disks) = (journal.clone(), disks.clone());
+        if let Some(replica) = self.replica.filter(|_| host != self.owner) {
+            let newer = self
+                .cluster
+                .replica_journal(replica)
+                .filter(|newer| !journal.starts_with(newer));
+            self.preserved.extend(newer.map(|newer| (replica, newer)));
+        }
+        if host == self.owner {
+            // Otherwise it would be given a minute to shut down.
+            self.cluster.stop(host).await;
+        }
+        self.cluster.restore(host, backup).await.expect("it is restored");
+        self.taken_over(host, journal, disks).await;
+    }
+
+    async fn read_replica(&self, host: Host) -> (String, Vec<Mib>) {
+        let read = async || {
+            self.cluster
+                .replica_journal(host)
+                .zip(self.cluster.replica(host).await)
+        };
+        let (journal, replica) = self.cluster.wait("the replica can be read", read).await;
+        (
+            journal,
+            replica.spec.disks.iter().map(|disk| disk.size_mib).collect(),
+        )
+    }
+
+    /// Follows a failover or a restore to `host`, which starts from `journal`.
+    async fn taken_over(&mut self, host: Host, journal: String, disks: Vec<Mib>) {
+        let lost = std::mem::replace(&mut self.journal, journal);
+        self.preserved.push((self.owner, lost.clone()));
+        if host != self.owner {
+            self.stale_owners.insert(self.owner, lost);
+        }
+        self.cluster.wait_until_running(host).await;
+        let instance = self
+            .cluster
+            .wait_for(host, "replication is on again", |one| one.copy.is_some())
+            .await;
+        self.snapshot
+            .take_if(|(id, _)| instance.snapshots.iter().all(|snapshot| snapshot.id != *id));
+        (self.owner, self.disks, self.target) = (host, disks, self.target_of(&instance));
+        (self.replica, self.is_replication_due) = (None, true);
+        self.informed = self.usable_hosts().collect();
+    }
+
+    fn target_of(&self, instance: &Instance) -> Host {
+        let target = instance.copy.as_ref().expect("replication is on").machine;
+        let mut ids = self.cluster.host_ids.iter();
+        ids.position(|id| *id == target).expect("a host of the pool")
+    }
+
+    /// Checks the invariants, waits for the replication that is due, and writes one more record.
+    async fn check(&mut self) {
+        let cluster = &self.cluster;
+        for (host, journal) in &self.preserved {
+            let is_kept = async || cluster.journals(*host).contains(journal).then_some(());
+            cluster
+                .wait(&format!("host {host} still has {journal:?}"), is_kept)
+                .await;
+        }
+        if self.replica.is_some() {
+            // Twice, as the replica may move between two hosts' answers.
+            let hosts = [HOSTS, HOSTS].concat();
+            let exists = hosts
+                .iter()
+                .any(|host| *host != self.owner && cluster.replica_dir(*host).join("copy.json").exists());
+            assert!(
+                exists,
+                "no complete replica is left\n{}",
+                cluster.describe().await
+            );
+        }
+        if !self.is_usable(self.owner) {
+            return;
+        }
+        let instance = cluster.wait_until_running(self.owner).await;
+        let sizes: Vec<Mib> = instance.spec.disks.iter().map(|disk| disk.size_mib).collect();
+        assert_eq!(sizes, self.disks);
+        let read = async || journal::read(&cluster.instance_dir(self.owner));
+        let journal = cluster.wait("the owner's disk can be read", read).await;
+        assert_eq!(journal, self.journal, "{}", cluster.describe().await);
+        self.wait_for_replication().await;
+        if let Some(replica) = self.replica.filter(|host| self.is_usable(*host)) {
+            let refusal = self
+                .cluster
+                .start_replica(replica, false)
+                .await
+                .expect_err("its owner is up");
+            assert_eq!(refusal.to_api().code, ErrorCode::MayRunElsewhere);
+        }
+        let record = self.cluster.append(self.owner).await;
+        self.journal.push(record);
+    }
+
+    async fn wait_for_replication(&mut self) {
+        let spare = self.usable_hosts().find(|host| *host != self.owner);
+        if let Some(spare) = spare.filter(|_| self.removed == Some(self.target)) {
+            (self.target, self.is_replication_due) = (spare, true);
+        }
+        let (cluster, target) = (&self.cluster, self.target);
+        if !self.is_replication_due || !self.is_usable(target) {
+            return;
+        }
+        let is_current = async || {
+            let copy = cluster.instance(self.owner).await?.copy?;
+            let replica = cluster.replica(target).await?;
+            let sizes: Vec<Mib> = replica.spec.disks.iter().map(|disk| disk.size_mib).collect();
+            let is_confirmed =
+                copy.machine == cluster.host_ids[target] && copy.taken_at == Some(replica.taken_at);
+            (is_confirmed && sizes == self.disks && cluster.replica_journal(target)? == self.journal)
+                .then_some(())
+        };
+        cluster
+            .wait(
+                &format!("host {target} has a replica with {:?}", self.journal),
+                is_current,
+            )
+            .await;
+        cluster.wait_until_protected(self.owner).await;
+        // The former replica goes once HA no longer relies on it.
+        for other in self.usable_hosts().filter(|host| *host != target) {
+            let is_released = async || cluster.replica(other).await.is_none().then_some(());
+            cluster
+                .wait(&format!("host {other} gives up its replica"), is_released)
+                .await;
+        }
+        (self.replica, self.is_replication_due) = (Some(target), false);
+    }
+}
+
+async fn run_sequence(seed: u64) {
+    let mut random = ChaCha8Rng::seed_from_u64(seed);
+    let mut model = Model::new(seed.is_multiple_of(3), random.random_bool(0.5)).await;
+    model.check().await;
+    for step in 1..=STEPS {
+        let Some(operation) = model.operations().choose(&mut random).copied() else {
+            break;
+        };
+        eprintln!("seed {seed}, step {step}: {operation:?}");
+        model.apply(operation).await;
+        model.check().await;
+    }
+}
+
+/// Runs the seeds that `FROM` and `SEEDS` name, `JOBS` at a time: a sequence mostly waits.
+#[test]
+fn random_sequences_keep_the_invariants() {
+    let number = |name, default| {
+        std::env::var(name)
+            .ok()
+            .and_then(|text| text.parse().ok())
+            .unwrap_or(default)
+    };
+    let (from, seeds, jobs): (u64, u64, u64) = (number("FROM", 1), number("SEEDS", 3), number("JOBS", 3));
+    let next = AtomicU64::new(from);
+    let fails = |seed: &u64| {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let run = || {
+            runtime
+                .expect("a runtime")
+                .block_on(Box::pin(run_sequence(*seed)))
+        };
+        let has_failed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(run)).is_err();
+        eprintln!("seed {seed} {}", if has_failed { "FAILED" } else { "passed" });
+        has_failed
+    };
+    let work = || {
+        let seeds = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed))
+            .take_while(|seed| *seed < from + seeds);
+        seeds.filter(fails).collect::<Vec<u64>>()
+    };
+    let failed: Vec<u64> = std::thread::scope(|scope| {
+        let workers: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
+        workers
+            .into_iter()
+            .flat_map(|worker| worker.join().expect("a worker"))
+            .collect()
+    });
+    assert!(failed.is_empty(), "seeds {failed:?} failed");
+}
