@@ -295,28 +295,49 @@ async fn restore_uses_the_chosen_storage_and_keeps_disks_sparse() {
 mod long {
     use super::*;
 
-    #[tokio::test]
-    async fn every_kind_of_damage_is_repaired() {
+    async fn assert_is_repaired(damage: impl FnOnce(&Host)) {
         let host = Host::start().await;
-        let corrupt_all = |kind| host.repository_files(kind).iter().for_each(|file| corrupt(file));
-        let damages: [(&str, &dyn Fn()); 5] = [
-            ("missing pack", &|| fs::remove_file(host.largest_pack()).unwrap()),
-            ("pack of the wrong size", &|| {
-                overwrite(&host.largest_pack(), 64 << 20, b"x")
-            }),
-            ("corrupt index", &|| corrupt_all("index")),
-            ("corrupt snapshots", &|| corrupt_all("snapshots")),
-            ("corrupt data and metadata", &|| corrupt_all("data")),
-        ];
-        for (what, damage) in damages {
-            assert_eq!(host.check().await, None, "before: {what}");
-            damage();
-            assert!(
-                host.check().await.is_some_and(|damage| damage.is_repaired),
-                "{what}"
-            );
-        }
+        assert_eq!(host.check().await, None);
+        damage(&host);
+        assert!(host.check().await.unwrap().is_repaired);
         host.assert_restores_data().await;
+    }
+
+    fn corrupt_all(host: &Host, kind: &str) {
+        for file in host.repository_files(kind) {
+            corrupt(&file);
+        }
+    }
+
+    #[tokio::test]
+    async fn missing_pack_is_repaired() {
+        assert_is_repaired(|host| fs::remove_file(host.largest_pack()).unwrap()).await;
+    }
+
+    #[tokio::test]
+    async fn truncated_pack_is_repaired() {
+        assert_is_repaired(|host| {
+            let pack = host.largest_pack();
+            let bytes = fs::read(&pack).unwrap();
+            fs::remove_file(&pack).unwrap();
+            fs::write(&pack, &bytes[..1 << 20]).unwrap();
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn corrupt_index_is_repaired() {
+        assert_is_repaired(|host| corrupt_all(host, "index")).await;
+    }
+
+    #[tokio::test]
+    async fn corrupt_snapshot_file_is_repaired() {
+        assert_is_repaired(|host| corrupt_all(host, "snapshots")).await;
+    }
+
+    #[tokio::test]
+    async fn corrupt_data_and_tree_packs_are_repaired() {
+        assert_is_repaired(|host| corrupt_all(host, "data")).await;
     }
 
     #[tokio::test]
