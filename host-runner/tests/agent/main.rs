@@ -44,6 +44,7 @@ mod simulate;
 mod snapshots;
 mod storages;
 mod support;
+mod thaw;
 mod tiny_linux;
 mod uefi;
 mod userland;

@@ -2,17 +2,25 @@
 //!
 //! It is a program of the guest's: what it says is believed as little as anything else there, and it has a short time for it.
 //!
+//! A frozen guest cannot write, and nothing in it ends the freeze. Two things do if host-runner dies first: a guard process that shares the connection,
+//! and, should that die too, a marker file that makes the next host-runner thaw the guest.
+//!
 //! Source: QEMU's `docs/interop/qemu-ga-ref`, `guest-sync-delimited` and `guest-fsfreeze-freeze`.
 
 use std::io;
-use std::path::Path;
+use std::os::fd::AsFd as _;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
 use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
-use tokio::time::timeout;
+use tokio::process::{Child, Command};
+use tokio::time::{Instant, timeout};
+
+use crate::files::{remove_if_there, write_private};
 
 /// How long the agent may take to say that it listens, and to let file systems go on.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(3);
@@ -22,35 +30,121 @@ const FREEZE_DEADLINE: Duration = Duration::from_secs(20);
 const ANSWER_BYTES_MAX: u64 = 64 * 1024;
 /// Begins the answer to a sync, whatever an earlier caller has left unread.
 const DELIMITER: u8 = 0xff;
+/// Exists in the instance's runtime folder from before a freeze until the guest has confirmed the thaw.
+const FROZEN_MARKER: &str = "frozen";
+/// How long to wait before asking an unresponsive guest to thaw again.
+const THAW_RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// Waits for its standard input to close, then sends the thaw command. It lingers because QEMU drops unread input when a connection closes.
+const GUARD_SCRIPT: &str =
+    r#"trap '' HUP INT TERM; read -r _; echo '{"execute": "guest-fsfreeze-thaw"}'; exec sleep 1"#;
 
-/// File systems that stand still. They go on with [`thaw`](Self::thaw), and by the agent's own watch if that is never heard.
+/// The `qemu-guest-agent` of one guest.
 #[derive(Debug)]
-pub struct Frozen(BufReader<UnixStream>);
+pub struct GuestAgent {
+    socket: PathBuf,
+    marker: PathBuf,
+    last_thaw_attempt: Option<Instant>,
+}
 
-/// Has the guest's agent hold all file systems still.
-///
-/// # Errors
-/// Where it does not manage it in time. What it had begun is taken back.
-pub async fn freeze(socket: &Path) -> io::Result<Frozen> {
-    let mut agent = within(ANSWER_DEADLINE, listening(socket)).await?;
-    match within(FREEZE_DEADLINE, ask(&mut agent, "guest-fsfreeze-freeze")).await {
-        Ok(held) if held > 0 => Ok(Frozen(agent)),
-        found => {
-            Frozen(agent).thaw().await;
-            Err(found
-                .err()
-                .unwrap_or_else(|| io::Error::other("it holds no file system")))
+/// Frozen file systems. Dropping this without [`thaw`](Self::thaw) leaves the thaw to the guard process.
+#[derive(Debug)]
+pub struct Frozen {
+    connection: BufReader<UnixStream>,
+    guard: Child,
+    marker: PathBuf,
+}
+
+impl GuestAgent {
+    pub fn new(socket: PathBuf, runtime_dir: &Path) -> Self {
+        Self {
+            socket,
+            marker: runtime_dir.join(FROZEN_MARKER),
+            last_thaw_attempt: None,
+        }
+    }
+
+    /// Freezes all of the guest's file systems.
+    ///
+    /// # Errors
+    /// The guest refuses or takes too long. It is then thawed.
+    pub async fn freeze(&self) -> io::Result<Frozen> {
+        let connection = within(ANSWER_DEADLINE, listening(&self.socket)).await?;
+        write_private(&self.marker, b"").map_err(io::Error::other)?;
+        let mut frozen = Frozen {
+            guard: spawn_guard(connection.get_ref())?,
+            connection,
+            marker: self.marker.clone(),
+        };
+        let count = within(
+            FREEZE_DEADLINE,
+            ask(&mut frozen.connection, "guest-fsfreeze-freeze"),
+        )
+        .await;
+        match count {
+            Ok(1..) => Ok(frozen),
+            // The next answer would be the late one to the freeze, and so could not confirm a thaw.
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => Err(error),
+            refused => {
+                frozen.thaw().await;
+                Err((refused.err()).unwrap_or_else(|| io::Error::other("it holds no file system")))
+            }
+        }
+    }
+
+    /// Thaws the guest if an earlier freeze was never confirmed to be over.
+    pub async fn thaw_if_left_frozen(&mut self) {
+        let is_too_soon = (self.last_thaw_attempt).is_some_and(|at| at.elapsed() < THAW_RETRY_INTERVAL);
+        if is_too_soon || !self.marker.exists() {
+            return;
+        }
+        self.last_thaw_attempt = Some(Instant::now());
+        let thawed = async {
+            let mut connection = within(ANSWER_DEADLINE, listening(&self.socket)).await?;
+            thaw(&mut connection, &self.marker).await
+        };
+        match thawed.await {
+            Ok(()) => tracing::info!("thawed a guest after an interrupted snapshot"),
+            Err(error) => tracing::warn!(%error, "cannot thaw a guest that may still be frozen; will retry"),
         }
     }
 }
 
 impl Frozen {
-    /// Lets the file systems go on.
+    /// Thaws the file systems.
     pub async fn thaw(mut self) {
-        if let Err(error) = within(ANSWER_DEADLINE, ask(&mut self.0, "guest-fsfreeze-thaw")).await {
-            tracing::warn!(%error, "the guest's agent does not say that its file systems go on");
+        let thawed = thaw(&mut self.connection, &self.marker).await;
+        // The guard must not send a thaw into a later freeze.
+        let finished = match thawed {
+            Ok(()) => self.guard.kill().await,
+            failed => failed,
+        };
+        if let Err(error) = finished {
+            tracing::warn!(%error, "the guest has not confirmed that it is thawed; will retry");
         }
     }
+}
+
+async fn thaw(connection: &mut BufReader<UnixStream>, marker: &Path) -> io::Result<()> {
+    match within(ANSWER_DEADLINE, ask(connection, "guest-fsfreeze-thaw")).await {
+        Ok(_) => {}
+        // A refusal is final: such a guest usually has the freeze commands disabled.
+        Err(refusal) if refusal.kind() == io::ErrorKind::Other => {
+            tracing::warn!(%refusal, "the guest refuses to thaw");
+        }
+        Err(error) => return Err(error),
+    }
+    remove_if_there(marker).map_err(io::Error::other)
+}
+
+/// Starts a process that outlives host-runner, and sends a thaw over `connection` when host-runner's end of its pipe closes.
+fn spawn_guard(connection: &UnixStream) -> io::Result<Child> {
+    Command::new("/bin/sh")
+        .args(["-c", GUARD_SCRIPT, "thaw-guard"])
+        .stdin(Stdio::piped())
+        .stdout(connection.as_fd().try_clone_to_owned()?)
+        .stderr(Stdio::null())
+        .process_group(0)
+        .spawn()
 }
 
 async fn within<T>(deadline: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
@@ -127,7 +221,7 @@ mod tests {
         let listener = UnixListener::bind(&path).unwrap();
         let (frozen, told) = tokio::join!(
             async {
-                let frozen = freeze(&path).await;
+                let frozen = GuestAgent::new(path.clone(), dir.path()).freeze().await;
                 let is_frozen = frozen.is_ok();
                 if let Ok(frozen) = frozen {
                     frozen.thaw().await;
@@ -136,11 +230,23 @@ mod tests {
             },
             agent(listener, &answers)
         );
+        assert!(!dir.path().join(FROZEN_MARKER).exists());
         (frozen, told)
     }
 
     /// What an earlier caller has left, the delimiter, and the answer to the sync.
     const SYNCED: &[u8] = b"{\"return\": {}}\n\xff{\"return\": 1}";
+
+    #[tokio::test]
+    async fn cancelled_snapshot_thaws_the_guest() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("agent.sock");
+        let listener = UnixListener::bind(&path).unwrap();
+        let abandon = async { drop(GuestAgent::new(path, dir.path()).freeze().await.unwrap()) };
+        let answers = [SYNCED, br#"{"return": 2}"#, br#"{"return": 2}"#];
+        let ((), told) = tokio::join!(abandon, agent(listener, &answers));
+        assert!(told[2].contains("fsfreeze-thaw"), "{told:?}");
+    }
 
     #[tokio::test]
     async fn file_systems_are_held_and_always_let_go() {

@@ -7,12 +7,14 @@ mod command_line;
 mod doctor;
 mod guest_agent;
 mod hardware;
+mod mirror_start;
 mod open_files;
 mod passes;
 mod probe;
 mod qmp;
 mod travel;
 mod uefi;
+mod version;
 
 use std::ffi::OsString;
 use std::io;
@@ -31,8 +33,9 @@ use self::command_line::{
     AGENT, AGENT_SOCKET, Accelerator, CONSOLE_SOCKET, Flash, PORTS_COUNT, QMP_SOCKET, SCREEN_SOCKET,
     TRAVEL_SOCKET, port,
 };
-use self::guest_agent::Frozen;
+use self::guest_agent::{Frozen, GuestAgent};
 use self::hardware::Hardware;
+use self::mirror_start::PauseMarker;
 use self::probe::{Features, Probe};
 use self::qmp::{Condition, Qmp};
 pub use self::travel::{Coming, Departure, Sent};
@@ -400,6 +403,8 @@ struct QemuGuest {
     /// Whether nobody listens on its control socket any more.
     out_of_reach: bool,
     disk: FullDisk,
+    agent: GuestAgent,
+    pause_marker: PauseMarker,
     runtime: PathBuf,
     /// How many disks can still be plugged in.
     free_ports: u8,
@@ -416,6 +421,8 @@ impl QemuGuest {
             qmp,
             free_ports: ports.trim().parse().unwrap_or(0),
             has_screen: sockets.path(SCREEN_SOCKET).exists(),
+            agent: GuestAgent::new(sockets.path(AGENT_SOCKET), &runtime),
+            pause_marker: PauseMarker::new(&runtime),
             sockets,
             stderr_path: runtime.join(STDERR_FILE),
             runtime,
@@ -467,7 +474,7 @@ impl QemuGuest {
         if !self.checked(is_there).unwrap_or(false) {
             return None;
         }
-        let frozen = guest_agent::freeze(&self.sockets.path(AGENT_SOCKET)).await;
+        let frozen = self.agent.freeze().await;
         frozen
             .inspect_err(|error| tracing::info!(instance = %self.id, %error, "the guest's file systems do not stand still"))
             .ok()
@@ -510,7 +517,16 @@ impl Guest for QemuGuest {
             Ok(Condition::Broken(why)) => self.give_up(why).await,
             Ok(Condition::Sound(status)) => {
                 self.disk.is_over();
-                Some(status)
+                if status == GuestStatus::Running {
+                    self.agent.thaw_if_left_frozen().await;
+                }
+                // The reconciler resumes such a guest unless its migration is still in progress.
+                let is_migrating = status == GuestStatus::Paused && self.pause_marker.is_set();
+                Some(if is_migrating {
+                    GuestStatus::Travelling
+                } else {
+                    status
+                })
             }
             // A process that is ending closes its sockets first.
             Err(_) if timeout(ENDING_GRACE, self.process.ended()).await.is_ok() => None,
@@ -560,7 +576,8 @@ impl Guest for QemuGuest {
 
     async fn go_on(&mut self) -> Result<(), EngineError> {
         let answer = self.qmp().await?.go_on().await;
-        self.checked(answer)
+        self.checked(answer)?;
+        Ok(self.pause_marker.clear()?)
     }
 
     async fn change_tops(&mut self, tops: &[(usize, DiskFile)]) -> Result<Consistency, EngineError> {

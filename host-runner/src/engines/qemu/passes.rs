@@ -54,20 +54,12 @@ impl Qmp {
     pub(super) async fn safe_passes(&mut self) -> Result<Passes, EngineError> {
         const OPERATION: &str = "tell how it runs the guest";
         #[derive(Deserialize)]
-        struct Version {
-            qemu: Numbers,
-        }
-        #[derive(Deserialize)]
-        struct Numbers {
-            major: u32,
-        }
-        #[derive(Deserialize)]
         struct Kvm {
             enabled: bool,
         }
-        let version: Version = self.ask(OPERATION, "query-version").await?;
+        let version = self.version().await?;
         let kvm: Kvm = self.ask(OPERATION, "query-kvm").await?;
-        Ok(Passes::safe_with(version.qemu.major, kvm.enabled))
+        Ok(Passes::safe_with(version.major, kvm.enabled))
     }
 }
 

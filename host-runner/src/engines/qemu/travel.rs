@@ -29,6 +29,7 @@ use uuid::Uuid;
 use super::block_nodes::written;
 use super::command_line::TRAVEL_SOCKET;
 use super::identify;
+use super::mirror_start::PauseMarker;
 use super::passes::Passes;
 use super::qmp::{Qmp, found};
 use crate::apart::apart;
@@ -108,7 +109,7 @@ fn percent(done: u64, total: u64) -> u8 {
     u8::try_from(done.saturating_mul(100) / total.max(1)).map_or(100, |percent| percent.min(100))
 }
 
-fn said(operation: &'static str, said: impl Into<String>) -> EngineError {
+pub(super) fn said(operation: &'static str, said: impl Into<String>) -> EngineError {
     EngineError::Refused {
         engine: EngineKind::Qemu,
         operation,
@@ -128,6 +129,13 @@ impl Qmp {
         let mut jobs: Vec<Job> = self.ask("tell how far its disks are", "query-jobs").await?;
         jobs.retain(|job| job.id.starts_with(COPYING));
         Ok(jobs)
+    }
+
+    /// Whether a mirror is still scanning its disk. A job reports a total only after that, or becomes ready if there is nothing to copy.
+    pub(super) async fn is_any_mirror_scanning(&mut self) -> Result<bool, EngineError> {
+        let is_scanning =
+            |job: &Job| job.total == 0 && !matches!(job.status.as_str(), "ready" | "standby" | "concluded");
+        Ok(self.copying().await?.iter().any(is_scanning))
     }
 
     async fn migration(&mut self) -> Result<Migration, EngineError> {
@@ -370,6 +378,7 @@ async fn connect(files: &InstanceFiles, id: Uuid) -> Result<Option<(Qmp, u32)>, 
 pub struct Departure {
     qmp: Qmp,
     passes: Passes,
+    pause_marker: PauseMarker,
     /// QEMU's process: nobody else is let through to the other machine.
     pub pid: u32,
 }
@@ -392,7 +401,12 @@ impl Departure {
         }
         qmp.go_on().await?;
         let passes = qmp.safe_passes().await?;
-        Ok(Some(Self { qmp, passes, pid }))
+        Ok(Some(Self {
+            qmp,
+            passes,
+            pause_marker: PauseMarker::new(&files.runtime_dir(id)),
+            pid,
+        }))
     }
 
     /// Why QEMU would not send this guest, in its own words.
@@ -417,7 +431,7 @@ impl Departure {
             "job-id": format!("{COPYING}{disk}"), "device": top.name, "target": far, "sync": "top",
             "copy-mode": "background", "on-source-error": "report", "on-target-error": "report", "auto-dismiss": false,
         });
-        self.qmp.do_it(OPERATION, "blockdev-mirror", copy).await
+        self.qmp.start_mirror(copy, &self.pause_marker).await
     }
 
     /// How much of the disks is there.

@@ -1,0 +1,94 @@
+//! A guest that was frozen for a snapshot is thawed when the agent is killed. The test plays `qemu-guest-agent`, which Tiny Linux lacks.
+
+use api::{DiskSpec, Instance, Mib, RunState};
+use hyper::{Method, StatusCode};
+use rustix::process::Signal;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{UnixListener, UnixStream};
+use uuid::Uuid;
+
+use crate::support::{Agent, BOOT, Options, signal, tiny};
+
+/// Adds the guest agent's port as a console, which QEMU reports as open from the start.
+const QEMU_WITH_OPEN_PORT: &str = r#"#!/bin/sh
+case "$*" in *-uuid*) set -- "$@" -chardev null,id=agent -device virtio-serial-pci -device virtconsole,chardev=agent;; esac
+exec /usr/bin/qemu-system-x86_64 "$@"
+"#;
+
+/// One connection to the fake guest agent.
+struct Connection(BufReader<UnixStream>);
+
+impl Connection {
+    async fn accept(listener: &UnixListener) -> Self {
+        let accepted = tokio::time::timeout(BOOT, listener.accept()).await;
+        let mut connection = Self(BufReader::new(accepted.expect("a connection").unwrap().0));
+        connection.expect("guest-sync-delimited").await;
+        connection.0.write_all(b"\xff{\"return\": 1}\n").await.unwrap();
+        connection
+    }
+
+    async fn expect(&mut self, command: &str) {
+        let mut line = Vec::new();
+        let read = tokio::time::timeout(BOOT, self.0.read_until(b'\n', &mut line)).await;
+        read.expect(command).unwrap();
+        let line = String::from_utf8_lossy(&line);
+        assert!(line.contains(command), "expected {command}, got {line:?}");
+    }
+}
+
+/// Starts a snapshot, and returns once the guest has been told to freeze.
+async fn freeze_a_guest() -> (Agent, UnixListener, Connection) {
+    let agent = Agent::start(Options {
+        qemu: Some(QEMU_WITH_OPEN_PORT),
+        ..Options::with_tiny()
+    })
+    .await;
+    let (id, mut body) = (Uuid::now_v7(), tiny("db"));
+    body.spec.disks = vec![DiskSpec::new(Mib(16))];
+    agent
+        .create(id, &body)
+        .await
+        .expect::<Instance>(StatusCode::CREATED);
+    agent.until_state(id, RunState::Running).await;
+    let socket = agent.runtime_dir().join(format!("instances/{id}/agent.sock"));
+    // Replaces the link to where QEMU would listen.
+    std::fs::remove_file(&socket).unwrap();
+    let listener = UnixListener::bind(&socket).unwrap();
+    let snapshot = format!("/v1/instances/{id}/snapshots/{}", Uuid::now_v7());
+    let requested = agent.call(Method::PUT, &snapshot, r#"{"name": "before"}"#).await;
+    requested.expect::<Instance>(StatusCode::ACCEPTED);
+    let mut connection = Connection::accept(&listener).await;
+    connection.expect("guest-fsfreeze-freeze").await;
+    (agent, listener, connection)
+}
+
+/// The guard process that `agent` has started.
+fn guard_of(agent: &Agent) -> u32 {
+    let parent = format!("PPid:\t{}\n", agent.pid());
+    let contains = |pid: u32, file: &str, text: &str| {
+        std::fs::read_to_string(format!("/proc/{pid}/{file}")).is_ok_and(|content| content.contains(text))
+    };
+    let entries = std::fs::read_dir("/proc").unwrap().flatten();
+    let mut pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    pids.find(|pid| contains(*pid, "status", &parent) && contains(*pid, "cmdline", "thaw-guard"))
+        .expect("a guard")
+}
+
+#[tokio::test]
+async fn guest_is_thawed_even_if_the_killed_agent_never_returns() {
+    let (mut agent, _listener, mut connection) = freeze_a_guest().await;
+    agent.sigkill();
+    connection.expect("guest-fsfreeze-thaw").await;
+}
+
+#[tokio::test]
+async fn next_agent_thaws_the_guest_if_the_guard_was_killed_too() {
+    let (mut agent, listener, _connection) = freeze_a_guest().await;
+    signal(guard_of(&agent), Signal::KILL);
+    agent.sigkill();
+    agent.launch().await;
+    Connection::accept(&listener)
+        .await
+        .expect("guest-fsfreeze-thaw")
+        .await;
+}
