@@ -77,6 +77,7 @@ function openStream(shown: Shown, machine: string, listener: StreamListener): Gu
     if (size !== undefined) socket.send(size);
     for (const bytes of early) socket.send(bytes);
     early = [];
+    listener.onOpen?.();
   };
   socket.onmessage = (message: MessageEvent<ArrayBuffer | string>) => {
     // The only text is the reason why it was not opened.

@@ -11,6 +11,8 @@ export type Shown = { readonly kind: 'console' | 'screen'; readonly instance: st
 
 /** Bytes and news from an open console or screen. */
 export interface StreamListener {
+  /** The stream is connected. An idle guest may send nothing for a long time after this. */
+  readonly onOpen?: () => void;
   readonly onData: (bytes: Uint8Array) => void;
   /** The stream ended, or with a reason could not be opened; nothing follows. */
   readonly onClose: (refusal?: CommandRefused) => void;

@@ -71,7 +71,12 @@ function openStream(shown: Shown, machine: string, listener: StreamListener): Gu
     else listener.onData(bytes);
   });
   const opened = invoke<number>('stream_open', { shown, machine, requestId, channel });
-  opened.catch((thrown: unknown) => end(refusalFrom(thrown, requestId)));
+  opened.then(
+    () => {
+      if (!closed) listener.onOpen?.();
+    },
+    (thrown: unknown) => end(refusalFrom(thrown, requestId)),
+  );
   // Keys go through one chain: two invokes may overtake each other.
   let sent: Promise<unknown> = opened.catch(() => undefined);
   // Those that wait go together: on a busy computer an invoke takes longer than a key.

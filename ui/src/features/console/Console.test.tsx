@@ -27,6 +27,7 @@ vi.mock('./terminal', () => ({
 let session: Session;
 /** Puts the instance of the open console on another machine. */
 let move: () => void;
+let setReachable: (isReachable: boolean) => void;
 
 beforeEach(async () => {
   await startWords('en');
@@ -54,13 +55,14 @@ function openConsole(): StreamListener[] {
     return { write: () => undefined, resize: () => undefined, close: () => undefined };
   };
   session = startSession(platform, IN_ENGLISH);
-  const on = (id: string) => (
+  const on = (id: string, link = machine.link) => (
     <SessionProvider session={session}>
-      <Console machine={{ ...machine, id }} instance={instance} />
+      <Console machine={{ ...machine, id, link }} instance={instance} />
     </SessionProvider>
   );
   const { rerender } = render(on(machine.id));
   move = () => rerender(on('another'));
+  setReachable = (isReachable) => rerender(on(machine.id, isReachable ? machine.link : { state: 'connecting' }));
   return openings;
 }
 
@@ -101,6 +103,34 @@ it('keeps what it has shown when its instance moves, and goes on below', () => {
   expect(screen.getByRole('status')).not.toHaveTextContent('closed');
   print(openings.at(-1), 'after');
   expect(terminal.text).toBe('before after');
+});
+
+it('reports the connection to the new host after a migration, even if the guest prints nothing', () => {
+  const openings = openConsole();
+  print(openings.at(-1), '# ');
+  act(() => openings.at(-1)?.onClose());
+  move();
+  // The new host is not ready at the first attempt.
+  act(() => openings.at(-1)?.onClose());
+  pass(800);
+  act(() => openings.at(-1)?.onOpen?.());
+  pass(60_000);
+  expect(screen.getByRole('status')).toHaveTextContent('Connected');
+  expect(terminal.text).toBe('# ');
+});
+
+it('reconnects when its host is reachable again after all retries were used up', () => {
+  const openings = openConsole();
+  print(openings.at(-1), '# ');
+  for (let waited = 0; waited < 10; waited += 1) {
+    act(() => openings.at(-1)?.onClose());
+    pass(60_000);
+  }
+  const before = openings.length;
+  setReachable(false);
+  setReachable(true);
+  pass(800);
+  expect(openings).toHaveLength(before + 1);
 });
 
 it('shows only once what the same machine replays', () => {

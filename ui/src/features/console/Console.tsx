@@ -92,7 +92,7 @@ function LiveConsole({ machine, instance, label, runs, onOpened }: LiveConsolePr
   /** The machine whose output came last onto the screen. */
   const filledBy = useRef<string | undefined>(undefined);
   const measured = useRef<Size | undefined>(undefined);
-  const { state, attempt, again, onShown, onClosed } = useAttempts(runs, machine);
+  const { state, attempt, again, onConnected, onShown, onClosed } = useAttempts(runs, machine);
   /** What somebody pastes, until they have said yes. */
   const [pasted, setPasted] = useState<string | undefined>(undefined);
   const [size, setSize] = useState<Size | undefined>(undefined);
@@ -134,6 +134,10 @@ function LiveConsole({ machine, instance, label, runs, onOpened }: LiveConsolePr
     let isFirst = true;
     const shown = instance === undefined ? ({ kind: 'shell' } as const) : ({ kind: 'console', instance } as const);
     const opened = session.platform.openStream(shown, machine, {
+      onOpen: () => {
+        // After a migration the new host has nothing to replay, and an idle guest prints nothing.
+        if (filledBy.current !== undefined && filledBy.current !== machine) onConnected();
+      },
       onData: (bytes) => {
         if (isFirst && filledBy.current === machine) screen.current?.clear();
         isFirst = false;
@@ -149,7 +153,7 @@ function LiveConsole({ machine, instance, label, runs, onOpened }: LiveConsolePr
     return () => opened.close();
     // `onOpened` notes a fact; a new function for it is no reason to open the console anew. A new screen (`label`, `speaks`) needs the replay.
     // eslint-disable-next-line react-hooks/exhaustive-deps
-  }, [session, machine, instance, label, attempt, speaks, onShown, onClosed]);
+  }, [session, machine, instance, label, attempt, speaks, onConnected, onShown, onClosed]);
 
   const isSilent = useLasting(runs && (state.is === 'connecting' || (state.is === 'open' && isBlank)), SILENT_AFTER_MS);
 

@@ -27,7 +27,7 @@ export function Screen({ machine, instance }: { machine: PoolMachine; instance: 
   const [taking, setTaking] = useState(false);
   const why = consoleBlocked(instance, machine.link);
   const shows = why === undefined && instance.has_screen === true;
-  const { state, attempt, again, onShown, onClosed } = useAttempts(shows);
+  const { state, attempt, again, onShown, onClosed } = useAttempts(shows, machine.id);
   const label = words.t('screen.label', { name: instance.spec.name });
   const [machineId, instanceId] = [machine.id, instance.id];
 

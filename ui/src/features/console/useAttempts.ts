@@ -19,13 +19,15 @@ export interface Attempts {
   readonly state: StreamState;
   readonly attempt: number;
   readonly again: () => void;
+  /** The stream is connected, though the guest has shown nothing on it yet. */
+  readonly onConnected: () => void;
   /** The guest has shown something. */
   readonly onShown: () => void;
   readonly onClosed: (refusal?: CommandRefused) => void;
 }
 
 /** A stream that comes back by itself as long as its guest `runs`, and begins anew when that is on another `machine`. */
-export function useAttempts(runs: boolean, machine?: string): Attempts {
+export function useAttempts(runs: boolean, machine: string): Attempts {
   const [state, setState] = useState<StreamState>(CONNECTING);
   const [attempt, setAttempt] = useState(0);
   /** Since the guest last showed something: each restart of it begins anew. */
@@ -36,6 +38,13 @@ export function useAttempts(runs: boolean, machine?: string): Attempts {
     setState(CONNECTING);
     setTries(0);
   }
+  // Retries that were used up while the guest was unreachable do not count against it once it is back.
+  const [didRun, setDidRun] = useState(runs);
+  if (didRun !== runs) {
+    setDidRun(runs);
+    setTries(0);
+  }
+  const onConnected = useCallback(() => setState(OPEN), []);
   const again = useCallback(() => {
     setState(CONNECTING);
     setAttempt((count) => count + 1);
@@ -52,5 +61,5 @@ export function useAttempts(runs: boolean, machine?: string): Attempts {
     const timer = setTimeout(again, TRY_AFTER_MS * 2 ** tries);
     return () => clearTimeout(timer);
   }, [retries, tries, again]);
-  return { state, attempt, again, onShown, onClosed };
+  return { state, attempt, again, onConnected, onShown, onClosed };
 }
