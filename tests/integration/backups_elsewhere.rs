@@ -1,12 +1,14 @@
 //! Backups that outlive their machine: on another one, and in a folder with all that is known of the pool.
 
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 
 use api::client::{Client, ClientError, LocalConnector, RequestContext};
 use api::{BackupPlace, DiskSpec, ErrorCode, InstanceSpec, KeepBackups, Mib, PoolIdentity};
 use millpond::contract::{
     BackupAction, BackupStanding, Command, InstanceRequest, KeptBackups, PoolMachine, Template,
 };
+use rustix::process::Signal;
 use support::{AgentOptions, AgentProcess, Place, wait_until_async};
 use uuid::Uuid;
 
@@ -175,6 +177,78 @@ mod long {
             .await
             .expect("the shelf");
         assert_eq!(shelf[0].title.as_deref(), Some("Shop"));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn repository_on_another_host_is_checked_and_repaired() {
+        let (atlas, borea, server, _) = two_machines_and_a_server().await;
+        write(&atlas, server, "first").await;
+        let key = (atlas.client.recovery_key(&atlas.context).await).expect("a key");
+        let keep = KeepBackups {
+            machine: Some(borea.facts().await.id),
+            ..daily(Path::new(""), &key)
+        };
+        (atlas.client.keep_backups(&atlas.context, &keep).await).expect("backups are enabled");
+        let first = until_taken(&atlas, server, None).await;
+
+        let owner = atlas.facts().await.id;
+        let held = (borea.agent.state_dir()).join(format!("backups-held/millpond-backups/{owner}"));
+        let entries = |dir: PathBuf| {
+            fs::read_dir(dir)
+                .expect("a folder")
+                .map(|entry| entry.expect("an entry").path())
+        };
+        let packs: Vec<PathBuf> = entries(held.join("repository/data")).flat_map(entries).collect();
+        for pack in &packs {
+            let mut bytes = fs::read(pack).expect("a pack");
+            bytes[20] ^= 1;
+            fs::write(pack, bytes).expect("a damaged pack");
+        }
+        (atlas.client.check_backups(&atlas.context).await).expect("a check is queued");
+        until_taken(&atlas, server, Some(first)).await;
+        let checked = wait_until_async("the check is done", BOOT_DEADLINE, async || {
+            let check = atlas.client.backups(&atlas.context).await.ok()?.check;
+            check.filter(|check| !check.is_running)
+        });
+        let damage = checked.await.expect("done").damage.expect("damage");
+        assert!(
+            damage.is_repaired && damage.damaged_backups.len() == 1,
+            "{damage:?}"
+        );
+        assert_eq!(entries(held.join("damaged")).count(), packs.len());
+
+        let own = BackupPlace::default();
+        let found = (atlas.client.find_backups(&atlas.context, &own).await).expect("backups");
+        (bring_back(&atlas, &found[0], &own, Some("web-2")).await).expect("a restore");
+        let restored = named(&atlas, "web-2").await;
+        atlas.until_ready(restored).await;
+        assert!(read(&atlas, restored).await.contains("first"));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn backup_request_during_a_migration_is_refused_with_the_reason() {
+        let (atlas, borea, server, _) = two_machines_and_a_server().await;
+        let target = tempfile::tempdir().expect("a folder");
+        let key = (atlas.client.recovery_key(&atlas.context).await).expect("a key");
+        let keep = daily(target.path(), &key);
+        (atlas.client.keep_backups(&atlas.context, &keep).await).expect("backups are enabled");
+        until_taken(&atlas, server, None).await;
+        let migration = api::MoveInstance {
+            machine: borea.facts().await.id,
+        };
+        (atlas
+            .client
+            .move_instance(&atlas.context, server, &migration)
+            .await)
+            .expect("a migration");
+        // Keeps the migration from finishing.
+        borea.machine.signal("", Signal::STOP);
+        let refused = atlas.client.run_backups(&atlas.context).await;
+        borea.machine.signal("", Signal::CONT);
+        let Err(ClientError::Refused { error, .. }) = refused else {
+            panic!("{refused:#?}")
+        };
+        assert!(error.message.contains("web-1 while it is migrating"), "{error:?}");
     }
 
     #[tokio::test(flavor = "multi_thread")]
