@@ -5,7 +5,6 @@
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -19,9 +18,10 @@ use super::device::{self, Change, Other};
 use super::keys::{Key, Keys, key};
 use super::search::Search;
 use super::{LinkError, Links, Upkeep, leads_to};
-use crate::files::{failed, remove_if_there, write_json};
+use crate::files::remove_if_there;
 use crate::network::{Beyond, LinkEnd};
 use crate::registry::Records;
+use crate::state_file::{OnCorruption, StateFile};
 
 const FILE: &str = "door.json";
 /// The most machines that a door leads to: all that a pool has.
@@ -37,12 +37,12 @@ pub struct Door {
 
 impl Door {
     fn read(state_dir: &Path) -> Result<Option<Self>, LinkError> {
-        let path = path(state_dir);
-        let read = match std::fs::read_to_string(&path) {
-            Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(None),
-            read => read.and_then(|text| Ok(serde_json::from_str(&text)?)),
-        };
-        Ok(read.map(Some).map_err(failed("read", &path))?)
+        Ok(Self::file(state_dir).load()?)
+    }
+
+    fn file(state_dir: &Path) -> StateFile<Self> {
+        let remedy = "set this host up as an ingress gateway again to give it new keys";
+        StateFile::new(path(state_dir), 1, OnCorruption::Fail { remedy })
     }
 
     fn end(&self) -> LinkEnd {
@@ -97,7 +97,7 @@ impl Links {
             keys,
             told,
         };
-        write_json(&path(&self.state_dir), &door)?;
+        Door::file(&self.state_dir).save(&door)?;
         self.facts.leave_pool()?;
         // Nobody is to start an instance here: whoever rents it out could read what that has.
         self.facts.set_draining(true)?;
