@@ -1,6 +1,7 @@
 //! What this machine knows of its pool, in a file of the state folder. A machine that nobody has added anywhere is a pool of its own.
 
 use std::fs;
+use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -136,11 +137,15 @@ fn write(state_dir: &Path, pool: &PoolIdentity) -> Result<(), HostError> {
 }
 
 fn state_file(state_dir: &Path) -> StateFile<PoolIdentity> {
-    let remedy = "remove it to make this host a pool of its own";
+    let remedy = "check the file's permissions and the disk that holds it";
     StateFile::new(path(state_dir), 1, OnCorruption::Fail { remedy })
 }
 
 fn host_error(FileError { operation, path, err }: FileError) -> HostError {
+    if err.kind() == io::ErrorKind::InvalidData {
+        let expected = "the pool's identity; remove it to make this host a pool of its own";
+        return HostError::Unreadable { path, expected };
+    }
     HostError::Io { operation, path, err }
 }
 
