@@ -7,6 +7,8 @@
 
 mod digest;
 mod error;
+mod fedora;
+mod mirrors;
 mod newest;
 mod receive;
 pub mod stacks;

@@ -10,7 +10,7 @@ use url::Url;
 
 use crate::sums::{digest_of, listed};
 use crate::web::parse;
-use crate::{Digest, FetchError, Source, Web};
+use crate::{Digest, FetchError, Source, Web, fedora};
 
 /// One build of a system: it never changes, and goes after some months.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,8 +30,8 @@ pub async fn newest(web: &Web, source: &Source) -> Result<Build, FetchError> {
         Source::Debian { folder, name } => debian(web, folder, name).await,
         Source::Fedora { index } => {
             let (address, list) = web.page(index).await?;
-            let images: Vec<FedoraImage> = json(&address, &list)?;
-            fedora(&images).map_err(|why| no_build(&address, why))
+            let images: Vec<fedora::Entry> = json(&address, &list)?;
+            fedora::newest_build(&images).map_err(|why| no_build(&address, why))
         }
         Source::Folder {
             folder,
@@ -67,7 +67,7 @@ fn json<T: DeserializeOwned>(address: &Url, text: &str) -> Result<T, FetchError>
     serde_json::from_str(text).map_err(|err| no_build(address, err))
 }
 
-fn file_name(address: &Url) -> String {
+pub(crate) fn file_name(address: &Url) -> String {
     let mut parts = address.path_segments().into_iter().flatten();
     parts.next_back().unwrap_or_default().to_owned()
 }
@@ -197,44 +197,6 @@ async fn debian(web: &Web, folder: &str, name: &str) -> Result<Build, FetchError
     })
 }
 
-#[derive(Deserialize)]
-struct FedoraImage {
-    version: String,
-    #[serde(default)]
-    arch: String,
-    #[serde(default)]
-    subvariant: String,
-    link: String,
-    #[serde(default)]
-    sha256: Option<String>,
-}
-
-/// How the names of Fedora's disks end.
-const FEDORA_END: &str = ".x86_64.qcow2";
-
-/// The image of the highest release; a beta is none, and its version no number.
-fn fedora(images: &[FedoraImage]) -> Result<Build, String> {
-    let fits = |image: &&FedoraImage| {
-        image.arch == "x86_64" && image.subvariant == "Cloud_Base" && image.link.ends_with(FEDORA_END)
-    };
-    let released = images.iter().filter(fits).filter_map(|image| {
-        let release: u32 = image.version.parse().ok()?;
-        Some((release, image))
-    });
-    let (_, newest) = released
-        .max_by_key(|(release, _)| *release)
-        .ok_or("it has no released cloud image for x86-64")?;
-    let digest = newest.sha256.as_deref().unwrap_or_default().parse::<Digest>();
-    let address = Url::parse(&newest.link).map_err(|err| err.to_string())?;
-    let name = file_name(&address);
-    let version = name.trim_end_matches(FEDORA_END).rsplit("Generic-").next();
-    Ok(Build {
-        version: version.unwrap_or(&newest.version).to_owned(),
-        digest: Some(digest.map_err(|fault| fault.to_string())?),
-        address,
-    })
-}
-
 async fn in_folder(web: &Web, folder: &str, file: &str, digests: &str) -> Result<Build, FetchError> {
     let folder = parse(folder)?;
     let pattern = Regex::new(&format!("^(?:{file})$")).map_err(|err| no_build(&folder, err))?;
@@ -294,7 +256,7 @@ fn newest_name<'a>(names: impl Iterator<Item = &'a str>, pattern: &Regex) -> Opt
 }
 
 /// A version's numbers: 3.9 comes before 3.24.
-fn numbers(version: &str) -> Vec<u64> {
+pub(crate) fn numbers(version: &str) -> Vec<u64> {
     let digits = version.split(|character: char| !character.is_ascii_digit());
     digits.filter_map(|number| number.parse().ok()).collect()
 }
@@ -445,6 +407,71 @@ mod tests {
             found(&server, &rule("almalinux-9", "/alma/")).await,
             is(path, "9.8-20260526", "b")
         );
+    }
+
+    /// File names as the distributors' indexes have them, with the variants that must not be chosen.
+    #[test]
+    fn folder_rules_pick_the_newest_generic_image() {
+        let cases: [(&str, &str, &[&str]); 4] = [
+            (
+                "alpine",
+                "alpine-3.24.2-x86_64-cloudinit-r0.qcow2",
+                &[
+                    "generic_alpine-3.24.1-x86_64-bios-cloudinit-r0.qcow2",
+                    "alpine-3.24.3-x86_64-cloudinit-metal-r0.qcow2",
+                    "alpine-3.24.3-x86_64-tiny-r0.qcow2",
+                    "alpine-3.24.3-aarch64-cloudinit-r0.qcow2",
+                    "alpine-3.24.3-x86_64-cloudinit-r0.qcow2.sha512",
+                ],
+            ),
+            (
+                "alpine",
+                "generic_alpine-3.24.1-x86_64-bios-cloudinit-r0.qcow2",
+                &[
+                    "generic_alpine-3.24.0-x86_64-bios-cloudinit-r2.qcow2",
+                    "generic_alpine-3.24.1-x86_64-uefi-cloudinit-r0.qcow2",
+                    "oci_alpine-3.24.1-x86_64-bios-cloudinit-r0.qcow2",
+                ],
+            ),
+            (
+                "almalinux-9",
+                "AlmaLinux-9-GenericCloud-9.10-20270526.x86_64.qcow2",
+                &[
+                    "AlmaLinux-9-GenericCloud-9.8-20260526.x86_64.qcow2",
+                    "AlmaLinux-9-GenericCloud-ext4-9.10-20270526.x86_64.qcow2",
+                    "AlmaLinux-9-GenericCloud-latest.x86_64.qcow2",
+                    "AlmaLinux-9-OpenNebula-9.10-20270526.x86_64.qcow2",
+                ],
+            ),
+            (
+                "rocky-9",
+                "Rocky-9-GenericCloud-Base-9.8-20260525.0.x86_64.qcow2",
+                &[
+                    "Rocky-9-GenericCloud-Base-9.6-20250531.0.x86_64.qcow2",
+                    "Rocky-9-GenericCloud-Base.latest.x86_64.qcow2",
+                    "Rocky-9-GenericCloud-LVM-9.8-20260525.0.x86_64.qcow2",
+                ],
+            ),
+        ];
+        let catalogue = Catalogue::default();
+        for (system, expected, others) in cases {
+            let Source::Folder { file, .. } = &catalogue.system(system).unwrap().source else {
+                panic!("{system} has no folder rule");
+            };
+            let pattern = Regex::new(&format!("^(?:{file})$")).unwrap();
+            let names = others.iter().copied().chain([expected]);
+            assert_eq!(newest_name(names, &pattern).unwrap().0, expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn an_index_missing_from_one_mirror_is_read_from_the_next() {
+        let server = Distributor::start().await;
+        let redirect = |to: &str| answer(&format!("302 Found\r\nlocation: {to}\r\ncontent-length: 0"), "");
+        server.answer("/index", [redirect("/stale/index"), redirect("/good/index")]);
+        server.answer("/good/index", [file("listing")]);
+        let (_, text) = web(&server).page(&server.url("/index")).await.unwrap();
+        assert_eq!(text, "listing");
     }
 
     #[tokio::test]

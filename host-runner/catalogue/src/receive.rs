@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use url::Url;
 
 use crate::web::accepted;
-use crate::{Build, FetchError, Web};
+use crate::{Build, FetchError, Web, mirrors};
 
 /// A host that sends less than this, in bytes, within [`PATIENCE`] has as good as stopped.
 const TRICKLE: u64 = 64 << 10;
@@ -27,7 +27,8 @@ pub type Watch<'a> = &'a mut (dyn FnMut(u64, Option<u64>) -> io::Result<()> + Se
 
 /// Where the part of a file that is there came from, written beside it.
 ///
-/// Mirrors differ in what they call the same file, so the rest is asked from the one that sent the beginning.
+/// Mirrors differ in what they call the same file, so the rest is asked from the one that sent the beginning. Another mirror can
+/// continue only where a digest proves afterwards that both sent the same file.
 #[derive(Debug, Serialize, Deserialize)]
 struct Origin {
     /// What was asked for.
@@ -45,54 +46,133 @@ struct Part {
 }
 
 impl Web {
-    /// Fetches the image of a build into a file, in one try. What an earlier try has left there is gone on with, where its mirror still has the
-    /// same file. It has yet to be checked.
+    /// Downloads a build's image into a file, resuming an earlier attempt where possible and moving on from mirrors that fail. The caller
+    /// verifies the digest.
     pub async fn receive(&self, build: &Build, into: &Path, watch: Watch<'_>) -> Result<(), FetchError> {
-        let client = self.for_files(build.digest.is_some());
-        let ask = |request: reqwest::RequestBuilder, address: &Url| {
-            let (request, address) = (request.send(), address.clone());
-            async move {
-                request
-                    .await
-                    .map_err(|err| FetchError::of_request(&err, &address))
-            }
+        // Only a digest makes another server's file trustworthy.
+        let fallbacks = match build.digest {
+            Some(_) => mirrors::fallbacks(&build.address, &mirrors::FALLBACKS),
+            None => Vec::new(),
         };
+        self.receive_with(build, &fallbacks, into, watch).await
+    }
+
+    async fn receive_with(
+        &self,
+        build: &Build,
+        fallbacks: &[Url],
+        into: &Path,
+        watch: Watch<'_>,
+    ) -> Result<(), FetchError> {
         if let Some(part) = Part::of(build, into).await {
-            let rest = client
-                .get(part.origin.mirror.clone())
-                .header(RANGE, format!("bytes={}-", part.length))
-                .header(IF_RANGE, &part.origin.validator);
-            let answer = ask(rest, &part.origin.mirror).await?;
-            if answer.status() == StatusCode::PARTIAL_CONTENT
-                && begins_at(answer.headers()) == Some(part.length)
+            match self.resume_at_same_mirror(build, &part, into, watch).await {
+                Ok(true) => return Ok(()),
+                Ok(false) => {}
+                Err(error) if mirror_is_unusable(&error, part.length, into).await => {
+                    tracing::info!(mirror = %part.origin.mirror, %error, "mirror failed; asking for another");
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        let mut failure: Option<FetchError> = None;
+        for address in std::iter::once(&build.address).chain(fallbacks) {
+            let before = file_length(into).await;
+            let Err(error) = self.receive_from(build, address, into, watch).await else {
+                return Ok(());
+            };
+            if !mirror_is_unusable(&error, before, into).await {
+                return Err(error);
+            }
+            // Report the first failure, unless a later one makes a retry worthwhile.
+            if failure
+                .as_ref()
+                .is_none_or(|first| !first.is_of_the_way() && error.is_of_the_way())
             {
+                failure = Some(error);
+            }
+        }
+        failure.map_or(Ok(()), Err)
+    }
+
+    /// Returns `false` if the mirror no longer has the same file.
+    async fn resume_at_same_mirror(
+        &self,
+        build: &Build,
+        part: &Part,
+        into: &Path,
+        watch: Watch<'_>,
+    ) -> Result<bool, FetchError> {
+        let Origin {
+            mirror, validator, ..
+        } = &part.origin;
+        let request = self.for_files(build.digest.is_some()).get(mirror.clone());
+        let request = request
+            .header(RANGE, format!("bytes={}-", part.length))
+            .header(IF_RANGE, validator);
+        let answer = request
+            .send()
+            .await
+            .map_err(|err| FetchError::of_request(&err, mirror))?;
+        if part.is_continued_by(&answer) {
+            return save(answer, into, part.length, watch).await.map(|()| true);
+        }
+        Ok(answer.status() == StatusCode::RANGE_NOT_SATISFIABLE
+            && length_of(answer.headers()) == Some(part.length))
+    }
+
+    /// Downloads from whichever mirror `address` leads to.
+    async fn receive_from(
+        &self,
+        build: &Build,
+        address: &Url,
+        into: &Path,
+        watch: Watch<'_>,
+    ) -> Result<(), FetchError> {
+        let request = || self.for_files(build.digest.is_some()).get(address.clone());
+        let part = Part::of(build, into).await.filter(|_| build.digest.is_some());
+        let answer = if let Some(part) = part {
+            let rest = || request().header(RANGE, format!("bytes={}-", part.length));
+            let answer = mirrors::send(address, rest).await?;
+            if part.is_continued_by(&answer) {
+                Part::record_origin(build, &answer, into).await?;
                 return save(answer, into, part.length, watch).await;
             }
-            if answer.status() == StatusCode::RANGE_NOT_SATISFIABLE
-                && length_of(answer.headers()) == Some(part.length)
-            {
-                return Ok(());
+            match answer.status() {
+                StatusCode::PARTIAL_CONTENT | StatusCode::RANGE_NOT_SATISFIABLE => {
+                    mirrors::send(address, request).await?
+                }
+                _ => answer,
             }
-            // It has another file by now, or none.
-            tracing::info!(mirror = %part.origin.mirror, status = %answer.status(), "begins anew");
-        }
-        let answer = accepted(ask(client.get(build.address.clone()), &build.address).await?)?;
+        } else {
+            mirrors::send(address, request).await?
+        };
+        let answer = accepted(answer)?;
         if answer.status() == StatusCode::PARTIAL_CONTENT {
             // Nobody has asked for a part.
             return Err(FetchError::Status {
-                address: build.address.to_string(),
+                address: address.to_string(),
                 status: answer.status().as_u16(),
             });
         }
         let kind = answer.headers().get(CONTENT_TYPE).map(HeaderValue::as_bytes);
         if kind.is_some_and(|kind| kind.starts_with(b"text/html")) {
             return Err(FetchError::WebPage {
-                address: build.address.to_string(),
+                address: address.to_string(),
             });
         }
         Part::begin(build, &answer, into).await?;
         save(answer, into, 0, watch).await
     }
+}
+
+/// Whether a failed attempt was the server's fault and brought next to nothing. A mirror that made progress is worth resuming at.
+async fn mirror_is_unusable(error: &FetchError, length_before: u64, file: &Path) -> bool {
+    !matches!(error, FetchError::File { .. })
+        && file_length(file).await < length_before.saturating_add(TRICKLE)
+}
+
+async fn file_length(file: &Path) -> u64 {
+    fs::metadata(file).await.map_or(0, |metadata| metadata.len())
 }
 
 impl Part {
@@ -112,6 +192,15 @@ impl Part {
                 _ => {}
             }
         }
+        Self::record_origin(build, answer, file).await
+    }
+
+    fn is_continued_by(&self, answer: &Response) -> bool {
+        answer.status() == StatusCode::PARTIAL_CONTENT && begins_at(answer.headers()) == Some(self.length)
+    }
+
+    async fn record_origin(build: &Build, answer: &Response, file: &Path) -> Result<(), FetchError> {
+        let beside = origin_file(file);
         let Some(validator) = validator(answer.headers()) else {
             return Ok(());
         };
@@ -388,5 +477,56 @@ mod tests {
             .await;
         let code = full.unwrap_err().to_api().code;
         assert_eq!(code, api::ErrorCode::DiskFull);
+    }
+
+    fn redirect(to: &str) -> Vec<u8> {
+        answer(&format!("302 Found\r\nlocation: {to}\r\ncontent-length: 0"), "")
+    }
+
+    #[tokio::test]
+    async fn a_mirror_without_the_file_is_skipped() {
+        let download = Download::new().await;
+        download
+            .server
+            .answer("/image", [redirect("/stale"), redirect("/good")]);
+        download.server.answer("/good", [file("whole")]);
+        download.receive("/image").await.unwrap();
+        assert_eq!(download.there(), "whole");
+
+        download.server.answer("/gone", [redirect("/stale")]);
+        let error = download.receive("/gone").await.unwrap_err();
+        assert!(matches!(error, FetchError::Status { status: 404, .. }), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_download_resumes_at_another_mirror_when_its_mirror_dies() {
+        let download = Download::new().await;
+        download
+            .server
+            .answer("/image", [redirect("/dying"), redirect("/good")]);
+        // An empty answer closes the connection.
+        download.server.answer("/dying", [half(TAG), Vec::new()]);
+        let rest = "206 Partial Content\r\ncontent-length: 5\r\ncontent-range: bytes 5-9/10";
+        download.server.answer("/good", [answer(rest, "56789")]);
+        let build = download.build("/image", Some(Digest::Sha256("a".repeat(64))));
+        let (web, part) = (web(&download.server), download.file());
+        assert!(web.receive(&build, &part, &mut |_, _| Ok(())).await.is_err());
+        web.receive(&build, &part, &mut |_, _| Ok(())).await.unwrap();
+        assert_eq!(download.there(), "0123456789");
+    }
+
+    #[tokio::test]
+    async fn a_fallback_server_is_used_when_the_redirector_finds_no_mirror() {
+        let download = Download::new().await;
+        download.server.answer("/pub/image", [redirect("/stale")]);
+        download.server.answer("/master/image", [file("whole")]);
+        let build = download.build("/pub/image", Some(Digest::Sha256("a".repeat(64))));
+        let (prefix, other) = (download.server.url("/pub/"), download.server.url("/master/"));
+        let fallbacks = mirrors::fallbacks(&build.address, &[(&prefix, &other)]);
+        let (web, part) = (web(&download.server), download.file());
+        web.receive_with(&build, &fallbacks, &part, &mut |_, _| Ok(()))
+            .await
+            .unwrap();
+        assert_eq!(download.there(), "whole");
     }
 }

@@ -31,10 +31,11 @@ pub(crate) fn systems() -> Vec<System> {
             memory_min_mib: Mib(256),
             memory_mib: Mib(512),
             disk_mib: Mib(2 * 1024),
-            // Without a word before `alpine-`: that is the image which finds the disk with what it is told at its first boot.
+            // Alpine dropped `generic_` and `bios-` from these names during 3.24, and the folder holds both forms. Images with another
+            // prefix, such as `aws_`, do not read the NoCloud disk.
             source: folder(
                 "https://dl-cdn.alpinelinux.org/alpine/latest-stable/releases/cloud/",
-                r"alpine-(\d[\d.]*)-x86_64-bios-cloudinit-r(\d+)\.qcow2",
+                r"(?:generic_)?alpine-(\d[\d.]*)-x86_64-(?:bios-)?cloudinit-r(\d+)\.qcow2",
                 "*.sha512",
             ),
         },

@@ -9,7 +9,7 @@ use url::Url;
 
 use http_client::host_of;
 
-use crate::FetchError;
+use crate::{FetchError, mirrors};
 
 /// How long a host may send nothing.
 const SILENCE: Duration = Duration::from_secs(30);
@@ -75,8 +75,8 @@ impl Web {
     /// Nobody answers there, or with something else.
     pub async fn page(&self, address: &str) -> Result<(Url, String), FetchError> {
         let url = parse(address)?;
-        let asked = self.trusted.get(url.clone()).timeout(PAGE).send().await;
-        let mut answer = accepted(asked.map_err(|err| FetchError::of_request(&err, &url))?)?;
+        let request = || self.trusted.get(url.clone()).timeout(PAGE);
+        let mut answer = accepted(mirrors::send(&url, request).await?)?;
         let mut bytes = Vec::new();
         loop {
             let piece = answer.chunk().await;

@@ -1,0 +1,58 @@
+//! Where else to ask when a download server or one of its mirrors fails.
+
+use reqwest::{RequestBuilder, Response};
+use url::Url;
+
+use crate::FetchError;
+
+/// How often a redirector is asked before the failure of the mirror that it chose is final.
+const REDIRECTOR_ATTEMPTS: usize = 5;
+
+/// URL prefixes, each with another server that carries the same tree.
+pub(crate) const FALLBACKS: [(&str, &str); 4] = [
+    (
+        "https://download.fedoraproject.org/pub/",
+        "https://dl.fedoraproject.org/pub/",
+    ),
+    (
+        "https://cloud.debian.org/images/cloud/",
+        "https://cdimage.debian.org/images/cloud/",
+    ),
+    (
+        "https://dl-cdn.alpinelinux.org/alpine/",
+        "https://mirrors.edge.kernel.org/alpine/",
+    ),
+    (
+        "https://dl.rockylinux.org/pub/rocky/",
+        "https://download.rockylinux.org/pub/rocky/",
+    ),
+];
+
+/// The other addresses of the file at `address`.
+pub(crate) fn fallbacks(address: &Url, table: &[(&str, &str)]) -> Vec<Url> {
+    let rewrite = |(prefix, other): &(&str, &str)| {
+        let path = address.as_str().strip_prefix(prefix)?;
+        Url::parse(&format!("{other}{path}")).ok()
+    };
+    table.iter().filter_map(rewrite).collect()
+}
+
+/// Sends a request, and repeats it while it is redirected to a mirror that answers with an error.
+///
+/// Redirectors choose a mirror per request, and mirrors lag behind a release by hours.
+pub(crate) async fn send(
+    address: &Url,
+    request: impl Fn() -> RequestBuilder,
+) -> Result<Response, FetchError> {
+    let mut attempt = 1;
+    loop {
+        let answer = request().send().await;
+        let answer = answer.map_err(|err| FetchError::of_request(&err, address))?;
+        let mirror_failed = answer.url() != address && answer.error_for_status_ref().is_err();
+        if !mirror_failed || attempt == REDIRECTOR_ATTEMPTS {
+            return Ok(answer);
+        }
+        tracing::info!(mirror = %answer.url(), status = %answer.status(), "mirror failed; asking for another");
+        attempt += 1;
+    }
+}
