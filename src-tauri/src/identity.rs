@@ -29,8 +29,15 @@ fn script(root: &str) -> String {
          aside=$(ls -d etc/machine-id var/lib/dbus/machine-id etc/ssh/ssh_host_* root/.ssh/authorized_keys home/*/.ssh/authorized_keys \
          root/.bash_history home/*/.bash_history var/lib/cloud 2> /dev/null); \
          tar -cpf $kept $aside && trap 'tar -xpf $kept && rm -f $kept; sync' EXIT && trap : HUP TERM PIPE && \
-         rm -rf $aside && : > etc/machine-id && sync && echo {ASIDE} && cat > /dev/null"
+         rm -rf $aside && case $aside in *etc/machine-id*) : > etc/machine-id; esac && sync && echo {ASIDE} && cat > /dev/null"
     )
+}
+
+/// The command line that runs `script` as root: with `doas` where that works and `sudo` does not, as on Alpine.
+fn as_root(script: &str) -> String {
+    const ELEVATE: &str = "if ! sudo -n true 2> /dev/null && command -v doas > /dev/null; then tool=doas; else tool=sudo; fi; \
+                           exec $tool -n sh -c \"$1\"";
+    format!("sh -c '{ELEVATE}' sh '{}'", script.replace('\'', r"'\''"))
 }
 
 /// A server whose identity is put aside for as long as this lives.
@@ -46,8 +53,7 @@ impl Aside {
     /// `NotPublished` where there is no way in; `NotCleaned` where the server does not do it.
     pub(crate) async fn put(app: &Arc<App>, instance: Uuid) -> Result<Self, AppError> {
         let login = GuestLogin::to(app, instance).await?;
-        let script = script("/").replace('\'', r"'\''");
-        let mut session = login.run(&format!("sudo -n sh -c '{script}'"))?;
+        let mut session = login.run(&as_root(&script("/")))?;
         let said = session.stdout.take().map(BufReader::new);
         let is_aside = async {
             let mut line = String::new();
@@ -147,6 +153,35 @@ mod tests {
                     .expect("a folder")
                     .count(),
                 1
+            );
+        }
+    }
+
+    #[test]
+    fn doas_is_used_where_sudo_is_missing_or_refuses() {
+        use std::os::unix::fs::{PermissionsExt as _, symlink};
+        const PERMITS: &str = "#!/bin/sh\nshift; [ \"$1\" = true ] && exit; echo \"${0##*/}\"; exec \"$@\"\n";
+        const REFUSES: &str = "#!/bin/sh\nexit 1\n";
+        for (tools, expected) in [
+            (&[("sudo", PERMITS), ("doas", PERMITS)][..], "sudo"),
+            (&[("doas", PERMITS)], "doas"),
+            (&[("sudo", REFUSES), ("doas", PERMITS)], "doas"),
+        ] {
+            let path = tempfile::tempdir().expect("a folder");
+            symlink("/bin/sh", path.path().join("sh")).expect("a link");
+            for (name, script) in tools {
+                let tool = path.path().join(name);
+                std::fs::write(&tool, script).expect("a file");
+                std::fs::set_permissions(tool, std::fs::Permissions::from_mode(0o755)).expect("a mode");
+            }
+            let mut shell = Command::new("/bin/sh");
+            shell
+                .args(["-c", &as_root("echo 'a  b'")])
+                .env("PATH", path.path());
+            let output = shell.output().expect("a shell");
+            assert_eq!(
+                String::from_utf8_lossy(&output.stdout),
+                format!("{expected}\na  b\n")
             );
         }
     }
