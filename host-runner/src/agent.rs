@@ -242,6 +242,7 @@ async fn start(
         files: files.clone(),
         offer_disk: settings.offer_disk,
     });
+    tasks.spawn(Arc::clone(&starts).bind_stored_instances());
     let network = network(settings, &registry, &tasks, stop);
     let book = Arc::new(ServiceBook::open(&places.state_dir));
     let links = Links::new(places, &facts, &registry, &events, &network, &book);
@@ -396,6 +397,7 @@ fn begin_to_look(
     ));
     tasks.spawn(Arc::clone(&api.copies).keep_up(stop.clone()));
     tasks.spawn(Arc::clone(&api.copies).sweep_forever(stop.clone()));
+    tasks.spawn(Arc::clone(&api.copies).prune_images_forever(stop.clone()));
     tasks.spawn(Arc::clone(&api.controller).keep_up(stop.clone()));
     tasks.spawn(Arc::clone(&api.services).keep_up(stop.clone()));
     tasks.spawn(Arc::clone(&api.backups).keep_up(stop.clone()));

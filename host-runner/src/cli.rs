@@ -299,7 +299,7 @@ pub enum ImageCommand {
     /// Import an image of your own: a disk that boots by itself, or a kernel and what it needs
     ///
     /// The files are copied; an image of the same name is replaced. Instances that exist keep their disks. A disk may be packed (gzip, xz, zstd,
-    /// bzip2), in an archive (OVA, tar), and of any format that QEMU reads (qcow2, VMDK, VDI, VHD, VHDX and others).
+    /// bzip2), in an archive (OVA, tar, ZIP), and of any format that QEMU reads (qcow2, VMDK, VDI, VHD, VHDX and others).
     Import(ImportImage),
     /// List the images of this machine
     List,

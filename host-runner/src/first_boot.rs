@@ -9,6 +9,12 @@
 //! STATE/instances/ID/console-password    for whoever sits at the console; SSH takes keys alone
 //! ```
 
+#[cfg(test)]
+mod guest_tests;
+mod ssh_key;
+mod time_zone;
+mod validate;
+
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -24,6 +30,9 @@ use crate::console::first_boot::SAYS;
 use crate::files::{FileError, failed, rename, write_private};
 use crate::ledger::Record;
 use crate::mac_address::MacAddress;
+use crate::user_data;
+
+pub use self::validate::validate;
 
 /// The disk's file.
 pub const DISK: &str = "first-boot.img";
@@ -36,6 +45,19 @@ const ALPHABET: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
 const PASSWORD_CHARS: usize = 12;
 /// They are written as 16 letters: crypt(3) takes no more, and a longer salt makes a hash that no password has.
 const SALT_BYTES: usize = 12;
+/// Placeholder accounts of some distributions that nothing uses, and that give way to a login of the same name.
+const PLACEHOLDER_ACCOUNTS: [&str; 2] = ["operator", "guest"];
+/// Appends the vendor-data's lists to the user-data's. By default the user-data's `users` would replace the login.
+const MERGE_LISTS: &str = "list(append)+dict(no_replace,recurse_list)+str()";
+
+/// Whether the first boot installs `qemu-guest-agent`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GuestAgent {
+    /// For a system of the catalogue.
+    Install,
+    /// For an image of the user's own, whose packages are theirs to choose.
+    Leave,
+}
 
 /// The disk of an instance that has a first boot.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -79,6 +101,7 @@ struct Told<'a> {
     name: &'a str,
     macs: &'a [MacAddress],
     shell: &'static str,
+    guest_agent: GuestAgent,
     first_boot: &'a FirstBoot,
 }
 
@@ -95,7 +118,11 @@ fn shell_of(image: &str) -> &'static str {
 ///
 /// # Errors
 /// Where a file cannot be written.
-pub fn disk(dir: &Path, record: &Record) -> Result<Option<FirstBootDisk>, FileError> {
+pub fn disk(
+    dir: &Path,
+    record: &Record,
+    guest_agent: GuestAgent,
+) -> Result<Option<FirstBootDisk>, FileError> {
     let Some(first_boot) = &record.spec.first_boot else {
         return Ok(None);
     };
@@ -116,6 +143,7 @@ pub fn disk(dir: &Path, record: &Record) -> Result<Option<FirstBootDisk>, FileEr
         name: &record.spec.name,
         macs: &record.macs,
         shell: shell_of(&record.spec.image),
+        guest_agent,
         first_boot,
     };
     let files = files(
@@ -214,7 +242,9 @@ fn files(told: Told<'_>, password: &str) -> Files {
         // What is here is the owner's own. A file has to be there.
         (
             "user-data",
-            (told.first_boot.user_data.clone()).unwrap_or_else(|| "#cloud-config\n{}\n".to_owned()),
+            (told.first_boot.user_data.as_deref())
+                .map_or("#cloud-config\n{}\n", user_data::normalized)
+                .to_owned(),
         ),
         (
             "vendor-data",
@@ -227,18 +257,34 @@ fn files(told: Told<'_>, password: &str) -> Files {
 /// What we ask for, beside what the owner does.
 fn vendor_data(told: Told<'_>, password: &str) -> Value {
     let config = format!("#cloud-config\n{}\n", cloud_config(told, password));
-    let mut parts = json!([
-        { "type": "text/cloud-config", "content": config },
-        { "type": "text/x-shellscript", "filename": "millpond-first-boot", "content": sayer() },
-        { "type": "text/cloud-boothook", "filename": "millpond-keys", "content": key_changer(told.first_boot) },
-    ]);
-    if let (Some(mac), Some(parts)) = (told.macs.get(1), parts.as_array_mut()) {
-        let content = include_str!("first_boot/lan-card.sh").replace("@MAC@", &mac.to_string());
-        parts.push(
-            json!({ "type": "text/cloud-boothook", "filename": "millpond-lan-card", "content": content }),
-        );
+    let user = told.first_boot.user.as_str();
+    let script = |name: &str, content: &str| json!({ "type": "text/x-shellscript", "filename": name, "content": content });
+    let boothook = |name: &str, content: &str| json!({ "type": "text/cloud-boothook", "filename": name, "content": content });
+    // Scripts run in the order of their names.
+    let mut parts = vec![
+        json!({ "type": "text/cloud-config", "content": config }),
+        script("millpond-first-boot", &sayer()),
+        boothook("millpond-keys", &key_changer(told.first_boot)),
+        script(
+            "millpond-finish-login",
+            &include_str!("first_boot/finish-login.sh").replace("@USER@", user),
+        ),
+    ];
+    if PLACEHOLDER_ACCOUNTS.contains(&user) {
+        let content = include_str!("first_boot/free-user-name.sh").replace("@USER@", user);
+        parts.push(boothook("millpond-free-user-name", &content));
     }
-    parts
+    if told.guest_agent == GuestAgent::Install {
+        parts.push(script(
+            "millpond-guest-agent",
+            include_str!("first_boot/install-guest-agent.sh"),
+        ));
+    }
+    if let Some(mac) = told.macs.get(1) {
+        let content = include_str!("first_boot/lan-card.sh").replace("@MAC@", &mac.to_string());
+        parts.push(boothook("millpond-lan-card", &content));
+    }
+    parts.into()
 }
 
 fn meta_data(told: Told<'_>) -> Value {
@@ -247,21 +293,37 @@ fn meta_data(told: Told<'_>) -> Value {
 
 fn cloud_config(told: Told<'_>, password: &str) -> Value {
     let first_boot = told.first_boot;
+    let login = json!({
+        "name": first_boot.user,
+        // Otherwise useradd creates a group of the user's name, and fails if that exists, as `admin` and `staff` do.
+        "primary_group": first_boot.user,
+        "groups": "adm, sudo, wheel",
+        "sudo": "ALL=(ALL) NOPASSWD:ALL",
+        "shell": told.shell,
+        "lock_passwd": false,
+        "hashed_passwd": password,
+        "ssh_authorized_keys": first_boot.ssh_keys,
+    });
     let mut config = json!({
+        // cloud-init merges twice: the parts of the vendor-data with each other, then the result with the user-data. Each pass removes
+        // the first of these two keys that it finds.
+        "merge_how": MERGE_LISTS,
+        "merge_type": MERGE_LISTS,
         "ssh_pwauth": false,
         "disable_root": true,
-        "users": [{
-            "name": first_boot.user,
-            "groups": "adm, sudo, wheel",
-            "sudo": "ALL=(ALL) NOPASSWD:ALL",
-            "shell": told.shell,
-            "lock_passwd": false,
-            "hashed_passwd": password,
-            "ssh_authorized_keys": first_boot.ssh_keys,
-        }],
     });
-    if let Some(time_zone) = &first_boot.time_zone {
-        config["timezone"] = time_zone.as_str().into();
+    if first_boot
+        .user_data
+        .as_deref()
+        .is_some_and(user_data::has_users_other_than_list)
+    {
+        // This redefines the default user, whom cloud-init then adds to `users` of any form.
+        config["user"] = login;
+    } else {
+        config["users"] = json!([login]);
+    }
+    if let Some(zone) = &first_boot.time_zone {
+        config["timezone"] = time_zone::current_name(zone).into();
     }
     config
 }
@@ -290,7 +352,7 @@ mod tests {
     use super::*;
     use crate::admission::tests::record;
 
-    fn with_first_boot() -> Record {
+    pub(super) fn with_first_boot() -> Record {
         let mut record = record(512, 1_000);
         record.macs = vec![MacAddress::random([7; 5]).unwrap()];
         record.spec.first_boot = Some(FirstBoot {
@@ -302,7 +364,7 @@ mod tests {
         record
     }
 
-    fn read(disk: &Path, name: &str) -> String {
+    pub(super) fn read(disk: &Path, name: &str) -> String {
         let disk = FileSystem::new(
             File::options().read(true).write(true).open(disk).unwrap(),
             FsOptions::new(),
@@ -321,8 +383,14 @@ mod tests {
     fn cloud_init_finds_the_user_with_keys_and_the_network() {
         let dir = tempfile::tempdir().unwrap();
         let record = with_first_boot();
-        let FirstBootDisk { path, is_new } = disk(dir.path(), &record).unwrap().unwrap();
-        assert!(is_new && !disk(dir.path(), &record).unwrap().unwrap().is_new);
+        let FirstBootDisk { path, is_new } = disk(dir.path(), &record, GuestAgent::Leave).unwrap().unwrap();
+        assert!(
+            is_new
+                && !disk(dir.path(), &record, GuestAgent::Leave)
+                    .unwrap()
+                    .unwrap()
+                    .is_new
+        );
         let image = std::fs::read(&path).unwrap();
         assert!(
             image[446..510].iter().all(|byte| *byte == 0),
@@ -373,17 +441,22 @@ mod tests {
     fn a_changed_name_and_changed_keys_are_told_at_the_next_start_and_nothing_else_is_new() {
         let dir = tempfile::tempdir().unwrap();
         let mut record = with_first_boot();
-        let FirstBootDisk { path, .. } = disk(dir.path(), &record).unwrap().unwrap();
+        let FirstBootDisk { path, .. } = disk(dir.path(), &record, GuestAgent::Leave).unwrap().unwrap();
         let (inode, password) = (
             std::fs::metadata(&path).unwrap().ino(),
             console_password(dir.path()).unwrap(),
         );
-        disk(dir.path(), &record).unwrap();
+        disk(dir.path(), &record, GuestAgent::Leave).unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().ino(), inode, "it says the same");
 
         record.spec.name = "renamed".into();
         record.spec.first_boot.as_mut().unwrap().ssh_keys = vec!["ssh-ed25519 BBBB".into()];
-        assert!(!disk(dir.path(), &record).unwrap().unwrap().is_new);
+        assert!(
+            !disk(dir.path(), &record, GuestAgent::Leave)
+                .unwrap()
+                .unwrap()
+                .is_new
+        );
         assert!(read(&path, "meta-data").contains("renamed"));
         assert!(read(&path, "vendor-data").contains("BBBB"));
         assert_eq!(console_password(dir.path()).unwrap(), password);
@@ -426,6 +499,8 @@ mod tests {
         std::fs::write(&keys, format!("ssh-ed25519  AAAAlaptop\n{colleague}\n")).unwrap();
         assert_eq!(start(&[laptop]).len(), 2, "nothing has changed");
         assert_eq!(start(&[desk]), [colleague, desk]);
+        let restricted = "no-pty ssh-rsa AAAArestricted";
+        assert_eq!(start(&[restricted]), [colleague, restricted]);
         assert_eq!(start(&[]), [colleague]);
         assert_eq!(start(&[desk, laptop]), [colleague, desk, laptop]);
         std::fs::remove_dir_all(inside("home/ada/.ssh")).unwrap();
@@ -444,13 +519,13 @@ mod tests {
     fn it_is_made_once_and_the_password_is_for_the_agents_user_alone() {
         use std::os::unix::fs::PermissionsExt as _;
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!(disk(dir.path(), &record(16, 0)).unwrap(), None);
+        assert_eq!(disk(dir.path(), &record(16, 0), GuestAgent::Leave).unwrap(), None);
         assert_eq!(console_password(dir.path()).unwrap(), None);
         let record = with_first_boot();
-        disk(dir.path(), &record).unwrap();
+        disk(dir.path(), &record, GuestAgent::Leave).unwrap();
         let password = console_password(dir.path()).unwrap().unwrap();
         assert_eq!(password.len(), PASSWORD_CHARS);
-        disk(dir.path(), &record).unwrap();
+        disk(dir.path(), &record, GuestAgent::Leave).unwrap();
         assert_eq!(console_password(dir.path()).unwrap().unwrap(), password);
         let mode = std::fs::metadata(dir.path().join(PASSWORD))
             .unwrap()

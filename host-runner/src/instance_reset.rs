@@ -33,7 +33,7 @@ impl Instances {
                 .and_then(|kept| kept.reset_to(anew))
                 .ok_or(InstanceError::NotFound { id })?,
         };
-        let inputs = self.starts.inputs(&before.spec).await?;
+        let inputs = self.starts.inputs_of(&before).await?;
         let added = self.registry.add(
             |records| {
                 if let Some(there) = records.get(&anew) {
@@ -41,6 +41,7 @@ impl Instances {
                 }
                 self.name_is_free(anew, &before.spec.name, records)?;
                 let mut record = self.successor(&before, anew, caller, records);
+                inputs.bind_image(&mut record);
                 // Somebody may have been promised its memory in between. It is too late to say no.
                 record.live.waits = may_start(anew, &record.spec, records, &inputs).is_err();
                 Ok(Addition::New(record))
@@ -57,7 +58,7 @@ impl Instances {
     /// Deletes an instance whose like could start here, and returns it as it was last.
     async fn make_way(&self, mut last: Record, anew: Uuid) -> Result<Record, InstanceError> {
         let id = last.id;
-        let inputs = self.starts.inputs(&last.spec).await?;
+        let inputs = self.starts.inputs_of(&last).await?;
         let asked = self.intend(id, |held, records| {
             last.clone_from(held);
             if held.intent.reset_to == Some(anew) {

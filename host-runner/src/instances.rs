@@ -17,6 +17,7 @@ use crate::apart::apart;
 use crate::deleted::DeletedInstances;
 use crate::disks::Lent;
 use crate::files::{FileError, StorageLost, failed};
+use crate::images::ImageRef;
 use crate::instance_files::{Beginning, InstanceFiles, NewDisks};
 use crate::ledger::{self, HeldSnapshot, Intent, Live, Login, Record, Shape, Status};
 use crate::mac_address::MacAddress;
@@ -90,14 +91,30 @@ impl Instances {
     pub(crate) async fn create_with(
         &self,
         id: Uuid,
-        body: CreateInstance,
+        mut body: CreateInstance,
         only_if: OnlyIf,
         caller: Login,
         beginnings: Option<(Uuid, Vec<Beginning>)>,
     ) -> Result<(Creation, Instance), InstanceError> {
         check_id(id)?;
+        // The instance that is changed, or else the one that is cloned.
+        let origin = match (self.registry.get(id).await, &beginnings) {
+            (None, Some((source, _))) => self.registry.get(*source).await,
+            (held, _) => held,
+        };
+        // A member's settings were validated with its service, possibly by an earlier version.
+        if let Some(settings) = &mut body.spec.first_boot
+            && body.spec.placement.service.is_none()
+        {
+            let previous = origin.as_ref().and_then(|origin| origin.spec.first_boot.as_ref());
+            first_boot::validate(settings, previous)?;
+        }
         spec_rules::check_create(&body)?;
-        let inputs = self.starts.inputs(&body.spec).await?;
+        let image = match &origin {
+            Some(origin) => self.starts.image_of(origin).await,
+            None => ImageRef::from(&body.spec.image),
+        };
+        let inputs = self.starts.inputs_with(&body.spec, image).await?;
         let added = self
             .registry
             .add(
@@ -180,7 +197,9 @@ impl Instances {
         } else {
             could_start(id, &body.spec, records, inputs)?;
         }
-        Ok(self.new_record(id, body, caller, records))
+        let mut record = self.new_record(id, body, caller, records);
+        inputs.bind_image(&mut record);
+        Ok(record)
     }
 
     /// Whether nothing is left of another instance of an id that the ledger does not have.
@@ -350,7 +369,7 @@ impl Instances {
             .get(id)
             .await
             .ok_or(InstanceError::NotFound { id })?;
-        let inputs = self.starts.inputs(&held.spec).await?;
+        let inputs = self.starts.inputs_of(&held).await?;
         self.intend(id, |held, records| {
             if held.intent.deleting {
                 return Err(wrong_state(held, "start"));
@@ -536,13 +555,13 @@ impl Instances {
         Ok(password.map(|password| ConsoleLogin { user, password }))
     }
 
-    /// The files of an instance's first disk, to make an image of, and the name of the image that it started from: those of a snapshot, or those of an
+    /// The files of an instance's first disk, to make an image of, and the image that it started from: those of a snapshot, or those of an
     /// instance that does not run.
     pub async fn still_disk(
         &self,
         id: Uuid,
         snapshot: Option<Uuid>,
-    ) -> Result<(Lent, String), InstanceError> {
+    ) -> Result<(Lent, ImageRef), InstanceError> {
         let record = self.registry.get(id).await;
         let record = record.ok_or(InstanceError::NotFound { id })?;
         if let Some(snapshot) = snapshot {
@@ -568,7 +587,8 @@ impl Instances {
         self.lent(record, None).await
     }
 
-    async fn lent(&self, record: Record, sealed: Option<String>) -> Result<(Lent, String), InstanceError> {
+    async fn lent(&self, record: Record, sealed: Option<String>) -> Result<(Lent, ImageRef), InstanceError> {
+        let image = self.starts.image_of(&record).await;
         let files = self.files.clone();
         let lend = move || {
             let first = files.disks(record.id, record.spec.disks.get(..1).unwrap_or_default())?;
@@ -580,7 +600,7 @@ impl Instances {
         };
         let (lent, spec) = apart(lend).await?.map_err(|error: FileError| error)?;
         let lent = lent.ok_or(InstanceError::NoDisk { name: spec.name })?;
-        Ok((lent, spec.image))
+        Ok((lent, image))
     }
 
     /// A new connection to the screen of an instance's guest, which speaks RFB.

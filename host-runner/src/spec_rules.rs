@@ -372,7 +372,8 @@ pub fn check_snapshot(body: &TakeSnapshot) -> Result<(), RuleBroken> {
     })
 }
 
-/// A user, keys and a time zone, as systems have them.
+/// The form of the first-boot settings. Stored specs are read through this, so it must never become stricter: what only requests are held
+/// to is in `first_boot::validate`.
 fn first_boot(told: &FirstBoot) -> Result<(), RuleBroken> {
     let unless = |holds: bool, field, given: &str, rule| {
         if holds {
@@ -400,15 +401,20 @@ fn first_boot(told: &FirstBoot) -> Result<(), RuleBroken> {
     )?;
     count("first_boot.ssh_keys", &told.ssh_keys, SSH_KEYS)?;
     for key in &told.ssh_keys {
-        let kind = key.split(' ').next().unwrap_or_default();
+        let words = || key.split([' ', '\t']).filter(|word| !word.is_empty());
+        let is_key = |(kind, body): (&str, &str)| {
+            ["ssh-", "ecdsa-", "sk-"]
+                .iter()
+                .any(|start| kind.starts_with(start))
+                && body.starts_with("AAAA")
+        };
         let fits = key.len() <= SSH_KEY_BYTES_MAX
-            && !key.contains(char::is_control)
-            && (kind.starts_with("ssh-") || kind.starts_with("ecdsa-") || kind.starts_with("sk-"))
-            && key.split(' ').nth(1).is_some_and(|body| body.starts_with("AAAA"));
+            && !key.contains(|character: char| character.is_control() && character != '\t')
+            && words().zip(words().skip(1)).any(is_key);
         let rule = "must be a public key, one line as in authorized_keys, such as `ssh-ed25519 AAAA… ada`";
         unless(fits, "first_boot.ssh_keys", key, rule)?;
     }
-    told.user_data.as_deref().map_or(Ok(()), user_data::check)?;
+    told.user_data.as_deref().map_or(Ok(()), user_data::check_size)?;
     let zone = told.time_zone.as_deref().unwrap_or("UTC");
     let fits = (1..=64).contains(&zone.len())
         && !zone.starts_with('/')

@@ -3,6 +3,8 @@
 //! [`may_start`] is pure. It is asked while the registry is locked, so that what it allows is promised at once and nothing is promised twice;
 //! what it rests on besides the promises is read before, into [`AdmissionInputs`].
 
+mod image_binding;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -14,13 +16,15 @@ use crate::admission::{self, MemorySpace, Room};
 use crate::downloads::Downloads;
 use crate::engines::{EngineError, Engines};
 use crate::host::PresentFacts;
-use crate::images::{BootFiles, ImageError, ImageStore, StartedBy};
+use crate::images::{BootFiles, ImageError, ImageRef, ImageStore, StartedBy};
 use crate::instance_error::InstanceError;
 use crate::instance_files::{Beginning, DiskSpace, InstanceFiles, NewDisks};
 use crate::ledger::Record;
 use crate::registry::{Records, Registry};
 use crate::spec_rules;
 use crate::storages::SeenStorage;
+
+pub use self::image_binding::bind;
 
 /// What starts depend on.
 #[derive(Debug)]
@@ -91,9 +95,30 @@ impl From<&NoEngine> for InstanceError {
 }
 
 impl Starts {
-    /// Reads what the answer for an instance rests on.
+    /// Reads the admission inputs for a new instance, which gets the current version of its image.
     pub async fn inputs(&self, spec: &InstanceSpec) -> Result<AdmissionInputs, InstanceError> {
-        let boot = self.images.describe(&spec.image).await.ok();
+        self.inputs_with(spec, ImageRef::from(&spec.image)).await
+    }
+
+    /// Reads the admission inputs for an existing instance, with the image version that it is bound to.
+    pub async fn inputs_of(&self, record: &Record) -> Result<AdmissionInputs, InstanceError> {
+        self.inputs_with(&record.spec, self.image_of(record).await).await
+    }
+
+    /// Reads the admission inputs for a spec with a given image version.
+    pub async fn inputs_with(
+        &self,
+        spec: &InstanceSpec,
+        image: ImageRef,
+    ) -> Result<AdmissionInputs, InstanceError> {
+        let boot = self.images.describe(image.clone()).await.ok();
+        let mut images = self.images.list().await?;
+        if image.is_bound()
+            && let Ok(version) = self.images.entry(image).await
+        {
+            images.retain(|listed| listed.name != version.name);
+            images.push(version);
+        }
         let catalogue = self.downloads.catalogue().to_api();
         let awaited = catalogue.iter().find(|image| image.name == spec.image);
         let awaited = awaited.filter(|_| boot.is_none()).cloned();
@@ -121,7 +146,7 @@ impl Starts {
         };
         Ok(AdmissionInputs {
             facts: self.facts.now(),
-            images: self.images.list().await?,
+            images,
             space: self.space().await?,
             boot,
             awaited,
@@ -136,7 +161,7 @@ impl Starts {
 
     /// Asks for an instance that is meant to run and does not. Where it may start, it is promised what it needs.
     pub async fn admit(&self, record: &Record) -> Result<(), InstanceError> {
-        let inputs = self.inputs(&record.spec).await?;
+        let inputs = self.inputs_of(record).await?;
         let decide = |records: &Records| may_start(record.id, &record.spec, records, &inputs);
         match self.registry.promise(record.id, decide).await {
             Ok(()) => Ok(()),
@@ -295,6 +320,9 @@ impl AdmissionInputs {
 
     /// Counts an image as one that can be had: it comes with the instance.
     pub fn count_image_as_there(&mut self, name: &str) {
+        // Another version of that name says nothing about the one that comes.
+        self.images.retain(|image| image.name != name);
+        self.boot = None;
         self.fetches.push(name.to_owned());
     }
 
@@ -312,6 +340,13 @@ impl AdmissionInputs {
             }
             Ok(())
         })
+    }
+
+    /// Binds a new instance to the image version that it was admitted with. One that waits for a download is bound afterwards.
+    pub fn bind_image(&self, record: &mut Record) {
+        if let Some(boot) = &self.boot {
+            bind(record, boot);
+        }
     }
 
     /// The disks that a new instance of this gets.

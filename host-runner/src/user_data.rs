@@ -1,25 +1,32 @@
-//! What people write for cloud-init, looked at before a guest starts with it: cloud-init itself would tell of a mistake in the guest's log alone, and
-//! leave the rest undone.
+//! Checks user-data before a guest boots with it. cloud-init reports mistakes only in the guest's log, and skips the rest.
 
-use saphyr_parser::{Event, Parser};
+mod yaml;
 
-/// The most that is taken, in bytes.
+use self::yaml::{Kind, Node};
+
 const BYTES_MAX: usize = 64 * 1024;
-/// How the kinds begin that cloud-init knows.
-///
-/// Source: cloud-init's documentation, "User-data formats".
-const BEGINNINGS: [&str; 9] = [
-    CLOUD_CONFIG,
-    "#!",
-    "#include",
-    "#cloud-boothook",
-    "#cloud-config-archive",
-    "#part-handler",
-    "## template: jinja",
-    "Content-Type:",
-    "MIME-Version:",
+/// cloud-init takes user-data for MIME if this many bytes at its start contain a `MIME-Version` header.
+const MIME_HEADER_BYTES: usize = 4096;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Format {
+    CloudConfig,
+    Archive,
+    /// Scripts, includes, templates and MIME, whose content is not checked.
+    Opaque,
+}
+
+/// The prefixes that cloud-init recognizes, in any letter case; the first match counts. Source: `cloudinit/handlers/__init__.py`.
+const PREFIXES: [(&str, Format); 8] = [
+    ("#cloud-config-archive", Format::Archive),
+    ("#cloud-config-jsonp", Format::Opaque),
+    ("#cloud-config", Format::CloudConfig),
+    ("#!", Format::Opaque),
+    ("#include", Format::Opaque),
+    ("#cloud-boothook", Format::Opaque),
+    ("#part-handler", Format::Opaque),
+    ("## template: jinja", Format::Opaque),
 ];
-const CLOUD_CONFIG: &str = "#cloud-config";
 
 /// Something that cloud-init would not understand.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -38,47 +45,101 @@ fn fault(line: usize, problem: impl Into<String>) -> UserDataFault {
     }
 }
 
-/// Looks whether cloud-init would understand it. Of what is no `#cloud-config` only the kind is looked at.
-///
-/// # Errors
-/// The first thing that is wrong.
-pub fn check(text: &str) -> Result<(), UserDataFault> {
+/// User-data as the guest receives it. cloud-init does not skip a byte order mark, and a script runs only if `#!` comes first.
+pub fn normalized(text: &str) -> &str {
+    text.trim_start_matches('\u{feff}').trim_start()
+}
+
+/// Checks the size alone, which is all that stored user-data is held to.
+pub fn check_size(text: &str) -> Result<(), UserDataFault> {
     if text.len() > BYTES_MAX {
         return Err(fault(text.lines().count(), "it has more than 64 KiB"));
     }
-    let first = text.lines().next().unwrap_or_default().trim_end();
-    if !BEGINNINGS.iter().any(|begin| first.starts_with(begin)) {
-        let problem =
-            "it must begin with #cloud-config, or as a script with #! and a program such as /bin/sh";
-        return Err(fault(1, problem));
+    Ok(())
+}
+
+/// Checks that cloud-init can load the user-data, and that loading loses nothing.
+pub fn check(text: &str) -> Result<(), UserDataFault> {
+    check_size(text)?;
+    let format = format_of(text).ok_or_else(|| {
+        let problem = if normalized(text).to_lowercase().starts_with("content-type:") {
+            "a MIME message needs the header `MIME-Version: 1.0`"
+        } else {
+            "it must begin with #cloud-config, or as a script with #! and a program such as /bin/sh"
+        };
+        fault(1, problem)
+    })?;
+    if format == Format::Opaque {
+        return Ok(());
     }
-    if first == CLOUD_CONFIG {
-        cloud_config(text)
-    } else {
-        Ok(())
+    let root = load(text)?;
+    match (format, &root.kind) {
+        (_, Kind::Null) | (Format::Archive, Kind::List(_)) => Ok(()),
+        (Format::Archive, _) => Err(fault(
+            root.line,
+            "a #cloud-config-archive must be a list of parts",
+        )),
+        (_, Kind::Mapping(_)) => ["runcmd", "bootcmd"]
+            .into_iter()
+            .try_for_each(|key| check_commands(&root, key)),
+        _ => Err(fault(
+            root.line,
+            "a #cloud-config has names and values, such as `packages: [nginx]`",
+        )),
     }
 }
 
-/// A `#cloud-config` is a YAML document of names and values. It is read piece by piece, and nothing in it is put together: who writes it cannot make much out
-/// of little.
-fn cloud_config(text: &str) -> Result<(), UserDataFault> {
-    let mut is_first = true;
-    for event in Parser::new_from_str(text) {
-        let (event, span) = event.map_err(|error| fault(error.marker().line(), error.info()))?;
-        match event {
-            Event::Nothing | Event::StreamStart | Event::DocumentStart(_) => continue,
-            Event::MappingStart(..) => {}
-            // Nothing at all is nothing to do.
-            Event::Scalar(value, ..) if is_first && matches!(&*value, "" | "~" | "null") => {}
-            _ if is_first && !matches!(event, Event::StreamEnd) => {
-                let problem = "a #cloud-config has names and values, such as `packages: [nginx]`";
-                return Err(fault(span.start.line(), problem));
-            }
-            _ => {}
-        }
-        is_first = false;
-    }
-    Ok(())
+/// Whether this is a cloud-config whose `users` is a string, a mapping or empty. cloud-init merges no other list into those.
+pub fn has_users_other_than_list(text: &str) -> bool {
+    let is_other = |users: &Node| !matches!(users.kind, Kind::List(_));
+    format_of(text) == Some(Format::CloudConfig)
+        && load(text).is_ok_and(|root| root.get("users").is_some_and(is_other))
+}
+
+fn format_of(text: &str) -> Option<Format> {
+    let text = normalized(text).to_lowercase();
+    let by_prefix = PREFIXES.iter().find(|(prefix, _)| text.starts_with(prefix));
+    by_prefix.map(|(_, format)| *format).or_else(|| {
+        let is_mime = text
+            .find("mime-version:")
+            .is_some_and(|at| at < MIME_HEADER_BYTES);
+        let has_content_type = text
+            .lines()
+            .take_while(|line| !line.is_empty())
+            .any(|line| line.starts_with("content-type:"));
+        (is_mime && has_content_type).then_some(Format::Opaque)
+    })
+}
+
+/// Loads the normalized text, with line numbers that refer to the original.
+fn load(text: &str) -> Result<std::rc::Rc<Node>, UserDataFault> {
+    let body = normalized(text);
+    let skipped_lines = text.strip_suffix(body).unwrap_or_default().matches('\n').count();
+    yaml::load(&format!("{}{body}\n", "\n".repeat(skipped_lines)))
+}
+
+/// One entry that is neither a string nor a list makes cloud-init drop all commands. Source: `shellify` in `cloudinit/util.py`.
+fn check_commands(root: &Node, key: &str) -> Result<(), UserDataFault> {
+    let Some(commands) = root.get(key) else {
+        return Ok(());
+    };
+    let Kind::List(commands) = &commands.kind else {
+        return Err(fault(
+            commands.line,
+            format!("{key} must be a list, with `- ` before each command"),
+        ));
+    };
+    commands.iter().try_for_each(|command| {
+        let cause = match command.kind {
+            Kind::Null | Kind::Text(_) | Kind::List(_) => return Ok(()),
+            Kind::Mapping(_) => "YAML reads a colon followed by a space as a mapping",
+            Kind::Typed(_) => "YAML reads it as a boolean, number or date",
+        };
+        Err(fault(
+            command.line,
+            format!("this entry of {key} is not a command: {cause}; put it in quotes"),
+        ))
+    })
 }
 
 #[cfg(test)]
@@ -96,7 +157,13 @@ mod tests {
             "#cloud-config\nwrite_files:\n- path: /a\n  content: |\n    x: [y\n",
             "#!/bin/bash\nif [\n",
             "#include\nhttps://example.com/config\n",
-            "Content-Type: multipart/mixed; boundary=\"x\"\n",
+            "Content-Type: multipart/mixed; boundary=\"x\"\nMIME-Version: 1.0\n",
+            "\u{feff}\n  #Cloud-Config\npackages: [\n  nginx\n]\n",
+            "#cloud-config\nfinal_message: \"all is done\nafter\ta while\" # a\tcomment\n",
+            "#cloud-config\nwrite_files:\n- content: |\n    all:\n    \tmake",
+            "#cloud-config\nbase: &base {shell: /bin/sh}\nusers:\n- <<: *base\n  shell: /bin/bash\n",
+            "#cloud-config\nruncmd:\n- 'true'\n- [sleep, 1]\n- curl http://wiki/?a=b\n-\n- !!str 1\n",
+            "#cloud-config-archive\n- type: text/cloud-config\n  content: x\n",
         ] {
             assert_eq!(check(text), Ok(()), "{text}");
         }
@@ -110,7 +177,31 @@ mod tests {
             ("#cloud-config\npackages:\n  - nginx\n bad: 1\n", 4, ""),
             ("#cloud-config\npackages: [nginx\nruncmd: []\n", 3, ""),
             ("#cloud-config\n- nginx\n", 2, "names and values"),
-            ("#cloud-config\npackages:\n\t- nginx\n", 3, ""),
+            ("#cloud-config\npackages:\n\t- nginx\n", 3, "tab"),
+            ("\n#cloud-config\npackages:\t[nginx]\n", 3, "tab"),
+            ("#cloud-config\nruncmd:\n- echo\ta\n", 3, "tab"),
+            ("#cloud-config # wiki\na: 1\n---\nb: 2\n", 3, "one YAML document"),
+            ("#cloud-config\nruncmd: [a]\n'runcmd': [b]\n", 3, "line 2"),
+            ("#cloud-config\nhostname: {{ name }}\n", 2, "placeholder"),
+            (
+                "#cloud-config\nruncmd:\n- a\n- curl -H \"Accept: x\" b\n",
+                4,
+                "colon",
+            ),
+            ("#cloud-config\nbootcmd:\n- true\n", 3, "boolean"),
+            ("#cloud-config\nruncmd: reboot\n", 2, "must be a list"),
+            (
+                "#cloud-config\nruncmd:\n- [curl, http://wiki/?a=b]\n",
+                3,
+                "question mark",
+            ),
+            ("#cloud-config\na: !!binary YWJ\n", 2, "base64"),
+            ("#cloud-config\na: *missing\n", 2, "alias"),
+            ("#cloud-config\na: !Ref b\n", 2, "tag"),
+            ("#cloud-config\nexpiredate: 2030-02-30\n", 2, "date"),
+            ("#cloud-config\na: \u{1b}[0m\n", 2, "U+001B"),
+            ("#cloud-config-archive\na: b\n", 2, "list of parts"),
+            ("Content-Type: multipart/mixed\n", 1, "MIME-Version"),
         ] {
             let fault = check(text).unwrap_err();
             assert!(
@@ -130,5 +221,12 @@ mod tests {
             writeln!(bomb, "a{level}: &a{level} [*a{0}, *a{0}]", level - 1).unwrap();
         }
         assert_eq!(check(&bomb), Ok(()));
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn no_text_makes_the_check_panic(body in r#"[-a1:,#&*!|>'"%?<=\[\]{}\\ \t\r\né]{0,40}"#) {
+            let _ = check(&format!("#cloud-config\n{body}"));
+        }
     }
 }

@@ -13,9 +13,9 @@ if [ -n "$home" ] && [ -f $before ] && ! cmp -s $before $now; then
     (umask 077 && : > "$keys")
     chown "$(awk -F : '$1 == "@USER@" { print $3 ":" $4 }' /etc/passwd)" "$home/.ssh" "$keys"
   fi
-  # A key is known by its second word, whatever stands beside it.
+  # A key is known by its base64 blob, whatever stands beside it.
   cp -p "$keys" "$keys.new" &&
-    awk 'FILENAME != ARGV[3] { known[$2]; next }
+    awk 'FILENAME != ARGV[3] { for (at = 1; at <= NF; at++) if ($at ~ /^AAAA/) known[$at]; next }
          { for (at = 1; at <= NF; at++) if ($at in known) next; print }' $before $now "$keys" > "$keys.new" &&
     cat $now >> "$keys.new" && mv "$keys.new" "$keys" || exit 0
 fi

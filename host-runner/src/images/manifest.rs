@@ -221,6 +221,19 @@ impl Manifest {
         Ok(())
     }
 
+    /// The manifest as it is stored.
+    pub(super) fn to_bytes(&self) -> Vec<u8> {
+        // Strings and numbers always serialize.
+        let mut bytes = serde_json::to_vec_pretty(self).unwrap_or_default();
+        bytes.push(b'\n');
+        bytes
+    }
+
+    /// Identifies this version of the image on every host.
+    pub(super) fn digest(&self) -> Sha256Hex {
+        Sha256Hex::of(&self.to_bytes())
+    }
+
     /// The files that the image consists of.
     pub(super) fn blobs(&self) -> impl Iterator<Item = &BlobRef> {
         let boot = self.kernel.iter().chain(&self.initrd);

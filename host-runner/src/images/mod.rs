@@ -2,7 +2,7 @@
 //!
 //! An image is a small JSON manifest, `STATE/images/manifests/NAME.json`, that names its files by their SHA-256; the files
 //! themselves are `STATE/images/blobs/sha256-HEX`, and disks `fsverity-HEX`. Blobs are written once, under a temporary name, flushed and renamed, so that a
-//! crash leaves either the whole image or none.
+//! crash leaves either the whole image or none. A replaced or removed image is retained for the instances that are bound to it.
 
 mod digest;
 mod error;
@@ -15,6 +15,9 @@ mod store;
 mod store_tests;
 pub mod tiny;
 mod verified;
+mod versions;
+#[cfg(test)]
+mod versions_tests;
 
 pub use error::ImageError;
 pub use import::{
@@ -23,3 +26,4 @@ pub use import::{
 pub use manifest::check_name;
 pub use portable::Portable;
 pub use store::{BaseDisk, BootFiles, ImageStore, KernelFiles, StartedBy};
+pub use versions::ImageRef;

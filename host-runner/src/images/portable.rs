@@ -5,9 +5,9 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use super::manifest::Manifest;
+use super::manifest::{Manifest, check_name};
 use super::verified::Finding;
-use super::{ImageError, ImageStore};
+use super::{ImageError, ImageRef, ImageStore};
 
 /// How long another image may be in the making before this one, and how often it is looked whether it is.
 const OTHERS_WITHIN: Duration = Duration::from_secs(600);
@@ -23,29 +23,35 @@ pub struct Portable {
 }
 
 impl ImageStore {
-    /// Whether there is an image of this name, whole.
-    pub fn has(&self, name: &str) -> bool {
-        self.manifest_of(name).is_ok()
+    /// Whether the version with this manifest is here and intact, as the current image or a retained one.
+    pub fn has_version(&self, manifest: &str) -> bool {
+        let Ok(manifest) = serde_json::from_str::<Manifest>(manifest) else {
+            return false;
+        };
+        self.intact_version(&manifest.name, &manifest.digest()).is_some()
     }
 
     /// An image with all that it is made of.
     ///
     /// # Errors
     /// There is none, or it is damaged.
-    pub fn portable(&self, name: &str) -> Result<Portable, ImageError> {
-        let manifest = self.manifest_of(name)?;
-        let malformed = |err: serde_json::Error| ImageError::corrupt(name, PathBuf::new(), err.to_string());
+    pub fn portable(&self, image: impl Into<ImageRef>) -> Result<Portable, ImageError> {
+        let held = self.locate(&image.into())?;
+        self.check_blobs(&held)?;
+        let manifest = &held.manifest;
+        let malformed =
+            |err: serde_json::Error| ImageError::corrupt(&manifest.name, PathBuf::new(), err.to_string());
         Ok(Portable {
-            manifest: serde_json::to_string(&manifest).map_err(malformed)?,
+            manifest: serde_json::to_string(manifest).map_err(malformed)?,
             files: manifest
                 .blobs()
-                .map(|blob| self.folders().blobs.join(blob.digest.blob_name()))
+                .map(|blob| held.blobs.join(blob.digest.blob_name()))
                 .collect(),
         })
     }
 
     /// Makes an image of files that another machine has sent, each compared with its digest. `sent` tells where one is that the store lacks. An image of
-    /// its name that is here already stays.
+    /// its name that is here already stays current, and the one sent becomes a retained version.
     ///
     /// # Errors
     /// A file is missing or another one than it should be, or another image is being made.
@@ -54,9 +60,10 @@ impl ImageStore {
         let foreign = |problem: String| ImageError::corrupt("an image", PathBuf::new(), problem);
         let manifest = read.map_err(|err| foreign(err.to_string()))?;
         manifest.check(&manifest.name).map_err(foreign)?;
+        check_name(&manifest.name)?;
         let began = Instant::now();
         let staging = loop {
-            if self.has(&manifest.name) {
+            if self.intact_version(&manifest.name, &manifest.digest()).is_some() {
                 return Ok(());
             }
             match self.stage() {
@@ -73,7 +80,14 @@ impl ImageStore {
             ) {
                 continue;
             }
-            let (from, staged) = (sent(&stored), staging.folder().join(blob.digest.blob_name()));
+            // The sender leaves out files that a retained version has.
+            let from = Some(sent(&stored))
+                .filter(|path| path.exists())
+                .or_else(|| self.retained_file(blob));
+            let (from, staged) = (
+                from.unwrap_or_else(|| sent(&stored)),
+                staging.folder().join(blob.digest.blob_name()),
+            );
             fs::hard_link(&from, &staged)
                 .or_else(|_| fs::copy(&from, &staged).map(drop))
                 .map_err(|err| ImageError::io("copy", &from, err))?;
@@ -82,6 +96,10 @@ impl ImageStore {
                 let problem = "a file that was sent is another one than it should be".to_owned();
                 return Err(ImageError::corrupt(&manifest.name, from, problem));
             }
+        }
+        if self.resolve_now(&manifest.name).is_ok() && !self.is_current(&manifest) {
+            self.retain(&manifest, &staging.write_manifest(&manifest)?)?;
+            return self.folders().remove_unnamed_blobs();
         }
         staging.publish(&manifest)
     }

@@ -42,14 +42,14 @@ impl ImageStore {
 }
 
 impl ImageStore {
-    /// Removes an image, and those of its files that no other image has. Instances have disks of their own, but each start needs the image: whoever
-    /// asks has seen that none is left.
+    /// Removes an image from the list. Its content is retained until [`prune_versions`](Self::prune_versions) finds it unused.
     ///
     /// # Errors
     /// `Busy` while an image is being made, and `NotFound`.
     pub fn remove(&self, name: &str) -> Result<(), ImageError> {
         check_name(name)?;
         let _lock = self.folders().lock()?;
+        self.retain_current(name)?;
         let manifest = self.folders().manifest(name);
         match fs::remove_file(&manifest) {
             Err(err) if err.kind() == io::ErrorKind::NotFound => {
@@ -97,21 +97,28 @@ impl Staging {
         Ok(blob)
     }
 
-    /// Makes the image visible, replacing an older one of its name. Its blobs must have been added.
-    pub(super) fn publish(self, manifest: &Manifest) -> Result<(), ImageError> {
-        check_name(&manifest.name)?;
+    /// Writes a manifest into the build's folder, flushed and read-only.
+    pub(super) fn write_manifest(&self, manifest: &Manifest) -> Result<PathBuf, ImageError> {
         let staged: PathBuf = self.folder().join("manifest.json");
         let failed = |operation| {
             let staged = &staged;
             move |err| ImageError::io(operation, staged, err)
         };
-        let mut bytes = serde_json::to_vec_pretty(manifest).map_err(|err| failed("write")(err.into()))?;
-        bytes.push(b'\n');
         let mut file = File::create(&staged).map_err(failed("create"))?;
-        file.write_all(&bytes).map_err(failed("write"))?;
+        file.write_all(&manifest.to_bytes()).map_err(failed("write"))?;
         file.set_permissions(Permissions::from_mode(0o444))
             .map_err(failed("make read-only"))?;
         file.sync_all().map_err(failed("flush"))?;
+        Ok(staged)
+    }
+
+    /// Makes the image visible. An older one of its name becomes a retained version. Its blobs must have been added.
+    pub(super) fn publish(self, manifest: &Manifest) -> Result<(), ImageError> {
+        check_name(&manifest.name)?;
+        let staged = self.write_manifest(manifest)?;
+        if !self.store.is_current(manifest) {
+            self.store.retain_current(&manifest.name)?;
+        }
         // The blobs' names must be on the disk before the manifest that relies on them.
         sync_folder(&self.store.folders().blobs)?;
         let target = self.store.folders().manifest(&manifest.name);
@@ -120,7 +127,7 @@ impl Staging {
     }
 }
 
-fn sync_folder(folder: &Path) -> Result<(), ImageError> {
+pub(super) fn sync_folder(folder: &Path) -> Result<(), ImageError> {
     File::open(folder)
         .and_then(|file| file.sync_all())
         .map_err(|err| ImageError::io("flush", folder, err))

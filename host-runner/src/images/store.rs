@@ -12,10 +12,10 @@ use api::{Image, ImageOrigin, ImageState, Mib, Timestamp};
 use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};
 
-use super::ImageError;
 use super::digest::{Digest, Sha256Hex};
 use super::manifest::{Devices, Firmware, MANIFEST_BYTES_MAX, Manifest, check_name, name_is_allowed};
 use super::verified::{Finding, Verified, open_regular};
+use super::{ImageError, ImageRef};
 
 /// The most images that a machine lists; beyond it the folder is not ours any more.
 const IMAGES_MAX: usize = 1_000;
@@ -116,6 +116,8 @@ pub(super) struct Folders {
     pub(super) blobs: PathBuf,
     pub(super) manifests: PathBuf,
     pub(super) staging: PathBuf,
+    /// Retained versions, a folder each.
+    pub(super) versions: PathBuf,
     /// What is known of the blobs, see [`Verified`].
     notes: PathBuf,
     /// Where images came from, by their names.
@@ -132,10 +134,12 @@ struct NotedOrigin {
 }
 
 /// A manifest as it is on disk.
-struct Held {
-    manifest: Manifest,
-    digest: Sha256Hex,
-    written_at: Timestamp,
+pub(super) struct Held {
+    pub(super) manifest: Manifest,
+    pub(super) digest: Sha256Hex,
+    pub(super) written_at: Timestamp,
+    /// The folder that has its files.
+    pub(super) blobs: PathBuf,
 }
 
 /// Whether all files of an image were compared with their digests.
@@ -160,6 +164,7 @@ impl ImageStore {
             &folders.blobs,
             &folders.manifests,
             &folders.staging,
+            &folders.versions,
             &folders.notes,
         ] {
             fs::DirBuilder::new()
@@ -182,6 +187,7 @@ impl ImageStore {
             blobs: root.join("blobs"),
             manifests: root.join("manifests"),
             staging: root.join("staging"),
+            versions: root.join("versions"),
             notes: root.join("verified"),
             origins: root.join("origins"),
             lock: root.join("lock"),
@@ -222,18 +228,19 @@ impl ImageStore {
     ///
     /// # Errors
     /// `InvalidName`, `NotFound`, `Corrupt`, or `Io`.
-    pub async fn describe(&self, name: &str) -> Result<BootFiles, ImageError> {
-        Ok(self.found(name).await?.0)
+    pub async fn describe(&self, image: impl Into<ImageRef>) -> Result<BootFiles, ImageError> {
+        Ok(self.found(image.into()).await?.0)
     }
 
     /// The files to boot the image from, verified. Waits until they are read, where nobody has read them yet.
     ///
     /// # Errors
     /// `InvalidName`, `NotFound`, `Corrupt`, or `Io`.
-    pub async fn resolve(&self, name: &str) -> Result<BootFiles, ImageError> {
+    pub async fn resolve(&self, image: impl Into<ImageRef>) -> Result<BootFiles, ImageError> {
+        let image = image.into();
         let mut reads = self.verified.reads();
         loop {
-            if let (found, Content::Read) = self.found(name).await? {
+            if let (found, Content::Read) = self.found(image.clone()).await? {
                 return Ok(found);
             }
             // The store, which is here, holds the other end.
@@ -241,10 +248,9 @@ impl ImageStore {
         }
     }
 
-    async fn found(&self, name: &str) -> Result<(BootFiles, Content), ImageError> {
+    async fn found(&self, image: ImageRef) -> Result<(BootFiles, Content), ImageError> {
         let store = self.clone();
-        let name = name.to_owned();
-        tokio::task::spawn_blocking(move || store.resolve_now(&name))
+        tokio::task::spawn_blocking(move || store.resolve_now(image))
             .await
             .map_err(ImageError::Interrupted)?
     }
@@ -272,16 +278,26 @@ impl ImageStore {
         Ok(images)
     }
 
+    /// The version that `image` refers to, as [`list`](Self::list) would show it.
+    pub async fn entry(&self, image: ImageRef) -> Result<Image, ImageError> {
+        let store = self.clone();
+        tokio::task::spawn_blocking(move || store.image(image))
+            .await
+            .map_err(ImageError::Interrupted)?
+    }
+
     /// One image as the wire shows it; damage is a state, not an error.
-    pub(super) fn image(&self, name: &str) -> Result<Image, ImageError> {
-        let held = match self.held(name) {
+    pub(super) fn image(&self, image: impl Into<ImageRef>) -> Result<Image, ImageError> {
+        let image = image.into();
+        let name = image.name();
+        let held = match self.locate(&image) {
             Ok(held) => held,
             Err(ImageError::Corrupt { problem, remedy, .. }) => {
                 return Ok(unreadable(name, &problem, &remedy));
             }
             Err(err) => return damaged_unless_gone(name, err),
         };
-        let problem = match self.check_blobs(&held.manifest) {
+        let problem = match self.check_blobs(&held) {
             Ok(_) => None,
             Err(ImageError::Corrupt { problem, remedy, .. }) => Some(format!("{problem}; {remedy}")),
             Err(err) => return damaged_unless_gone(name, err),
@@ -333,10 +349,10 @@ impl ImageStore {
         Some(noted.origin).filter(|_| noted.image == image)
     }
 
-    pub(super) fn resolve_now(&self, name: &str) -> Result<(BootFiles, Content), ImageError> {
-        let held = self.held(name)?;
-        let content = self.check_blobs(&held.manifest)?;
-        let path = |digest: &Digest| self.folders.blobs.join(digest.blob_name());
+    pub(super) fn resolve_now(&self, image: impl Into<ImageRef>) -> Result<(BootFiles, Content), ImageError> {
+        let held = self.locate(&image.into())?;
+        let content = self.check_blobs(&held)?;
+        let path = |digest: &Digest| held.blobs.join(digest.blob_name());
         let found = BootFiles {
             kernel: held.manifest.kernel.as_ref().map(|blob| KernelFiles {
                 path: path(&blob.digest),
@@ -359,18 +375,11 @@ impl ImageStore {
     /// What the image was made from and when, when it is complete; `None` when there is none or it is damaged.
     pub(super) fn made_from(&self, name: &str) -> Option<(String, Timestamp)> {
         let held = self.held(name).ok()?;
-        self.check_blobs(&held.manifest).ok()?;
+        self.check_blobs(&held).ok()?;
         Some((held.manifest.made_from, held.written_at))
     }
 
-    /// The manifest of an image whose files are all here.
-    pub(super) fn manifest_of(&self, name: &str) -> Result<Manifest, ImageError> {
-        let held = self.held(name)?;
-        self.check_blobs(&held.manifest)?;
-        Ok(held.manifest)
-    }
-
-    fn held(&self, name: &str) -> Result<Held, ImageError> {
+    pub(super) fn held(&self, name: &str) -> Result<Held, ImageError> {
         check_name(name)?;
         let path = self.folders.manifest(name);
         let (bytes, written_at) = match read_capped(&path) {
@@ -389,18 +398,20 @@ impl ImageStore {
         };
         match manifest {
             Ok(manifest) => Ok(Held {
+                digest: manifest.digest(),
                 manifest,
-                digest: Sha256Hex::of(&bytes),
                 written_at,
+                blobs: self.folders.blobs.clone(),
             }),
             Err(problem) => Err(ImageError::corrupt(name, path, problem)),
         }
     }
 
-    fn check_blobs(&self, manifest: &Manifest) -> Result<Content, ImageError> {
+    pub(super) fn check_blobs(&self, held: &Held) -> Result<Content, ImageError> {
+        let manifest = &held.manifest;
         let mut content = Content::Read;
         for blob in manifest.blobs() {
-            let path = self.folders.blobs.join(blob.digest.blob_name());
+            let path = held.blobs.join(blob.digest.blob_name());
             let problem = match self.verified.check(&path, blob)? {
                 Finding::Intact => continue,
                 Finding::Unread => {
@@ -454,7 +465,7 @@ pub(super) fn timestamp(time: SystemTime) -> Timestamp {
 }
 
 /// Reads at most one byte more than a manifest may have.
-fn read_capped(path: &Path) -> io::Result<(Vec<u8>, Timestamp)> {
+pub(super) fn read_capped(path: &Path) -> io::Result<(Vec<u8>, Timestamp)> {
     let file = open_regular(path)?;
     let written_at = file.metadata()?.modified()?;
     let mut bytes = Vec::new();
@@ -526,10 +537,20 @@ impl Folders {
                 tracing::warn!(path = %path.display(), %error, "what a build left behind cannot be removed");
             }
         }
+        self.remove_unnamed_blobs()
+    }
+
+    /// Removes the blobs that no current image names. The caller holds the lock.
+    pub(super) fn remove_unnamed_blobs(&self) -> Result<(), ImageError> {
         let Some(named) = self.blobs_named()? else {
             return Ok(());
         };
-        for folder in [&self.blobs, &self.notes] {
+        // The files of retained versions keep their notes, so that they need not be hashed again.
+        let mut noted = named.clone();
+        for version in file_names(&self.versions)? {
+            noted.extend(file_names(&self.versions.join(version)).unwrap_or_default());
+        }
+        for (folder, named) in [(&self.blobs, &named), (&self.notes, &noted)] {
             for name in file_names(folder)? {
                 if Digest::names(&name) && !named.contains(&name) {
                     let path = folder.join(name);
@@ -559,7 +580,7 @@ impl Folders {
     }
 }
 
-fn file_names(folder: &Path) -> Result<Vec<String>, ImageError> {
+pub(super) fn file_names(folder: &Path) -> Result<Vec<String>, ImageError> {
     let failed = |err| ImageError::io("read", folder, err);
     let mut names = Vec::new();
     for entry in fs::read_dir(folder).map_err(failed)? {

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use super::manifest::{Manifest, tests::sample};
 use super::{ImageError, ImageStore};
 
-fn publish(store: &ImageStore, name: &str, kernel: &[u8]) -> PathBuf {
+pub(super) fn publish(store: &ImageStore, name: &str, kernel: &[u8]) -> PathBuf {
     let staging = store.stage().unwrap();
     let file = staging.folder().join("kernel");
     fs::write(&file, kernel).unwrap();
@@ -25,14 +25,14 @@ fn publish(store: &ImageStore, name: &str, kernel: &[u8]) -> PathBuf {
     path
 }
 
-fn open() -> (TempDir, ImageStore) {
+pub(super) fn open() -> (TempDir, ImageStore) {
     let state = TempDir::new().unwrap();
     let store = ImageStore::open(state.path()).unwrap();
     (state, store)
 }
 
 /// Replaces a read-only file's content the way that damage would.
-fn overwrite(path: &Path, content: &[u8]) {
+pub(super) fn overwrite(path: &Path, content: &[u8]) {
     fs::set_permissions(path, fs::Permissions::from_mode(0o644)).unwrap();
     fs::write(path, content).unwrap();
 }

@@ -11,11 +11,12 @@ use super::World;
 use crate::apart::apart;
 use crate::deleted::make_room;
 use crate::files::FileError;
-use crate::images::{BootFiles, ImageError};
+use crate::images::{BootFiles, ImageError, ImageRef};
 use crate::instance_error::InstanceError;
 use crate::instance_files::NewDisks;
 use crate::ledger::Record;
 use crate::spec_rules;
+use crate::starts::bind;
 
 /// What makes the files of one instance.
 #[derive(Debug)]
@@ -47,6 +48,12 @@ impl Creation<'_> {
             Err(error) if !spec.disks.is_empty() && !files.are_staged(id) => return Err(error),
             Err(_) => None,
         };
+        if let Some(boot) = &boot
+            && ImageRef::from(self.record) != ImageRef::new(&spec.image, Some(&boot.digest))
+        {
+            let bound = self.world.registry.change(id, |record| bind(record, boot)).await;
+            bound.map_err(|error| error.to_api())?;
+        }
         let disks = NewDisks::of(&spec.disks, boot.as_ref());
         if !disks.are_there_at_once() {
             make_room(&self.world.deleted, &self.world.starts, spec.disk_mib_on(None)).await;
@@ -75,7 +82,7 @@ impl Creation<'_> {
     async fn boot_files(&self) -> Result<BootFiles, ApiError> {
         let (images, downloads) = (&self.world.images, &self.world.downloads);
         let spec = &self.record.spec;
-        let missing = match images.resolve(&spec.image).await {
+        let missing = match images.resolve(self.record).await {
             Ok(boot) => return Ok(boot),
             Err(missing) => missing,
         };

@@ -14,7 +14,7 @@ use crate::engines::{
     CardPort, Engine, EngineError, FailedEngine, Guest, GuestDisk, LaunchOrder, Membership, NetworkCard,
     describe,
 };
-use crate::first_boot::{self, FirstBootDisk};
+use crate::first_boot::{self, FirstBootDisk, GuestAgent};
 use crate::images::{BootFiles, KernelFiles};
 use crate::ledger::{Launch, LedgerError, Record};
 use crate::mac_address::MacAddress;
@@ -57,7 +57,8 @@ impl Launching<'_> {
         let (world, record) = (self.world, self.record);
         let (files, id, disks) = (world.files.clone(), record.id, record.spec.disks.clone());
         on_disk(move || files.check_disks(id, &disks)).await?;
-        let boot = world.images.resolve(&record.spec.image).await;
+        let image = world.starts.ensure_bound(record).await;
+        let boot = world.images.resolve(image.map_err(|error| error.to_api())?).await;
         let mut boot = boot.map_err(|error| error.to_api())?;
         if record.spec.engine_needed() == EngineRequest::Microvm && boot.may_have_own_kernel() {
             boot.kernel = Some(own_kernel(world, record).await?);
@@ -339,7 +340,11 @@ fn first_boot_of(record: &Record, order: &LaunchOrder) -> Option<FirstBootProgre
 
 async fn first_boot(world: &World, record: &Record) -> Result<Option<FirstBootDisk>, ApiError> {
     let (dir, record) = (world.files.state_dir(record.id), record.clone());
-    let made = tokio::task::spawn_blocking(move || first_boot::disk(&dir, &record)).await;
+    let guest_agent = match world.downloads.catalogue().system(&record.spec.image) {
+        Some(_) => GuestAgent::Install,
+        None => GuestAgent::Leave,
+    };
+    let made = tokio::task::spawn_blocking(move || first_boot::disk(&dir, &record, guest_agent)).await;
     made.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?
         .map_err(|error| error.to_api())
 }

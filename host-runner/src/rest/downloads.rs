@@ -62,7 +62,7 @@ pub async fn download(
         }
         Some(instance) => {
             let (files, made_from) = api.instances.still_disk(instance, order.snapshot).await?;
-            let boot = api.images.describe(&made_from).await?;
+            let boot = api.images.describe(made_from).await?;
             api.downloads
                 .copy(&image, order.title, InstanceDisk::new(files, boot))?
         }
@@ -127,7 +127,12 @@ pub async fn remove_image(State(api): State<Api>, PathText(name): PathText) -> R
         return Err(error.with("image", name).with("instances", instances).into());
     }
     let images = api.images.clone();
-    let removed = tokio::task::spawn_blocking(move || images.remove(&name)).await;
+    let image = name.clone();
+    let removed = tokio::task::spawn_blocking(move || images.remove(&image)).await;
     removed.map_err(ImageError::Interrupted)??;
+    // The image is gone either way, and the periodic pass frees the space later.
+    if let Err(error) = api.copies.prune_images(|version| version.name() == name).await {
+        tracing::warn!(image = name, %error, "cannot free the space of a removed image yet");
+    }
     Ok(StatusCode::NO_CONTENT)
 }

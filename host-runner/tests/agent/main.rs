@@ -27,6 +27,7 @@ mod full_disk;
 mod health;
 mod held;
 mod host;
+mod image_binding;
 mod kept_for_life;
 mod ledger;
 mod life;

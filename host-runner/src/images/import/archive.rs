@@ -1,133 +1,240 @@
-//! Archives: an OVA is one, with a description and a disk in it; so is what Google's and Vagrant's images come in.
+//! Reads the members of tar and ZIP archives. An OVA is a tar archive, and so are Vagrant boxes and Incus images.
 
-use std::io::{self, Read};
+use std::collections::BTreeMap;
+use std::io::{self, BufRead as _, BufReader, Read};
 
-use tar::Archive;
+use tar::{Archive, Entry};
+use zip::ZipArchive;
 
+use super::archive_disk::is_metadata;
+use super::disk::{Stage, copy_to, own};
 use super::error::unfit;
-use super::formats::{Format, Found, recognize};
-use super::part::Part;
-use super::vmdk::Descriptor;
-use super::{ImportError, base_name};
+use super::formats::UNPACK_FIRST;
+use super::part::{Part, PartReader};
+use super::progress::{Step, Watch};
+use super::target::{Incoming, Target};
+use super::{DISK_BYTES_MAX, ImportError, base_name};
 
-/// The most files of an archive that are looked at.
 const MEMBERS_MAX: usize = 10_000;
-/// What is beside a disk in an archive, by the endings of its names: descriptions, checksums, signatures, UEFI's variables, logs.
-const BESIDE: [&str; 12] = [
-    ".ovf",
-    ".mf",
-    ".cert",
-    ".nvram",
-    ".xml",
-    ".json",
-    ".txt",
-    ".md",
-    ".log",
-    ".iso",
-    ".vmx",
-    "vagrantfile",
-];
+/// Bounds the files that are extracted, each of which stays open.
+const EXTRACTED_MAX: usize = 500;
+/// Smaller files in a ZIP archive are not extracted, except VMDK descriptors and extents.
+const ZIP_DISK_BYTES_MIN: u64 = 64 << 10;
+/// Bounds the map of a sparse member that is held in memory.
+const SPARSE_EXTENTS_MAX: u64 = 1 << 22;
+const TAR_BLOCK: u64 = 512;
 
-/// The disk in an archive, and all files beside it, which it may name.
-#[derive(Debug)]
-pub(super) struct Unpacked {
-    pub(super) disk: Member,
-    pub(super) beside: Vec<Part>,
+/// Makes the members of an archive readable. Those stored in one piece are read in place; the others are extracted to staging files.
+pub(super) struct Extractor<'a, 'w> {
+    archive: &'a Part,
+    new_file: &'a mut dyn FnMut() -> Result<Target, ImportError>,
+    watch: Watch<'w>,
+    extracted: usize,
 }
 
-/// A file in an archive.
-#[derive(Debug, Clone)]
-pub(super) struct Member {
-    pub(super) part: Part,
-    /// The archive has its data without its holes: it has to be unpacked. Which file of the archive it is.
-    pub(super) sparse: Option<usize>,
-}
-
-/// Finds the one disk in an archive.
-pub(super) fn disk_in(archive: &Part) -> Result<Unpacked, ImportError> {
-    let members = members(archive).map_err(|err| damaged(archive, &err))?;
-    let mut disks = Vec::new();
-    let mut named = Vec::new();
-    for member in &members {
-        let name = member.part.name().to_lowercase();
-        // What macOS puts beside each file begins with `._`.
-        if name.starts_with("._") || BESIDE.iter().any(|ending| name.ends_with(ending)) {
-            continue;
+impl<'a, 'w> Extractor<'a, 'w> {
+    pub(super) fn new(
+        archive: &'a Part,
+        new_file: &'a mut dyn FnMut() -> Result<Target, ImportError>,
+        watch: Watch<'w>,
+    ) -> Self {
+        Self {
+            archive,
+            new_file,
+            watch,
+            extracted: 0,
         }
-        let found = recognize(&member.part)?;
-        if found == Found::Disk(Format::VmdkDescriptor)
-            && let Some(descriptor) = Descriptor::of(&member.part)?
-        {
-            named.extend(descriptor.files().map(|file| base_name(file).to_owned()));
-        }
-        disks.push(member);
     }
-    disks.retain(|disk| !named.iter().any(|name| name == disk.part.name()));
-    match disks.as_slice() {
-        [disk] => Ok(Unpacked {
-            disk: (*disk).clone(),
-            beside: members.iter().map(|member| member.part.clone()).collect(),
-        }),
-        [] => Err(unfit(
-            archive.name(),
-            "an archive without a disk",
-            "name the disk that the system is installed on",
-        )),
-        _ => Err(ImportError::SeveralDisks {
-            archive: archive.name().to_owned(),
-            disks: disks.iter().map(|disk| disk.part.name().to_owned()).collect(),
-        }),
+
+    pub(super) fn tar_members(mut self) -> Result<Vec<Stage>, ImportError> {
+        let archive = self.archive;
+        let damaged = |err| damaged(archive, &err);
+        let mut members = Vec::new();
+        let mut chunked: BTreeMap<String, BTreeMap<usize, Part>> = BTreeMap::new();
+        let mut tar = Archive::new(archive.reader());
+        for (index, entry) in tar.entries_with_seek().map_err(damaged)?.enumerate() {
+            let mut entry = entry.map_err(damaged)?;
+            if index == MEMBERS_MAX {
+                return Err(self.too_many_files());
+            }
+            let kind = entry.header().entry_type();
+            let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
+            let (name, start, length) = (base_name(&path), entry.raw_file_position(), entry.size());
+            if kind.is_gnu_sparse() {
+                members.push(self.extract(name, &mut entry, length)?);
+            } else if kind.is_file() {
+                let part = archive.within(start, length, name.to_owned());
+                if part.length() < length {
+                    return Err(damaged(io::Error::other(format!(
+                        "its end is missing, in {path:?}"
+                    ))));
+                }
+                if let Some(size) = pax_sparse_size(&mut entry).map_err(damaged)? {
+                    members.push(self.expand_sparse(&part, size)?);
+                } else if let Some((whole, number)) = ovf_chunk(name) {
+                    chunked.entry(whole.to_owned()).or_default().insert(number, part);
+                } else {
+                    members.push(Stage::Lent(part));
+                }
+            }
+        }
+        for (name, chunks) in chunked {
+            members.push(self.join_chunks(name, &chunks)?);
+        }
+        Ok(members)
+    }
+
+    pub(super) fn zip_members(mut self) -> Result<Vec<Stage>, ImportError> {
+        let archive = self.archive;
+        let unreadable = |err: zip::result::ZipError| match err {
+            zip::result::ZipError::InvalidArchive(_) => unfit(
+                archive.name(),
+                "a ZIP archive that is truncated or damaged",
+                "download it again",
+            ),
+            err => unfit(
+                archive.name(),
+                format!("a ZIP archive that cannot be read: {err}"),
+                UNPACK_FIRST,
+            ),
+        };
+        let mut zip = ZipArchive::new(archive.reader()).map_err(unreadable)?;
+        if zip.len() > MEMBERS_MAX {
+            return Err(self.too_many_files());
+        }
+        let mut members = Vec::new();
+        for index in 0..zip.len() {
+            let mut file = zip.by_index(index).map_err(unreadable)?;
+            let path = String::from_utf8_lossy(file.name_raw()).into_owned();
+            let (name, size) = (base_name(&path), file.size());
+            let is_vmdk = name
+                .rsplit('.')
+                .next()
+                .is_some_and(|end| end.eq_ignore_ascii_case("vmdk"));
+            if file.is_file() && !is_metadata(name) && (size >= ZIP_DISK_BYTES_MIN || is_vmdk) {
+                members.push(self.extract(name, &mut file, size)?);
+            }
+        }
+        Ok(members)
+    }
+
+    fn target(&mut self) -> Result<Target, ImportError> {
+        self.extracted += 1;
+        if self.extracted > EXTRACTED_MAX {
+            return Err(self.too_many_files());
+        }
+        (self.new_file)()
+    }
+
+    fn too_many_files(&self) -> ImportError {
+        unfit(
+            self.archive.name(),
+            "an archive with too many files to be a disk image",
+            UNPACK_FIRST,
+        )
+    }
+
+    fn extract(&mut self, name: &str, bytes: &mut dyn Read, length: u64) -> Result<Stage, ImportError> {
+        let (archive, target) = (self.archive, self.target()?);
+        let incoming = Incoming {
+            bytes,
+            name,
+            step: Step::Unpacking,
+            done: &|at| (at, Some(length)),
+            failed: &|err| damaged(archive, &err),
+        };
+        target.fill(incoming, self.watch)?;
+        own(target, name.to_owned())
+    }
+
+    fn join_chunks(&mut self, name: String, chunks: &BTreeMap<usize, Part>) -> Result<Stage, ImportError> {
+        if let Some(missing) = (0..chunks.len()).find(|number| !chunks.contains_key(number)) {
+            let problem = io::Error::other(format!("chunk {missing} of {name} is missing"));
+            return Err(damaged(self.archive, &problem));
+        }
+        let total = chunks.values().map(Part::length).sum();
+        let target = self.target()?;
+        target.set_length(total)?;
+        let mut at = 0;
+        for chunk in chunks.values() {
+            copy_to(chunk, &target, at, (Step::Unpacking, total), self.watch)?;
+            at += chunk.length();
+        }
+        own(target, name)
+    }
+
+    fn expand_sparse(&mut self, part: &Part, size: u64) -> Result<Stage, ImportError> {
+        let name = part.name().to_owned();
+        if size > DISK_BYTES_MAX {
+            return Err(ImportError::TooLarge { disk: name });
+        }
+        let (extents, mut stored_at) = sparse_map(part).map_err(|err| damaged(self.archive, &err))?;
+        let target = self.target()?;
+        target.set_length(size)?;
+        for (offset, length) in extents {
+            let data = part.within(stored_at, length, name.clone());
+            if data.length() < length || offset.saturating_add(length) > size {
+                let problem = io::Error::other(format!("the sparse map of {name} is invalid"));
+                return Err(damaged(self.archive, &problem));
+            }
+            copy_to(&data, &target, offset, (Step::Unpacking, size), self.watch)?;
+            stored_at += length;
+        }
+        own(target, name)
     }
 }
 
 fn damaged(archive: &Part, err: &io::Error) -> ImportError {
-    let found = format!("a damaged archive: {err}");
     unfit(
         archive.name(),
-        found,
+        format!("a damaged archive: {err}"),
         "fetch it again, and compare its checksum with the one where it came from",
     )
 }
 
-fn members(archive: &Part) -> io::Result<Vec<Member>> {
-    let mut members = Vec::new();
-    for (index, entry) in Archive::new(archive.reader()).entries_with_seek()?.enumerate() {
-        let entry = entry?;
-        if members.len() == MEMBERS_MAX {
-            return Err(io::Error::other(format!("it has more than {MEMBERS_MAX} files")));
-        }
-        let kind = entry.header().entry_type();
-        if !kind.is_file() && !kind.is_gnu_sparse() {
-            continue;
-        }
-        let (start, length) = (entry.raw_file_position(), entry.size());
-        let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
-        if !kind.is_gnu_sparse() && start.saturating_add(length) > archive.length() {
-            return Err(io::Error::new(
-                io::ErrorKind::UnexpectedEof,
-                format!("its end is missing, in {path:?}"),
-            ));
-        }
-        members.push(Member {
-            part: archive.within(start, length, base_name(&path).to_owned()),
-            sparse: kind.is_gnu_sparse().then_some(index),
-        });
-    }
-    Ok(members)
+/// Splits `disk.vmdk.000000002` into the file's name and the chunk's number. Source: OVF (DSP0243), "File references".
+fn ovf_chunk(name: &str) -> Option<(&str, usize)> {
+    let (whole, number) = name.rsplit_once('.')?;
+    let is_chunk = number.len() == 9 && number.bytes().all(|byte| byte.is_ascii_digit());
+    Some((whole, number.parse().ok().filter(|_| is_chunk)?))
 }
 
-/// Gives the content of one file of an archive, with its holes.
-pub(super) fn read_member(
-    archive: &Part,
-    index: usize,
-    take: &mut dyn FnMut(&mut dyn Read, u64) -> Result<(), ImportError>,
-) -> Result<(), ImportError> {
-    let mut opened = Archive::new(archive.reader());
-    let mut entries = opened.entries_with_seek().map_err(|err| damaged(archive, &err))?;
-    let entry = entries
-        .nth(index)
-        .unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()));
-    let mut entry = entry.map_err(|err| damaged(archive, &err))?;
-    let length = entry.size();
-    take(&mut entry, length)
+/// The real size of a member in sparse format 1.0, which bsdtar writes by default and GNU tar with `--format=pax --sparse`.
+fn pax_sparse_size(entry: &mut Entry<'_, PartReader>) -> io::Result<Option<u64>> {
+    for extension in entry.pax_extensions()?.into_iter().flatten() {
+        let extension = extension?;
+        match extension.key() {
+            Ok("GNU.sparse.realsize") => {
+                let size = extension.value().map_err(io::Error::other)?;
+                return size.parse().map(Some).map_err(io::Error::other);
+            }
+            Ok("GNU.sparse.size") => {
+                return Err(io::Error::other("sparse formats before 1.0 are not supported"));
+            }
+            _ => {}
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the offset and length of each data extent, and where their data starts.
+///
+/// The member starts with decimal lines: the number of extents, then two lines for each, padded to a whole block.
+fn sparse_map(part: &Part) -> io::Result<(Vec<(u64, u64)>, u64)> {
+    const LINE_BYTES_MAX: u64 = 21;
+    let mut reader = BufReader::new(part.reader());
+    let mut consumed = 0;
+    let mut number = || {
+        let mut line = String::new();
+        consumed += (&mut reader).take(LINE_BYTES_MAX).read_line(&mut line)? as u64;
+        line.trim_end().parse::<u64>().map_err(io::Error::other)
+    };
+    let count = number()?;
+    if count > SPARSE_EXTENTS_MAX {
+        return Err(io::Error::other("a sparse file has too many extents"));
+    }
+    let extents = (0..count)
+        .map(|_| Ok((number()?, number()?)))
+        .collect::<io::Result<_>>()?;
+    Ok((extents, consumed.next_multiple_of(TAR_BLOCK)))
 }

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
-use super::archive::{self, Member};
+use super::archive::Extractor;
 use super::error::{source, unfit};
 use super::formats::{Format, Found, Packing, by_beginning, recognize};
 use super::part::Part;
@@ -15,13 +15,13 @@ use super::qemu_img::{self, Disk};
 use super::target::{Incoming, Target};
 use super::unpack::{Counted, damaged, unpacked};
 use super::vmdk::{Content, Descriptor};
-use super::vmdk_extent;
 use super::{DISK_BYTES_MAX, DiskFormat, DiskOrder, DiskSource, ImportError, base_name, in_use, open};
+use super::{archive_disk, truncation, vmdk_extent};
 use crate::images::publish::Staging;
 use crate::sparse::{self, CopyError};
 
 /// How many times a disk may be packed: an archive, packed, with a packed disk in it.
-const LAYERS_MAX: usize = 4;
+const LAYERS_MAX: usize = 5;
 /// How many disks may rest on each other.
 const CHAIN_MAX: usize = 16;
 
@@ -36,7 +36,7 @@ pub(super) struct RawDisk {
 }
 
 /// Where a disk is on its way.
-enum Stage {
+pub(super) enum Stage {
     /// A file that is somebody else's, or a part of one.
     Lent(Part),
     /// A file of this import alone.
@@ -44,7 +44,7 @@ enum Stage {
 }
 
 impl Stage {
-    fn part(&self) -> &Part {
+    pub(super) fn part(&self) -> &Part {
         match self {
             Self::Lent(part) | Self::Own(part, _) => part,
         }
@@ -95,7 +95,7 @@ pub(super) fn copy(from: &Part, to: &Target, step: Step, watch: Watch<'_>) -> Re
     copy_to(from, to, 0, (step, from.length()), watch)
 }
 
-fn copy_to(
+pub(super) fn copy_to(
     from: &Part,
     to: &Target,
     start: u64,
@@ -153,9 +153,13 @@ impl Way<'_> {
             let part = stage.part().clone();
             let found = recognize(&part)?;
             check_asked(&part, format, found)?;
+            // A disk declared raw is taken as it is: a guest may have written any partition table to it.
+            if format != DiskFormat::Raw {
+                truncation::check(&part, found)?;
+            }
             stage = match found {
                 Found::Packed(packing) => self.unpack(&part, packing, watch)?,
-                Found::Tar => self.out_of_archive(&part, watch)?,
+                Found::Tar | Found::Zip => self.out_of_archive(&part, found, watch)?,
                 Found::Other { is, remedy } => return Err(unfit(part.name(), is, remedy)),
                 Found::Disk(Format::Raw) => return self.keep(stage, watch),
                 // A kernel can have its root on one, as on a disk.
@@ -262,25 +266,21 @@ impl Way<'_> {
         own(target, part.name().to_owned())
     }
 
-    fn out_of_archive(&mut self, part: &Part, watch: Watch<'_>) -> Result<Stage, ImportError> {
-        let found = archive::disk_in(part)?;
-        self.given.extend(found.beside);
-        let Member { part: disk, sparse } = found.disk;
-        let Some(index) = sparse else {
-            return Ok(Stage::Lent(disk));
+    fn out_of_archive(
+        &mut self,
+        archive: &Part,
+        found: Found,
+        watch: Watch<'_>,
+    ) -> Result<Stage, ImportError> {
+        let mut new_file = || self.target();
+        let extractor = Extractor::new(archive, &mut new_file, watch);
+        let members = match found {
+            Found::Zip => extractor.zip_members()?,
+            _ => extractor.tar_members()?,
         };
-        let target = self.target()?;
-        archive::read_member(part, index, &mut |bytes, length| {
-            let incoming = Incoming {
-                bytes,
-                name: disk.name(),
-                step: Step::Unpacking,
-                done: &|at| (at, Some(length)),
-                failed: &|err| damaged(part.name(), &err),
-            };
-            target.fill(incoming, watch).map(|_| ())
-        })?;
-        own(target, disk.name().to_owned())
+        self.given
+            .extend(members.iter().map(|member| member.part().clone()));
+        archive_disk::select(archive, members)
     }
 
     fn convert(&mut self, part: &Part, format: Format, watch: Watch<'_>) -> Result<RawDisk, ImportError> {
@@ -343,6 +343,7 @@ impl Way<'_> {
                         Found::Disk(format) => format,
                         found => return Err(unfit(base.name(), found.in_words(), "unpack it first")),
                     };
+                    truncation::check(&base, Found::Disk(format))?;
                     next = Some((base, format));
                 }
             }
@@ -429,7 +430,7 @@ fn snapshot(disk: &str, parent: &str) -> ImportError {
 }
 
 /// A file that this import has made, as the next thing to look at.
-fn own(target: Target, name: String) -> Result<Stage, ImportError> {
+pub(super) fn own(target: Target, name: String) -> Result<Stage, ImportError> {
     let file = target.file().try_clone().map_err(|err| target.unwritable(err))?;
     let part = Part::whole(file, target.path().to_owned(), name)?;
     Ok(Stage::Own(part, target))

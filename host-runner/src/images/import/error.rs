@@ -139,9 +139,9 @@ impl ImportError {
             Self::RestsOn { .. } => Some(
                 "give that file, too, with --with; or make one disk of them first, as by `qemu-img convert -O qcow2 DISK WHOLE`",
             ),
-            Self::SeveralDisks { .. } => {
-                Some("unpack it with `tar -xf`, and give the disk that the system starts from with --disk")
-            }
+            Self::SeveralDisks { .. } => Some(
+                "unpack it with `tar -xf` or `unzip`, and give the disk that the system starts from with --disk",
+            ),
             Self::TooLarge { .. } => Some("make the disk smaller where it was made"),
             Self::NoConverter { .. } => Some("install it: `sudo apt-get install qemu-utils`"),
             Self::Convert { .. } => Some(

@@ -84,6 +84,7 @@ pub(super) enum Found {
     Packed(Packing),
     /// An archive, as an OVA is one.
     Tar,
+    Zip,
     /// A CD or DVD.
     Cd,
     /// Something that is known, and cannot be read.
@@ -93,7 +94,7 @@ pub(super) enum Found {
     },
 }
 
-const UNPACK_FIRST: &str = "unpack it, and import the disk that was in it";
+pub(super) const UNPACK_FIRST: &str = "unpack it, and import the disk that was in it";
 
 impl Found {
     /// What it is, after "is".
@@ -105,6 +106,7 @@ impl Found {
             Self::Packed(Packing::Zstd) => "packed with zstd",
             Self::Packed(Packing::Bzip2) => "packed with bzip2",
             Self::Tar => "an archive made by tar",
+            Self::Zip => "a ZIP archive",
             Self::Cd => "a CD or DVD",
             Self::Other { is, .. } => is,
         }
@@ -133,14 +135,7 @@ const BEGINNINGS: &[(usize, &[u8], Found)] = &[
     (0x8001, b"CD001", Found::Cd),
     // A DVD may have UDF alone.
     (0x8001, b"BEA01", Found::Cd),
-    (
-        0,
-        b"PK\x03\x04",
-        Found::Other {
-            is: "a ZIP archive",
-            remedy: UNPACK_FIRST,
-        },
-    ),
+    (0, b"PK\x03\x04", Found::Zip),
     (
         0,
         b"7z\xbc\xaf\x27\x1c",

@@ -5,6 +5,7 @@
 //! looked at again for what it might be.
 
 mod archive;
+mod archive_disk;
 mod boot_sector;
 mod cd;
 mod disk;
@@ -17,6 +18,7 @@ mod qemu_img;
 mod target;
 #[cfg(test)]
 mod tests;
+mod truncation;
 mod unpack;
 mod vmdk;
 mod vmdk_extent;
@@ -166,6 +168,19 @@ pub fn import(store: &ImageStore, order: Import, watch: Watch<'_>) -> Result<Ima
     manifest.check(&order.name).map_err(ImportError::Words)?;
     staging.publish(&manifest)?;
     Ok(store.image(&order.name)?)
+}
+
+/// The firmware and devices that a raw disk boots with; `None` if it has no boot loader.
+pub(super) fn boot_requirements(disk: &File) -> Option<(Option<Firmware>, Option<Devices>)> {
+    let firmware = match boot_sector::boot_loader(disk).ok()? {
+        BootLoader::None => return None,
+        BootLoader::Bios => None,
+        BootLoader::Uefi => Some(Firmware::Uefi),
+    };
+    Some((
+        firmware,
+        boot_sector::is_windows(disk).ok()?.then_some(Devices::Emulated),
+    ))
 }
 
 /// What a disk or a CD needs of the machine that starts from it.

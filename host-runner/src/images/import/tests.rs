@@ -691,3 +691,161 @@ fn a_file_is_read_where_its_holes_are_not() {
     .unwrap();
     assert!(steps < 100, "{steps} pieces for a few MiB");
 }
+
+/// A bootable disk of 8 MiB without holes, whose one partition ends with it.
+fn partitioned_disk() -> Vec<u8> {
+    let mut state = 1_u32;
+    let mut noise = || {
+        state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+        state.to_be_bytes()[0]
+    };
+    let mut disk = sectors();
+    disk.truncate(2048);
+    disk.resize_with(8 << 20, &mut noise);
+    disk[446..454].copy_from_slice(&[0x80, 0, 0, 0, 0x83, 0, 0, 0]);
+    disk[454..458].copy_from_slice(&2048_u32.to_le_bytes());
+    disk[458..462].copy_from_slice(&(7 * 2048_u32).to_le_bytes());
+    disk
+}
+
+#[test]
+fn a_truncated_disk_is_refused_in_every_format() {
+    let (bench, empty) = (Bench::new(), Bench::new());
+    bench.file("disk.raw", &partitioned_disk());
+    for options in [
+        "raw",
+        "qcow2",
+        "qcow2 -c",
+        "qcow2 -o compat=0.10,cluster_size=4096",
+        "qcow2 -o extended_l2=on",
+        "qcow",
+        "qed",
+        "vdi",
+        "vpc",
+        "vpc -o subformat=fixed",
+        "vhdx -o block_size=1M",
+        "vmdk",
+        "vmdk -o subformat=streamOptimized",
+        "parallels",
+    ] {
+        bench.run(
+            "sh",
+            &[
+                "-c",
+                &format!("rm -f whole; qemu-img convert -O {options} disk.raw whole"),
+            ],
+        );
+        let imported = bench.import(by_itself(from(bench.path("whole"))));
+        imported.unwrap_or_else(|error| panic!("{options}: {error}"));
+        let whole = std::fs::read(bench.path("whole")).unwrap();
+        for length in [whole.len() / 3, whole.len() - (1 << 20)] {
+            let cut = bench.file("cut", &whole[..length / 4096 * 4096]);
+            let error = empty.import(by_itself(from(cut))).expect_err(options).to_string();
+            let is_checked_by_qemu = options.starts_with("vhdx");
+            assert!(
+                is_checked_by_qemu || error.contains("truncated"),
+                "{options}: {error}"
+            );
+        }
+    }
+    empty.assert_nothing_is_left();
+}
+
+#[test]
+fn truncated_gpt_disks_file_systems_and_cds_are_refused_unless_declared_raw() {
+    let mut gpt = sectors();
+    gpt[450] = 0xee;
+    gpt[512..520].copy_from_slice(b"EFI PART");
+    (gpt[512 + 72], gpt[512 + 80], gpt[512 + 84], gpt[1024]) = (2, 4, 128, 7);
+    gpt[1024 + 40..1024 + 48].copy_from_slice(&6143_u64.to_le_bytes());
+    let mut ext4 = sectors();
+    ext4[1024 + 4..1024 + 8].copy_from_slice(&3072_u32.to_le_bytes());
+    ext4[1024 + 56..1024 + 58].copy_from_slice(&[0x53, 0xef]);
+    let mut iso = cd::tests::cd(&[0], b"isolinux");
+    (iso[0x8000 + 80], iso[0x8000 + 129]) = (24, 8);
+    let bench = Bench::new();
+    for whole in [gpt, ext4, iso] {
+        bench
+            .import(by_itself(from(bench.file("whole", &whole))))
+            .unwrap();
+        let cut = bench.file("cut", &whole[..whole.len() - 2048]);
+        let error = bench.import(by_itself(from(&cut))).unwrap_err();
+        assert!(error.to_string().contains("truncated"), "{error}");
+        let declared = DiskOrder {
+            format: DiskFormat::Raw,
+            ..from(cut)
+        };
+        bench.import(by_itself(declared)).unwrap();
+    }
+}
+
+/// A bench with `disk.raw`, sparse, and the same disk as `disk.vmdk` and `rootfs.img`.
+fn bench_with_disks() -> Bench {
+    let bench = Bench::new();
+    bench.file("dense", &sectors());
+    let script = "cp --sparse=always dense disk.raw && qemu-img convert -O qcow2 disk.raw rootfs.img && \
+                  qemu-img convert -O vmdk disk.raw disk.vmdk && echo text > README";
+    bench.run("sh", &["-c", script]);
+    bench
+}
+
+#[test]
+fn the_disk_is_found_in_archives_as_other_tools_write_them() {
+    let bench = bench_with_disks();
+    for script in [
+        "sha256sum disk.raw > SHA256SUMS; gzip -c README > changelog.gz; tar -czf archive README disk.raw SHA256SUMS changelog.gz",
+        "mkdir templates; cp README templates/hostname.tpl; cp README metadata.yaml; tar -cJf archive metadata.yaml rootfs.img templates",
+        "gzip -k disk.vmdk; tar -cf archive README disk.vmdk.gz",
+        "split -b 400K -d -a 9 disk.vmdk disk.vmdk.; tar -cf archive $(ls -r disk.vmdk.0*)",
+        "tar -cf archive --format=pax --sparse disk.raw README",
+        "qemu-img create -f qcow2 -b rootfs.img -F qcow2 top.qcow2; tar -cf archive rootfs.img top.qcow2",
+        "qemu-img convert -O vmdk -o subformat=monolithicFlat disk.raw box.vmdk; tar -cSf archive box.vmdk box-flat.vmdk",
+    ] {
+        bench.run("sh", &["-ec", script]);
+        let imported = bench.import(by_itself(from(bench.path("archive"))));
+        imported.unwrap_or_else(|error| panic!("{script}: {error}"));
+        assert!(bench.disk() == sectors(), "{script}");
+    }
+}
+
+#[test]
+fn an_archive_with_a_missing_chunk_or_a_second_disk_is_refused() {
+    let (bench, empty) = (bench_with_disks(), Bench::new());
+    bench.run(
+        "sh",
+        &[
+            "-ec",
+            "split -b 400K -d -a 9 disk.vmdk disk.vmdk.; truncate -s 2M data.img",
+        ],
+    );
+    for (members, expected) in [
+        (
+            "disk.vmdk.000000000 disk.vmdk.000000002",
+            "chunk 1 of disk.vmdk is missing",
+        ),
+        ("disk.vmdk.000000000 disk.vmdk.000000001", "truncated"),
+        ("disk.raw data.img README", "has 2 disks"),
+    ] {
+        bench.run("sh", &["-ec", &format!("tar -cf archive {members}")]);
+        let (error, _) = empty.refused(by_itself(from(bench.path("archive"))));
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_zip_archive_imports_unless_it_is_truncated() {
+    use std::io::Write as _;
+    let bench = Bench::new();
+    let mut zip = zip::ZipWriter::new(File::create(bench.path("disk.zip")).unwrap());
+    for (name, content) in [("vm/README", b"text".to_vec()), ("vm/disk.img", sectors())] {
+        zip.start_file(name, zip::write::SimpleFileOptions::default())
+            .unwrap();
+        zip.write_all(&content).unwrap();
+    }
+    zip.finish().unwrap();
+    let whole = std::fs::read(bench.path("disk.zip")).unwrap();
+    let (error, _) = bench.refused(by_itself(from(bench.file("cut.zip", &whole[..whole.len() / 2]))));
+    assert!(error.contains("truncated"), "{error}");
+    bench.import(by_itself(from(bench.path("disk.zip")))).unwrap();
+    assert!(bench.disk() == sectors());
+}

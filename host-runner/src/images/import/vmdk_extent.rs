@@ -55,6 +55,9 @@ pub(super) fn read(part: &Part, length: u64, take: Take<'_, ImportError>) -> Res
         entry_of_directory += 4;
         if table != 0 {
             let entries = bytes_of(table, TABLE_ENTRIES * 4)?;
+            if entries.len() < TABLE_ENTRIES * 4 {
+                return Err(damaged());
+            }
             let places = entries
                 .chunks_exact(4)
                 .filter_map(|entry| entry.try_into().ok())

@@ -47,10 +47,10 @@ runcmd:
   });
 
   it('begins as cloud-init wants it, and is no longer than a machine takes', () => {
-    for (const text of ['#cloud-config\npackages: [nginx]\n', '#!/bin/sh\n', '## template: jinja\n', 'Content-Type: multipart/mixed\n']) {
+    for (const text of ['#cloud-config\npackages: [nginx]\n', '\n#cloud-config\n', '#!/bin/sh\n', '## template: jinja\n', 'Content-Type: multipart/mixed\n']) {
       expect(userDataProblem(own(text)), text).toBeUndefined();
     }
-    for (const text of ['packages: [nginx]\n', '# My server\n#cloud-config\n', '\n#cloud-config\n']) {
+    for (const text of ['packages: [nginx]\n', '# My server\n#cloud-config\n']) {
       expect(userDataProblem(own(text)), text).toEqual({ key: 'start.user_data.bad' });
     }
     const most = `#!${'x'.repeat(64 * 1024 - 2)}`;

@@ -17,7 +17,7 @@ const BYTES_MAX = 64 * 1024;
  * How everything begins that cloud-init knows, and more: the machine has the last word. What people forget is the first line, so that theirs
  * begins with a comment or with `packages:`.
  */
-const BEGINNING = /^(#\S|Content-Type:|MIME-Version:)/;
+const BEGINNING = /^\s*(#\S|Content-Type:|MIME-Version:)/i;
 
 /**
  * The images whose distribution has Docker among its own packages, with their names for it and for Compose. AlmaLinux and Rocky Linux have

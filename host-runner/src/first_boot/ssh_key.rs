@@ -1,0 +1,315 @@
+//! Checks a line of `authorized_keys` as sshd reads it. Sources: sshd(8), "Authorized keys file format"; RFC 4253, 5656 and 8709;
+//! OpenSSH's `PROTOCOL.u2f` and `PROTOCOL.certkeys`.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
+const CERTIFICATE: &str = "-cert-v01@openssh.com";
+const RSA_BITS: std::ops::RangeInclusive<usize> = 1024..=16_384;
+
+/// Options without a value; all but the first two also exist with `no-` in front.
+const FLAGS: [&str; 9] = [
+    "restrict",
+    "cert-authority",
+    "agent-forwarding",
+    "port-forwarding",
+    "pty",
+    "user-rc",
+    "x11-forwarding",
+    "touch-required",
+    "verify-required",
+];
+const OPTIONS_WITH_VALUE: [&str; 8] = [
+    "command",
+    "environment",
+    "expiry-time",
+    "from",
+    "permitlisten",
+    "permitopen",
+    "principals",
+    "tunnel",
+];
+
+/// Why sshd would not accept a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum KeyProblem {
+    NotAKey,
+    Private,
+    OtherFormat,
+    Damaged,
+    WeakRsa,
+    BadOptions,
+}
+
+impl KeyProblem {
+    pub(super) fn rule(self) -> &'static str {
+        match self {
+            Self::NotAKey => {
+                "must be a public key, one line as in authorized_keys, such as `ssh-ed25519 AAAA… ada`"
+            }
+            Self::Private => "is a private key, which must stay secret; use the file that ends in .pub",
+            Self::OtherFormat => "is not in OpenSSH's format; convert it with `ssh-keygen -i -f FILE`",
+            Self::Damaged => "is incomplete or altered; copy the whole line from the .pub file again",
+            Self::WeakRsa => {
+                "is an RSA key outside 1,024 to 16,384 bits, which OpenSSH refuses; create a new key"
+            }
+            Self::BadOptions => "has text before the key type that is not a valid authorized_keys option",
+        }
+    }
+}
+
+/// Splits pasted text into its key lines, without blank lines, comments and surrounding white space.
+pub(super) fn lines(text: &str) -> impl Iterator<Item = &str> {
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    lines.filter(|line| !line.is_empty() && !line.starts_with('#'))
+}
+
+pub(super) fn check(line: &str) -> Result<(), KeyProblem> {
+    if line.starts_with("PuTTY-User-Key-File") || (line.starts_with("----") && line.contains("PRIVATE KEY")) {
+        return Err(KeyProblem::Private);
+    }
+    if line.starts_with("----") {
+        return Err(KeyProblem::OtherFormat);
+    }
+    if let Some(checked) = check_key(line) {
+        return checked;
+    }
+    let (options, key) = split_options(line).ok_or(KeyProblem::NotAKey)?;
+    check_key(key).ok_or(KeyProblem::NotAKey)??;
+    if !options.into_iter().all(is_option) {
+        return Err(KeyProblem::BadOptions);
+    }
+    Ok(())
+}
+
+/// Splits the leading options at their commas. Inside quotes, commas and blanks are text.
+fn split_options(line: &str) -> Option<(Vec<&str>, &str)> {
+    let (mut options, mut start, mut is_quoted, mut previous) = (Vec::new(), 0, false, ' ');
+    for (at, character) in line.char_indices() {
+        match character {
+            '"' if previous != '\\' => is_quoted = !is_quoted,
+            ',' | ' ' | '\t' if !is_quoted => {
+                options.push(line.get(start..at)?);
+                start = at + 1;
+                if character != ',' {
+                    return Some((options, line.get(start..)?));
+                }
+            }
+            _ => {}
+        }
+        previous = character;
+    }
+    None
+}
+
+fn is_option(option: &str) -> bool {
+    let option = option.to_ascii_lowercase();
+    match (option.split_once('='), option.strip_prefix("no-")) {
+        (Some((name, value)), _) => {
+            OPTIONS_WITH_VALUE.contains(&name) && value.starts_with('"') && value.ends_with('"')
+        }
+        (None, Some(flag)) => FLAGS.iter().skip(2).any(|known| *known == flag),
+        (None, None) => FLAGS.contains(&option.as_str()),
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Algorithm {
+    Rsa,
+    Dsa,
+    Ed25519,
+    Ecdsa { curve: &'static str },
+}
+
+/// `None` if the text does not start with a key type.
+fn check_key(text: &str) -> Option<Result<(), KeyProblem>> {
+    let mut words = text.split([' ', '\t']).filter(|word| !word.is_empty());
+    let key_type = words.next()?;
+    let plain_type = key_type.strip_suffix(CERTIFICATE).or_else(|| {
+        if key_type.starts_with("sk-") {
+            key_type.strip_suffix("@openssh.com")
+        } else {
+            Some(key_type)
+        }
+    })?;
+    let algorithm = match plain_type {
+        "ssh-rsa" => Algorithm::Rsa,
+        "ssh-dss" => Algorithm::Dsa,
+        "ssh-ed25519" | "sk-ssh-ed25519" => Algorithm::Ed25519,
+        "ecdsa-sha2-nistp256" | "sk-ecdsa-sha2-nistp256" => Algorithm::Ecdsa { curve: "nistp256" },
+        "ecdsa-sha2-nistp384" => Algorithm::Ecdsa { curve: "nistp384" },
+        "ecdsa-sha2-nistp521" => Algorithm::Ecdsa { curve: "nistp521" },
+        _ => return None,
+    };
+    let blob = STANDARD.decode(words.next().unwrap_or_default());
+    Some(
+        blob.map_err(|_| KeyProblem::Damaged)
+            .and_then(|blob| check_blob(Blob(&blob), key_type, algorithm)),
+    )
+}
+
+fn check_blob(mut blob: Blob<'_>, key_type: &str, algorithm: Algorithm) -> Result<(), KeyProblem> {
+    let intact = |holds: bool| if holds { Ok(()) } else { Err(KeyProblem::Damaged) };
+    intact(blob.string()? == key_type.as_bytes())?;
+    let is_certificate = key_type.ends_with(CERTIFICATE);
+    if is_certificate {
+        let _nonce = blob.string()?;
+    }
+    match algorithm {
+        Algorithm::Rsa => {
+            let _exponent = blob.integer_bits()?;
+            if !RSA_BITS.contains(&blob.integer_bits()?) {
+                return Err(KeyProblem::WeakRsa);
+            }
+        }
+        Algorithm::Dsa => blob.skip_strings(4)?,
+        Algorithm::Ed25519 => intact(blob.string()?.len() == 32)?,
+        Algorithm::Ecdsa { curve } => {
+            intact(blob.string()? == curve.as_bytes())?;
+            intact(is_on_curve(curve, blob.string()?))?;
+        }
+    }
+    if key_type.starts_with("sk-") {
+        let _application = blob.string()?;
+    }
+    if is_certificate {
+        // Serial and type; key id and principals; validity; options, extensions, reserved, signing key and signature.
+        blob.take(12)?;
+        blob.skip_strings(2)?;
+        blob.take(16)?;
+        blob.skip_strings(5)?;
+    }
+    intact(blob.0.is_empty())
+}
+
+fn is_on_curve(curve: &str, point: &[u8]) -> bool {
+    const UNCOMPRESSED: u8 = 4;
+    point.first() == Some(&UNCOMPRESSED)
+        && match curve {
+            "nistp256" => p256::PublicKey::from_sec1_bytes(point).is_ok(),
+            "nistp384" => p384::PublicKey::from_sec1_bytes(point).is_ok(),
+            _ => p521::PublicKey::from_sec1_bytes(point).is_ok(),
+        }
+}
+
+/// The unread rest of a key in SSH's wire encoding.
+struct Blob<'a>(&'a [u8]);
+
+impl<'a> Blob<'a> {
+    fn take(&mut self, length: usize) -> Result<&'a [u8], KeyProblem> {
+        let (taken, rest) = self.0.split_at_checked(length).ok_or(KeyProblem::Damaged)?;
+        self.0 = rest;
+        Ok(taken)
+    }
+
+    fn string(&mut self) -> Result<&'a [u8], KeyProblem> {
+        let length = self
+            .take(4)?
+            .iter()
+            .fold(0, |length, byte| length << 8 | usize::from(*byte));
+        self.take(length)
+    }
+
+    fn skip_strings(&mut self, count: usize) -> Result<(), KeyProblem> {
+        (0..count).try_for_each(|_| self.string().map(drop))
+    }
+
+    /// The size of a non-negative `mpint`.
+    fn integer_bits(&mut self) -> Result<usize, KeyProblem> {
+        let bytes = self.string()?;
+        if bytes.first().is_some_and(|first| first & 0x80 != 0) {
+            return Err(KeyProblem::Damaged);
+        }
+        let mut significant = bytes.iter().skip_while(|byte| **byte == 0);
+        let top_bits = significant
+            .next()
+            .map_or(0, |top| 8 - top.leading_zeros() as usize);
+        Ok(top_bits + 8 * significant.count())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::process::Command;
+
+    use super::*;
+
+    fn ssh_keygen(dir: &Path, arguments: &[&str]) -> bool {
+        let output = Command::new("ssh-keygen")
+            .args(arguments)
+            .current_dir(dir)
+            .output();
+        output.unwrap().status.success()
+    }
+
+    fn generate(dir: &Path, kind: &str, bits: &str) -> String {
+        let name = format!("{kind}{bits}");
+        assert!(ssh_keygen(
+            dir,
+            &["-q", "-t", kind, "-b", bits, "-N", "", "-C", "ada", "-f", &name]
+        ));
+        std::fs::read_to_string(dir.join(format!("{name}.pub")))
+            .unwrap()
+            .trim()
+            .to_owned()
+    }
+
+    #[test]
+    fn keys_and_their_damaged_forms_are_judged_as_openssh_judges_them() {
+        let dir = tempfile::tempdir().unwrap();
+        let kinds = [
+            ("ed25519", "256"),
+            ("rsa", "1024"),
+            ("ecdsa", "256"),
+            ("ecdsa", "384"),
+            ("ecdsa", "521"),
+        ];
+        for (kind, bits) in kinds {
+            let key = generate(dir.path(), kind, bits);
+            assert_eq!(check(&key), Ok(()), "{key}");
+            let other = if key.as_bytes()[75] == b'A' { 'B' } else { 'A' };
+            for variant in [
+                key.replace(' ', "\t"),
+                key.replace(" ada", ""),
+                key.replace(" ada", "ada"),
+                key.replace('=', ""),
+                key[..76].to_owned(),
+                format!("{} {}", &key[..60], &key[60..]),
+                format!("{}{}", &key[..60], &key[61..]),
+                format!("{}{other}{}", &key[..75], &key[76..]),
+                format!("ssh-rsa {}", key.split_once(' ').unwrap().1),
+                format!("no-pty,command=\"echo \\\"a, b\\\"\" {key}"),
+                format!("command=\"unclosed {key}"),
+            ] {
+                std::fs::write(dir.path().join("variant.pub"), format!("{variant}\n")).unwrap();
+                let is_read = ssh_keygen(dir.path(), &["-l", "-f", "variant.pub"]);
+                assert_eq!(check(&variant).is_ok(), is_read, "{variant}");
+            }
+        }
+        assert!(ssh_keygen(
+            dir.path(),
+            &["-s", "ed25519256", "-I", "ada", "rsa1024.pub"]
+        ));
+        let certificate = std::fs::read_to_string(dir.path().join("rsa1024-cert.pub")).unwrap();
+        assert_eq!(check(certificate.trim()), Ok(()));
+    }
+
+    #[test]
+    fn each_problem_is_named() {
+        let dir = tempfile::tempdir().unwrap();
+        let key = generate(dir.path(), "ed25519", "256");
+        let short_rsa = STANDARD.encode(b"\0\0\0\x07ssh-rsa\0\0\0\x01\x03\0\0\0\x02\x7f\xff");
+        for (line, problem) in [
+            ("-----BEGIN OPENSSH PRIVATE KEY-----", KeyProblem::Private),
+            ("---- BEGIN SSH2 PUBLIC KEY ----", KeyProblem::OtherFormat),
+            ("SHA256:abc ada", KeyProblem::NotAKey),
+            ("ssh-ed25519 AAAA… ada", KeyProblem::Damaged),
+            (&format!("ssh-rsa {short_rsa}"), KeyProblem::WeakRsa),
+            (&format!("- {key}"), KeyProblem::BadOptions),
+            (&format!("from=192.0.2.1 {key}"), KeyProblem::BadOptions),
+        ] {
+            assert_eq!(check(line), Err(problem), "{line}");
+        }
+    }
+}

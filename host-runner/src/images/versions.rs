@@ -1,0 +1,291 @@
+//! Versions of an image that are no longer current, retained for the instances that are bound to them.
+//!
+//! A version is the folder `STATE/images/versions/DIGEST`, with its manifest and hard links to its files. Whoever replaces or removes an
+//! image retains it unconditionally, since `image import` runs without the agent and cannot know the instances. The agent prunes.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use api::{Mib, Timestamp};
+
+use super::digest::{Digest, Sha256Hex};
+use super::import::boot_requirements;
+use super::manifest::{BlobRef, Manifest};
+use super::publish::sync_folder;
+use super::store::{Held, file_names, read_capped};
+use super::{ImageError, ImageStore};
+
+const MANIFEST: &str = "manifest.json";
+/// The least memory of a recovered image, whose own figure is lost.
+const RECOVERED_MEMORY_MIN: Mib = Mib(16);
+
+/// An image by name, or one version of it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ImageRef {
+    name: String,
+    digest: Option<Sha256Hex>,
+}
+
+impl ImageRef {
+    /// The version with this digest; the current image if there is no valid digest.
+    pub fn new(name: &str, digest: Option<&str>) -> Self {
+        Self {
+            name: name.to_owned(),
+            digest: digest.and_then(|digest| digest.to_owned().try_into().ok()),
+        }
+    }
+
+    /// The image's name.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Whether this names one version.
+    pub fn is_bound(&self) -> bool {
+        self.digest.is_some()
+    }
+
+    /// A reference by name alone may turn out to mean any version.
+    fn may_mean(&self, version: &Held) -> bool {
+        self.name == version.manifest.name
+            && self
+                .digest
+                .as_ref()
+                .is_none_or(|digest| *digest == version.digest)
+    }
+}
+
+impl<Name: AsRef<str> + ?Sized> From<&Name> for ImageRef {
+    fn from(name: &Name) -> Self {
+        Self::new(name.as_ref(), None)
+    }
+}
+
+impl ImageStore {
+    /// Finds the version that `image` refers to.
+    ///
+    /// If that version is lost or damaged, the current image stands in, so that importing the image again is always a remedy.
+    pub(super) fn locate(&self, image: &ImageRef) -> Result<Held, ImageError> {
+        let Some(digest) = &image.digest else {
+            return self.held(&image.name);
+        };
+        match self.intact_version(&image.name, digest) {
+            Some(version) => Ok(version),
+            None => self
+                .held(&image.name)
+                .or_else(|error| self.retained(digest).ok_or(error)),
+        }
+    }
+
+    pub(super) fn intact_version(&self, name: &str, digest: &Sha256Hex) -> Option<Held> {
+        let matches = |held: &Held| {
+            held.digest == *digest && held.manifest.name == name && self.check_blobs(held).is_ok()
+        };
+        let current = self.held(name).ok().filter(matches);
+        current.or_else(|| self.retained(digest).filter(matches))
+    }
+
+    pub(super) fn is_current(&self, manifest: &Manifest) -> bool {
+        self.held(&manifest.name)
+            .is_ok_and(|held| held.manifest == *manifest)
+    }
+
+    fn retained(&self, digest: &Sha256Hex) -> Option<Held> {
+        let blobs = self.folders().versions.join(digest.to_string());
+        let (bytes, written_at) = read_capped(&blobs.join(MANIFEST)).ok()?;
+        let manifest: Manifest = serde_json::from_slice(&bytes).ok()?;
+        (manifest.digest() == *digest).then(|| Held {
+            manifest,
+            digest: digest.clone(),
+            written_at,
+            blobs,
+        })
+    }
+
+    fn retained_versions(&self) -> Vec<Held> {
+        let names = file_names(&self.folders().versions).unwrap_or_default();
+        names
+            .into_iter()
+            .filter_map(|name| self.retained(&name.try_into().ok()?))
+            .collect()
+    }
+
+    /// The files of all intact retained versions. Blocks.
+    pub fn retained_files(&self) -> Vec<PathBuf> {
+        let intact = self
+            .retained_versions()
+            .into_iter()
+            .filter(|version| self.check_blobs(version).is_ok());
+        let files = |version: Held| -> Vec<PathBuf> {
+            version
+                .manifest
+                .blobs()
+                .map(|blob| version.blobs.join(blob.digest.blob_name()))
+                .collect()
+        };
+        intact.flat_map(files).collect()
+    }
+
+    pub(super) fn retained_file(&self, blob: &BlobRef) -> Option<PathBuf> {
+        self.retained_files()
+            .into_iter()
+            .find(|file| file.ends_with(blob.digest.blob_name()))
+    }
+
+    /// Retains the current image of this name, unless it is missing or damaged. The caller holds the lock.
+    pub(super) fn retain_current(&self, name: &str) -> Result<(), ImageError> {
+        match self.held(name) {
+            Ok(held) if self.check_blobs(&held).is_ok() => {
+                self.retain(&held.manifest, &self.folders().manifest(name))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Retains a version whose files are among the blobs. The caller holds the lock.
+    pub(super) fn retain(&self, manifest: &Manifest, manifest_file: &Path) -> Result<(), ImageError> {
+        self.link_version(manifest, manifest_file, |blob| {
+            self.folders().blobs.join(blob.digest.blob_name())
+        })
+    }
+
+    fn link_version(
+        &self,
+        manifest: &Manifest,
+        manifest_file: &Path,
+        source: impl Fn(&BlobRef) -> PathBuf,
+    ) -> Result<(), ImageError> {
+        let (folders, digest) = (self.folders(), manifest.digest());
+        if self
+            .retained(&digest)
+            .is_some_and(|version| self.check_blobs(&version).is_ok())
+        {
+            return Ok(());
+        }
+        let target = folders.versions.join(digest.to_string());
+        let failed = |err| ImageError::io("create", &target, err);
+        let staged = tempfile::tempdir_in(&folders.staging).map_err(failed)?;
+        // A link keeps the manifest's modification time, which tells since when the version was current.
+        fs::hard_link(manifest_file, staged.path().join(MANIFEST)).map_err(failed)?;
+        for blob in manifest.blobs() {
+            let link = staged.path().join(blob.digest.blob_name());
+            if !link.exists() {
+                fs::hard_link(source(blob), link).map_err(failed)?;
+            }
+        }
+        sync_folder(staged.path())?;
+        remove_version(&target)?;
+        fs::rename(staged.path(), &target).map_err(failed)?;
+        sync_folder(&folders.versions)
+    }
+
+    /// Works out the version behind an instance that was stored without a binding. Blocks.
+    ///
+    /// `base` is the lowest layer of its first disk, with that layer's blob name, if it is an image's disk. Among the versions with that
+    /// disk, the one that was current at `created_at` is taken, or else the oldest.
+    pub fn infer_version(&self, name: &str, base: Option<(&Path, &str)>, created_at: Timestamp) -> ImageRef {
+        let mut versions = self.retained_versions();
+        versions.retain(|version| version.manifest.name == name);
+        versions.extend(self.held(name));
+        versions.sort_by_key(|version| version.written_at);
+        let mut digest = None;
+        if let Some((file, blob_name)) = base {
+            let has_base = |version: &Held| {
+                version
+                    .manifest
+                    .disk
+                    .as_ref()
+                    .is_some_and(|disk| disk.digest.blob_name() == blob_name)
+            };
+            if versions.iter().any(has_base) {
+                versions.retain(has_base);
+            } else if versions.iter().all(|version| version.manifest.kernel.is_none()) {
+                digest = self.recover_version(name, file, blob_name);
+            }
+        }
+        let at_creation = versions.iter().rfind(|version| version.written_at <= created_at);
+        ImageRef {
+            name: name.to_owned(),
+            digest: digest.or_else(|| Some(at_creation.or(versions.first())?.digest.clone())),
+        }
+    }
+
+    /// Rebuilds a version from an instance's base layer, after an earlier release replaced or removed the image without retaining it.
+    fn recover_version(&self, name: &str, file: &Path, blob_name: &str) -> Option<Sha256Hex> {
+        let disk = File::open(file).ok()?;
+        let (firmware, devices) = boot_requirements(&disk)?;
+        let mut manifest = Manifest {
+            version: Manifest::VERSION_MIN,
+            name: name.to_owned(),
+            title: name.to_owned(),
+            summary: String::new(),
+            kernel: None,
+            initrd: None,
+            disk: Some(BlobRef {
+                digest: Digest::from_blob_name(blob_name)?,
+                size: disk.metadata().ok()?.len(),
+            }),
+            cd: None,
+            firmware,
+            devices,
+            command_line: String::new(),
+            memory_min_mib: RECOVERED_MEMORY_MIN,
+            made_from: "recovered from an instance's disk".to_owned(),
+        };
+        manifest.version = manifest.version_needed();
+        let linked = self.stage().and_then(|staging| {
+            self.link_version(&manifest, &staging.write_manifest(&manifest)?, |_| {
+                file.to_owned()
+            })
+        });
+        linked
+            .inspect_err(|error| tracing::warn!(image = name, %error, "cannot recover a replaced image"))
+            .ok()?;
+        Some(manifest.digest())
+    }
+
+    /// The retained versions that none of `in_use` may refer to. Blocks.
+    pub fn unused_versions(&self, in_use: &[ImageRef]) -> Vec<ImageRef> {
+        let versions = self.retained_versions().into_iter();
+        let unused = versions.filter(|version| !in_use.iter().any(|image| image.may_mean(version)));
+        unused
+            .map(|version| ImageRef {
+                name: version.manifest.name,
+                digest: Some(version.digest),
+            })
+            .collect()
+    }
+
+    /// Deletes retained versions. Blocks.
+    ///
+    /// # Errors
+    /// `Busy` while an image is being made.
+    pub fn prune_versions(&self, versions: &[ImageRef]) -> Result<(), ImageError> {
+        if versions.is_empty() {
+            return Ok(());
+        }
+        let _lock = self.folders().lock()?;
+        for digest in versions.iter().filter_map(|version| version.digest.as_ref()) {
+            // Moved first, so that a crash leaves nothing but staged files, which the next start removes.
+            let (from, to) = (
+                self.folders().versions.join(digest.to_string()),
+                self.folders().staging.join(digest.to_string()),
+            );
+            match fs::rename(&from, &to) {
+                Err(err) if err.kind() != io::ErrorKind::NotFound => {
+                    return Err(ImageError::io("remove", &from, err));
+                }
+                _ => {}
+            }
+        }
+        self.folders().remove_leftovers()
+    }
+}
+
+fn remove_version(folder: &Path) -> Result<(), ImageError> {
+    match fs::remove_dir_all(folder) {
+        Err(err) if err.kind() != io::ErrorKind::NotFound => Err(ImageError::io("remove", folder, err)),
+        _ => Ok(()),
+    }
+}

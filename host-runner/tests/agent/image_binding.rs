@@ -1,0 +1,127 @@
+//! An instance keeps the image version that it was created from.
+
+use std::path::PathBuf;
+
+use api::{DiskSpec, Instance, Mib, RunState, StopInstance, StopMode};
+use hyper::{Method, StatusCode};
+use serde_json::json;
+use uuid::Uuid;
+
+use crate::boot_loader;
+use crate::console::Console;
+use crate::support::{Agent, Options, tiny};
+
+/// An agent with a stopped instance of the BIOS image `by-itself`, on a disk just large enough.
+async fn agent_with_instance() -> (Agent, Uuid) {
+    let agent = Agent::start(Options::default()).await;
+    boot_loader::import(&boot_loader::disk(), &agent.state_dir());
+    let (id, mut body) = (Uuid::now_v7(), tiny("old"));
+    body.start = false;
+    body.spec.image = "by-itself".into();
+    body.spec.memory_mib = Mib(256);
+    body.spec.disks = vec![DiskSpec::new(Mib(1))];
+    agent
+        .create(id, &body)
+        .await
+        .expect::<Instance>(StatusCode::CREATED);
+    agent.until_state(id, RunState::Stopped).await;
+    (agent, id)
+}
+
+/// Replaces the image by one that is larger than the instance's disk and boots by UEFI only.
+fn replace_image(agent: &Agent) {
+    let mut disk = vec![0; 4 << 20];
+    disk[450] = 0xee;
+    disk[510..512].copy_from_slice(&[0x55, 0xaa]);
+    let file = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+    std::fs::write(&file, disk).unwrap();
+    boot_loader::import(&file, &agent.state_dir());
+}
+
+async fn assert_boots(agent: &Agent, id: Uuid) {
+    agent
+        .post(id, "start", "")
+        .await
+        .expect::<Instance>(StatusCode::ACCEPTED);
+    Console::open(agent, id)
+        .await
+        .until("STARTED FROM THE DISK")
+        .await;
+    let force = StopInstance {
+        mode: StopMode::Force,
+        ..StopInstance::graceful()
+    };
+    agent.stop(id, &force).await;
+}
+
+fn versions_dir(agent: &Agent) -> PathBuf {
+    agent.state_dir().join("images/versions")
+}
+
+#[tokio::test]
+async fn start_and_reinstall_use_the_bound_version() {
+    let (agent, id) = agent_with_instance().await;
+    replace_image(&agent);
+    assert_boots(&agent, id).await;
+
+    let reinstalled = Uuid::now_v7();
+    let reset = agent
+        .post(id, "reset", &json!({ "id": reinstalled }).to_string())
+        .await;
+    reset.expect::<Instance>(StatusCode::ACCEPTED);
+    assert_boots(&agent, reinstalled).await;
+}
+
+#[tokio::test]
+async fn a_deleted_instance_keeps_its_version_of_a_removed_image() {
+    let (agent, id) = agent_with_instance().await;
+    replace_image(&agent);
+    agent.delete(id).await;
+    agent.until_gone(id).await;
+    let removed = agent.call(Method::DELETE, "/v1/images/by-itself", "").await;
+    assert_eq!(removed.status, StatusCode::NO_CONTENT);
+    let retained = std::fs::read_dir(versions_dir(&agent)).unwrap().count();
+    assert_eq!(retained, 1, "the replacement, which nothing uses, is freed");
+
+    let restore = format!("/v1/deleted-instances/{id}/restore");
+    agent
+        .call(Method::POST, &restore, "{}")
+        .await
+        .expect::<Instance>(StatusCode::ACCEPTED);
+    assert_boots(&agent, id).await;
+}
+
+#[tokio::test]
+async fn an_instance_stored_without_a_binding_finds_its_version() {
+    for is_retained in [true, false] {
+        let (mut agent, id) = agent_with_instance().await;
+        agent.delete(id).await;
+        agent.until_gone(id).await;
+        agent.sigterm().await;
+        // As the previous release left it: no binding, and no retained version if it replaced the image itself.
+        let path = agent
+            .state_dir()
+            .join(format!("instances/deleted/{id}/instance.json"));
+        let mut stored: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+        assert!(
+            stored["hardware"]
+                .as_object_mut()
+                .unwrap()
+                .remove("image")
+                .is_some()
+        );
+        std::fs::write(&path, stored.to_string()).unwrap();
+        replace_image(&agent);
+        if !is_retained {
+            std::fs::remove_dir_all(versions_dir(&agent)).unwrap();
+        }
+
+        agent.launch().await;
+        let restore = format!("/v1/deleted-instances/{id}/restore");
+        agent
+            .call(Method::POST, &restore, "{}")
+            .await
+            .expect::<Instance>(StatusCode::ACCEPTED);
+        assert_boots(&agent, id).await;
+    }
+}
