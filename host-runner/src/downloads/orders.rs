@@ -1,9 +1,12 @@
 //! What people have asked for, written down until it is there.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use api::DownloadImage;
+
+use crate::files::failed;
+use crate::state_file::{OnCorruption, StateFile};
 
 /// How long it is kept what came in for a download that was called off.
 const KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -11,28 +14,24 @@ const KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Ends the name of an order.
 const END: &str = ".json";
 
-fn order_file(folder: &Path, image: &str) -> PathBuf {
-    folder.join(format!("{image}{END}"))
+fn order_file(folder: &Path, image: &str) -> StateFile<DownloadImage> {
+    StateFile::new(folder.join(format!("{image}{END}")), 1, OnCorruption::Discard)
 }
 
 /// Writes an order down. One that cannot be is carried out all the same, by this agent.
 pub(super) fn keep(folder: &Path, image: &str, order: &DownloadImage) {
-    let path = order_file(folder, image);
-    let written = serde_json::to_vec(order)
-        .map_err(std::io::Error::from)
-        .and_then(|text| {
-            std::fs::create_dir_all(folder)?;
-            std::fs::write(&path, text)
-        });
-    if let Err(error) = written {
-        tracing::warn!(path = %path.display(), %error, "a download is forgotten when the agent ends");
+    let file = order_file(folder, image);
+    let created = std::fs::create_dir_all(folder).map_err(failed("create", folder));
+    if let Err(error) = created.and_then(|()| file.save(order)) {
+        tracing::warn!(%error, "a download is forgotten when the agent ends");
     }
 }
 
 /// Forgets an order.
 pub(super) fn forget(folder: &Path, image: &str) {
-    let path = order_file(folder, image);
-    match std::fs::remove_file(&path) {
+    let file = order_file(folder, image);
+    let path = file.path();
+    match std::fs::remove_file(path) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
             tracing::warn!(path = %path.display(), %error, "a download may begin again with the next agent");
         }
@@ -60,8 +59,8 @@ pub(super) fn kept(folder: &Path) -> Vec<(String, DownloadImage)> {
     let order = |entry: std::fs::DirEntry| {
         let name = entry.file_name();
         let image = name.to_str()?.strip_suffix(END)?.to_owned();
-        let text = std::fs::read(entry.path()).ok()?;
-        Some((image, serde_json::from_slice(&text).ok()?))
+        let order = order_file(folder, &image).load_or_log()?;
+        Some((image, order))
     };
     entries.filter_map(order).collect()
 }

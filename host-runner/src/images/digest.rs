@@ -98,17 +98,6 @@ impl Digest {
         }
     }
 
-    /// The inverse of [`blob_name`](Self::blob_name).
-    pub(super) fn from_blob_name(name: &str) -> Option<Self> {
-        let (method, hex) = name.split_once('-')?;
-        let hex = hex.to_owned().try_into().ok()?;
-        match method {
-            "sha256" => Some(Self::Sha256(hex)),
-            "fsverity" => Some(Self::Fsverity(hex)),
-            _ => None,
-        }
-    }
-
     /// Whether a file of this name is a blob.
     pub(super) fn names(file: &str) -> bool {
         file.starts_with("sha256-") || file.starts_with("fsverity-")

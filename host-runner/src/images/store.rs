@@ -16,6 +16,8 @@ use super::digest::{Digest, Sha256Hex};
 use super::manifest::{Devices, Firmware, MANIFEST_BYTES_MAX, Manifest, check_name, name_is_allowed};
 use super::verified::{Finding, Verified, open_regular};
 use super::{ImageError, ImageRef};
+use crate::files::failed;
+use crate::state_file::{OnCorruption, StateFile};
 
 /// The most images that a machine lists; beyond it the folder is not ours any more.
 const IMAGES_MAX: usize = 1_000;
@@ -323,29 +325,31 @@ impl ImageStore {
         })
     }
 
-    fn origin_file(&self, name: &str) -> PathBuf {
-        self.folders.origins.join(format!("{name}.json"))
+    fn origin_file(&self, name: &str) -> StateFile<NotedOrigin> {
+        StateFile::new(
+            self.folders.origins.join(format!("{name}.json")),
+            1,
+            OnCorruption::Discard,
+        )
     }
 
     /// Notes where an image came from, as it is now. What cannot be noted is not known.
     pub fn note_origin(&self, name: &str, origin: ImageOrigin) {
-        let noted = self.held(name).and_then(|held| {
-            let path = self.origin_file(name);
-            let image = held.digest.to_string();
-            let text = serde_json::to_vec(&NotedOrigin { image, origin });
-            fs::create_dir_all(&self.folders.origins)
-                .and_then(|()| fs::write(&path, text.unwrap_or_default()))
-                .map_err(|err| ImageError::io("write", &path, err))
-        });
-        if let Err(error) = noted {
+        let Ok(held) = self.held(name) else { return };
+        let noted = NotedOrigin {
+            image: held.digest.to_string(),
+            origin,
+        };
+        let folder = &self.folders.origins;
+        let created = fs::create_dir_all(folder).map_err(failed("create", folder));
+        if let Err(error) = created.and_then(|()| self.origin_file(name).save(&noted)) {
             tracing::warn!(image = name, %error, "where an image came from is not noted");
         }
     }
 
     /// Where it came from, unless another one has taken its place since.
     fn origin(&self, name: &str, image: &str) -> Option<ImageOrigin> {
-        let text = fs::read(self.origin_file(name)).ok()?;
-        let noted: NotedOrigin = serde_json::from_slice(&text).ok()?;
+        let noted = self.origin_file(name).load_or_log()?;
         Some(noted.origin).filter(|_| noted.image == image)
     }
 

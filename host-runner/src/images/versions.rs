@@ -3,22 +3,19 @@
 //! A version is the folder `STATE/images/versions/DIGEST`, with its manifest and hard links to its files. Whoever replaces or removes an
 //! image retains it unconditionally, since `image import` runs without the agent and cannot know the instances. The agent prunes.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use api::{Mib, Timestamp};
+use api::Timestamp;
 
-use super::digest::{Digest, Sha256Hex};
-use super::import::boot_requirements;
+use super::digest::Sha256Hex;
 use super::manifest::{BlobRef, Manifest};
 use super::publish::sync_folder;
 use super::store::{Held, file_names, read_capped};
 use super::{ImageError, ImageStore};
 
 const MANIFEST: &str = "manifest.json";
-/// The least memory of a recovered image, whose own figure is lost.
-const RECOVERED_MEMORY_MIN: Mib = Mib(16);
 
 /// An image by name, or one version of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -145,17 +142,6 @@ impl ImageStore {
 
     /// Retains a version whose files are among the blobs. The caller holds the lock.
     pub(super) fn retain(&self, manifest: &Manifest, manifest_file: &Path) -> Result<(), ImageError> {
-        self.link_version(manifest, manifest_file, |blob| {
-            self.folders().blobs.join(blob.digest.blob_name())
-        })
-    }
-
-    fn link_version(
-        &self,
-        manifest: &Manifest,
-        manifest_file: &Path,
-        source: impl Fn(&BlobRef) -> PathBuf,
-    ) -> Result<(), ImageError> {
         let (folders, digest) = (self.folders(), manifest.digest());
         if self
             .retained(&digest)
@@ -171,7 +157,7 @@ impl ImageStore {
         for blob in manifest.blobs() {
             let link = staged.path().join(blob.digest.blob_name());
             if !link.exists() {
-                fs::hard_link(source(blob), link).map_err(failed)?;
+                fs::hard_link(folders.blobs.join(blob.digest.blob_name()), link).map_err(failed)?;
             }
         }
         sync_folder(staged.path())?;
@@ -182,67 +168,27 @@ impl ImageStore {
 
     /// Works out the version behind an instance that was stored without a binding. Blocks.
     ///
-    /// `base` is the lowest layer of its first disk, with that layer's blob name, if it is an image's disk. Among the versions with that
-    /// disk, the one that was current at `created_at` is taken, or else the oldest.
-    pub fn infer_version(&self, name: &str, base: Option<(&Path, &str)>, created_at: Timestamp) -> ImageRef {
+    /// `base` is the blob name of the image disk below its first disk, if it has one. Among the versions with that disk, or else among all,
+    /// the one that was current at `created_at` is taken, or else the oldest.
+    pub fn infer_version(&self, name: &str, base: Option<&str>, created_at: Timestamp) -> ImageRef {
         let mut versions = self.retained_versions();
         versions.retain(|version| version.manifest.name == name);
         versions.extend(self.held(name));
         versions.sort_by_key(|version| version.written_at);
-        let mut digest = None;
-        if let Some((file, blob_name)) = base {
-            let has_base = |version: &Held| {
-                version
-                    .manifest
-                    .disk
-                    .as_ref()
-                    .is_some_and(|disk| disk.digest.blob_name() == blob_name)
-            };
-            if versions.iter().any(has_base) {
-                versions.retain(has_base);
-            } else if versions.iter().all(|version| version.manifest.kernel.is_none()) {
-                digest = self.recover_version(name, file, blob_name);
-            }
+        let has_base = |version: &Held| {
+            let disk = version.manifest.disk.as_ref();
+            disk.is_some_and(|disk| Some(disk.digest.blob_name().as_str()) == base)
+        };
+        if versions.iter().any(has_base) {
+            versions.retain(has_base);
         }
         let at_creation = versions.iter().rfind(|version| version.written_at <= created_at);
         ImageRef {
             name: name.to_owned(),
-            digest: digest.or_else(|| Some(at_creation.or(versions.first())?.digest.clone())),
+            digest: at_creation
+                .or(versions.first())
+                .map(|version| version.digest.clone()),
         }
-    }
-
-    /// Rebuilds a version from an instance's base layer, after an earlier release replaced or removed the image without retaining it.
-    fn recover_version(&self, name: &str, file: &Path, blob_name: &str) -> Option<Sha256Hex> {
-        let disk = File::open(file).ok()?;
-        let (firmware, devices) = boot_requirements(&disk)?;
-        let mut manifest = Manifest {
-            version: Manifest::VERSION_MIN,
-            name: name.to_owned(),
-            title: name.to_owned(),
-            summary: String::new(),
-            kernel: None,
-            initrd: None,
-            disk: Some(BlobRef {
-                digest: Digest::from_blob_name(blob_name)?,
-                size: disk.metadata().ok()?.len(),
-            }),
-            cd: None,
-            firmware,
-            devices,
-            command_line: String::new(),
-            memory_min_mib: RECOVERED_MEMORY_MIN,
-            made_from: "recovered from an instance's disk".to_owned(),
-        };
-        manifest.version = manifest.version_needed();
-        let linked = self.stage().and_then(|staging| {
-            self.link_version(&manifest, &staging.write_manifest(&manifest)?, |_| {
-                file.to_owned()
-            })
-        });
-        linked
-            .inspect_err(|error| tracing::warn!(image = name, %error, "cannot recover a replaced image"))
-            .ok()?;
-        Some(manifest.digest())
     }
 
     /// The retained versions that none of `in_use` may refer to. Blocks.

@@ -4,7 +4,6 @@
 //! travels with that into deleted instances, replicas and backups, also through agents that do not know it.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use api::{InstanceSpec, RunState};
@@ -58,8 +57,7 @@ impl Starts {
         let (images, files, record) = (Arc::clone(&self.images), self.files.clone(), record.clone());
         let inferred = apart(move || {
             let base = base_layer(&files, &record);
-            let base = base.as_ref().map(|(path, blob)| (path.as_path(), blob.as_str()));
-            images.infer_version(&record.spec.image, base, record.created_at)
+            images.infer_version(&record.spec.image, base.as_deref(), record.created_at)
         });
         inferred.await.unwrap_or(image)
     }
@@ -91,14 +89,13 @@ impl Starts {
     }
 }
 
-/// The image disk below the first disk of an instance or its replica, and that disk's blob name.
-fn base_layer(files: &InstanceFiles, record: &Record) -> Option<(PathBuf, String)> {
+/// The blob name of the image disk below the first disk of an instance or its replica.
+fn base_layer(files: &InstanceFiles, record: &Record) -> Option<String> {
     let own = files
         .disk(record.id, 0, record.spec.disks.first()?)
         .and_then(|disk| disk.chain());
     let chain =
         own.or_else(|_| Disk::in_folder(&files.disks_of_copy(&files.copy_dir(record.id))?, 0).chain());
     let base = chain.ok()?.pop()?;
-    let blob = base.name().strip_prefix("image-")?.to_owned();
-    Some((base.path, blob))
+    base.name().strip_prefix("image-").map(str::to_owned)
 }

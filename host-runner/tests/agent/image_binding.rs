@@ -93,35 +93,30 @@ async fn a_deleted_instance_keeps_its_version_of_a_removed_image() {
 
 #[tokio::test]
 async fn an_instance_stored_without_a_binding_finds_its_version() {
-    for is_retained in [true, false] {
-        let (mut agent, id) = agent_with_instance().await;
-        agent.delete(id).await;
-        agent.until_gone(id).await;
-        agent.sigterm().await;
-        // As the previous release left it: no binding, and no retained version if it replaced the image itself.
-        let path = agent
-            .state_dir()
-            .join(format!("instances/deleted/{id}/instance.json"));
-        let mut stored: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
-        assert!(
-            stored["hardware"]
-                .as_object_mut()
-                .unwrap()
-                .remove("image")
-                .is_some()
-        );
-        std::fs::write(&path, stored.to_string()).unwrap();
-        replace_image(&agent);
-        if !is_retained {
-            std::fs::remove_dir_all(versions_dir(&agent)).unwrap();
-        }
+    let (mut agent, id) = agent_with_instance().await;
+    agent.delete(id).await;
+    agent.until_gone(id).await;
+    agent.sigterm().await;
+    // As the previous release left it.
+    let path = agent
+        .state_dir()
+        .join(format!("instances/deleted/{id}/instance.json"));
+    let mut stored: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+    assert!(
+        stored["hardware"]
+            .as_object_mut()
+            .unwrap()
+            .remove("image")
+            .is_some()
+    );
+    std::fs::write(&path, stored.to_string()).unwrap();
+    replace_image(&agent);
 
-        agent.launch().await;
-        let restore = format!("/v1/deleted-instances/{id}/restore");
-        agent
-            .call(Method::POST, &restore, "{}")
-            .await
-            .expect::<Instance>(StatusCode::ACCEPTED);
-        assert_boots(&agent, id).await;
-    }
+    agent.launch().await;
+    let restore = format!("/v1/deleted-instances/{id}/restore");
+    agent
+        .call(Method::POST, &restore, "{}")
+        .await
+        .expect::<Instance>(StatusCode::ACCEPTED);
+    assert_boots(&agent, id).await;
 }

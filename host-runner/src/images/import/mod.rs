@@ -170,19 +170,6 @@ pub fn import(store: &ImageStore, order: Import, watch: Watch<'_>) -> Result<Ima
     Ok(store.image(&order.name)?)
 }
 
-/// The firmware and devices that a raw disk boots with; `None` if it has no boot loader.
-pub(super) fn boot_requirements(disk: &File) -> Option<(Option<Firmware>, Option<Devices>)> {
-    let firmware = match boot_sector::boot_loader(disk).ok()? {
-        BootLoader::None => return None,
-        BootLoader::Bios => None,
-        BootLoader::Uefi => Some(Firmware::Uefi),
-    };
-    Some((
-        firmware,
-        boot_sector::is_windows(disk).ok()?.then_some(Devices::Emulated),
-    ))
-}
-
 /// What a disk or a CD needs of the machine that starts from it.
 #[derive(Debug, Default)]
 struct Start {
