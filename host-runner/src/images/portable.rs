@@ -1,13 +1,16 @@
 //! Images on their way to another machine: as the files that they are made of, so that both machines have the same one.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use super::digest::reading;
 use super::manifest::{Manifest, check_name};
 use super::verified::Finding;
 use super::{ImageError, ImageRef, ImageStore};
+use crate::sparse;
 
 /// How long another image may be in the making before this one, and how often it is looked whether it is.
 const OTHERS_WITHIN: Duration = Duration::from_secs(600);
@@ -89,7 +92,7 @@ impl ImageStore {
                 staging.folder().join(blob.digest.blob_name()),
             );
             fs::hard_link(&from, &staged)
-                .or_else(|_| fs::copy(&from, &staged).map(drop))
+                .or_else(|_| copy_sparse(&from, &staged))
                 .map_err(|err| ImageError::io("copy", &from, err))?;
             let added = staging.add_as(&staged, blob.digest.method(), &mut |_| ControlFlow::Continue(()))?;
             if added != *blob {
@@ -103,4 +106,10 @@ impl ImageStore {
         }
         staging.publish(&manifest)
     }
+}
+
+/// Copies from another file system without filling the holes, which are most of an image's disk.
+fn copy_sparse(from: &Path, to: &Path) -> io::Result<()> {
+    let (mut from, mut to) = (File::open(from)?, File::create_new(to)?);
+    sparse::copy(&mut from, &mut to, &mut |_| ControlFlow::Continue(())).map_err(reading)
 }

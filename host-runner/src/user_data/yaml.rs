@@ -153,7 +153,7 @@ impl Loader<'_> {
                 ..
             } => self.flow_depth += 1,
             EventData::SequenceEnd | EventData::MappingEnd => {
-                self.flow_depth = self.flow_depth.saturating_sub(1)
+                self.flow_depth = self.flow_depth.saturating_sub(1);
             }
             // `PyYAML` ends the scalar there, as in an unquoted URL with a query.
             EventData::Scalar {
