@@ -119,7 +119,7 @@ impl Copies {
         record: &Record,
         sealed: Vec<String>,
     ) -> Result<ExpectGuest, CopyError> {
-        let image = self.instances.starts.images.describe(&record.spec.image).await;
+        let image = self.instances.starts.images.describe(record).await;
         let facts = self.facts.now();
         Ok(ExpectGuest {
             sealed,

@@ -129,7 +129,7 @@ impl Copies {
         let Some(had) = record.launch.clone() else {
             return Ok(Err("nothing says how it was started".to_owned()));
         };
-        let image = self.instances.starts.images.describe(&record.spec.image).await;
+        let image = self.instances.starts.images.describe(&record).await;
         if !image.is_ok_and(|image| image.digest == guest.image) {
             return Ok(Err(
                 "the other machine has another version of its image".to_owned()

@@ -344,7 +344,7 @@ impl HeldCopies {
             ));
         }
         // Whoever had the turn before may have brought it.
-        offer.image = offer.image.filter(|image| !bases.has_image(&image.name));
+        offer.image = offer.image.filter(|image| !bases.has_image(&image.manifest));
         let mut held = self.plan(id, offer)?;
         let layout = ReplicaLayout::create(&self.files, id, &held.storages)?;
         let mut groups = offered_shared_disks(&held.offer);

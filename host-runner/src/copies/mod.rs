@@ -250,7 +250,7 @@ impl Copies {
         self.expect_no_more(id).await?;
         let starts = &self.instances.starts;
         if let Some(image) = &offer.image
-            && starts.images.describe(&image.name).await.is_ok()
+            && starts.images.has_version(&image.manifest)
         {
             offer.image = None;
         }

@@ -149,7 +149,7 @@ impl Copies {
         let (files, from) = (self.instances.files.clone(), self.facts.now().id);
         let images = Arc::clone(&self.instances.starts.images);
         let gathered = apart(move || {
-            let image = images.portable(&record.spec.image);
+            let image = images.portable(&record);
             let image = image.inspect_err(|error| {
                 tracing::warn!(instance = %record.id, %error, "its image does not go along");
             });

@@ -135,7 +135,7 @@ async fn inputs(
     copies: &HeldCopies,
     record: &Record,
 ) -> Result<AdmissionInputs, CopyError> {
-    let mut inputs = instances.starts.inputs(&record.spec).await?;
+    let mut inputs = instances.starts.inputs_of(record).await?;
     let dir = copies.dir(record.id);
     inputs.count_copy_as_free(apart(move || Mib::floor_from_bytes(occupied(&dir))).await?);
     // What is there already by other names takes no more room.
