@@ -7,6 +7,7 @@ use super::Api;
 use super::answer::Failure;
 use super::contract::Answer;
 use super::extract::JsonBody;
+use crate::store::check_installed_etcd;
 
 /// Has the pool look after its instances: on these machines etcd is installed, from the distribution's packages, and started. All machines of the pool hear of it from
 /// this one. Answers what the machine knows of the pool from now on. Safe to repeat.
@@ -23,6 +24,12 @@ pub async fn begin(
     State(api): State<Api>,
     JsonBody(asked): JsonBody<BeginFailover>,
 ) -> Result<Answer<PoolIdentity>, Failure> {
+    // The other hosts, and this one if it has yet to install etcd, report an unsupported version in their HA status.
+    let host = api.instances.starts.facts.now();
+    if asked.machines.contains(&host.id) {
+        let checked = check_installed_etcd(&host.hostname).await;
+        checked.map_err(|error| Failure::from(error.to_api()))?;
+    }
     let changed = api.failover.change(asked.machines);
     changed.map(Answer).map_err(|error| Failure::from(error.to_api()))
 }

@@ -7,6 +7,8 @@ use crate::files::FileError;
 use crate::host::HostError;
 use crate::links::LinkError;
 
+const UPGRADE_ETCD: &str = "upgrade its distribution (Ubuntu 24.04, Debian 12 or later), or install a newer etcd as /usr/local/bin/etcd";
+
 /// Why the pool's store cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
@@ -39,6 +41,17 @@ pub enum StoreError {
         own: Version,
         /// The store's.
         spoken: Version,
+    },
+    /// The host's etcd is older than any that works.
+    #[error(
+        "cannot run the cluster store on {host}: it has etcd {found}, and {minimum} or newer is required; {UPGRADE_ETCD}",
+        minimum = Version::MINIMUM
+    )]
+    UnsupportedEtcd {
+        /// The host's name.
+        host: String,
+        /// The installed version.
+        found: Version,
     },
     /// The kernel does not say for how long it has been running.
     #[error("this machine has no clock that goes on while it sleeps")]
@@ -83,6 +96,12 @@ impl StoreError {
                 let remedy = "link the machines first: Link machines… in the pool's panel";
                 ApiError::new(ErrorCode::LinkFailed, format!("{self}; {remedy}")).with("remedy", remedy)
             }
+            Self::UnsupportedEtcd { host, found } => ApiError::new(ErrorCode::WrongState, self.to_string())
+                .with("why", "etcd_too_old")
+                .with("host", host.as_str())
+                .with("found", found.to_string())
+                .with("minimum", Version::MINIMUM.to_string())
+                .with("remedy", UPGRADE_ETCD),
             Self::Link(error) => error.to_api(),
             Self::File(error) => error.to_api(),
             Self::KeptByOthers => ApiError::new(ErrorCode::WrongState, self.to_string()),

@@ -42,6 +42,9 @@ impl Member {
 pub struct Version(u32, u32);
 
 impl Version {
+    /// The oldest that works: earlier versions serve neither the `/v3` gateway nor learners.
+    pub const MINIMUM: Self = Self(3, 4);
+
     /// The first that a text names.
     pub fn in_text(text: &str) -> Option<Self> {
         text.split_whitespace().find_map(|word| {

@@ -15,6 +15,7 @@ mod error;
 mod gateway;
 mod members;
 mod server;
+mod version;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -33,6 +34,7 @@ use uuid::Uuid;
 pub use self::error::StoreError;
 pub use self::gateway::{Condition, Contents, Gateway, Write};
 pub use self::members::successor;
+pub use self::version::check_installed_etcd;
 
 use self::gateway::Keeper;
 use self::members::{next_change, rejoined, removal, replaced};
@@ -84,6 +86,8 @@ pub struct Store {
     failures: AtomicU32,
     /// Whether this machine's etcd has turned out to be older than the others allow.
     is_too_old: AtomicBool,
+    /// Whether this host's etcd was found to be at least the minimum version.
+    is_supported: AtomicBool,
     wake: Notify,
 }
 
@@ -101,6 +105,7 @@ impl Store {
             settled: AtomicU32::new(0),
             failures: AtomicU32::new(0),
             is_too_old: AtomicBool::new(false),
+            is_supported: AtomicBool::new(false),
             wake: Notify::new(),
         }
     }
@@ -224,6 +229,8 @@ impl Store {
         let wanted = pool.store.as_ref().filter(|store| !store.machines.is_empty());
         let Some(wanted) = wanted else {
             self.is_too_old.store(false, Ordering::Relaxed);
+            self.is_supported.store(false, Ordering::Relaxed);
+            *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = None;
             let since = *self.ended().get_or_insert_with(Instant::now);
             // Whoever has not heard yet that it ends would take itself for cut off, and end its instances.
             let is_missed = pool.present().count() > 1 && since.elapsed() < OTHERS_HEAR;
@@ -236,10 +243,7 @@ impl Store {
         let own = pool
             .member(here)
             .map_or_else(String::new, |member| member.name.clone());
-        let keys = self
-            .links
-            .store_keys()
-            .ok_or(StoreError::NotLinked { machine: own })?;
+        let keys = (self.links.store_keys()).ok_or_else(|| StoreError::NotLinked { machine: own.clone() })?;
         // One that has left the pool is missed by nobody, as long as most of the others are there.
         let known = wanted
             .machines
@@ -253,6 +257,7 @@ impl Store {
         } else if is_whole {
             // Whatever is wrong with it here, the others may answer.
             let kept = async {
+                self.require_supported_etcd(&own).await?;
                 let is_new =
                     wanted.joined.contains(&here) && !server::has_begun(&self.folder, wanted.began());
                 let joins = if is_new {
@@ -278,10 +283,22 @@ impl Store {
         self.way(&keys, keepers)
     }
 
+    /// Installs etcd and refuses a version that cannot work, before this host founds or joins the store.
+    async fn require_supported_etcd(&self, host: &str) -> Result<(), StoreError> {
+        if self.is_supported.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        server::install().await?;
+        let checked = check_installed_etcd(host).await;
+        self.is_supported.store(checked.is_ok(), Ordering::Relaxed);
+        self.is_too_old.store(checked.is_err(), Ordering::Relaxed);
+        checked
+    }
+
     /// Those with whom this machine is to keep it, once they know of it.
     async fn members_to_join(&self, keys: &StoreKeys, keepers: &[Keeper]) -> Result<Vec<String>, StoreError> {
         let gateway = Gateway::new(keys, keepers.to_vec())?;
-        let versions = server::version().await?.zip(gateway.version().await?);
+        let versions = version::installed().await.zip(gateway.version().await?);
         let behind = versions.filter(|(own, spoken)| own < spoken);
         self.is_too_old.store(behind.is_some(), Ordering::Relaxed);
         if let Some((own, spoken)) = behind {

@@ -14,18 +14,17 @@ use tokio::process::Command;
 
 use super::StoreError;
 use super::gateway::Keeper;
-use super::members::Version;
 use crate::daemon::Daemon;
 use crate::distribution::Program;
 use crate::engines::cap_log;
 use crate::files::{failed, private_dir, remove_dir, remove_if_there};
 use crate::host::hex;
 use crate::links::StoreKeys;
-use crate::network::command::{is_installed, run};
+use crate::network::command::is_installed;
 use crate::network::{STORE_CLIENTS, STORE_PEERS};
 use crate::users;
 
-const ETCD: Program = Program {
+pub const ETCD: Program = Program {
     name: "etcd",
     debian: "etcd-server",
 };
@@ -94,20 +93,14 @@ pub fn standing(folder: &Path, order: &Order<'_>) -> Standing {
     }
 }
 
-async fn install() -> Result<(), StoreError> {
+/// Installs etcd if it is missing.
+///
+/// # Errors
+/// The installation fails.
+pub async fn install() -> Result<(), StoreError> {
     ETCD.ensure()
         .await
         .map_err(|said| StoreError::NotInstalled { said })
-}
-
-/// Its version; `None` where it does not say.
-///
-/// # Errors
-/// It cannot be had.
-pub async fn version() -> Result<Option<Version>, StoreError> {
-    install().await?;
-    let said = run(ETCD.name, &["--version"], "").await;
-    Ok(Version::in_text(&said.unwrap_or_default()))
 }
 
 /// Starts it, anew where it works already.
@@ -139,7 +132,7 @@ pub async fn start(folder: &Path, order: &Order<'_>) -> Result<(), StoreError> {
         ]);
     }
     command
-        .arg(ETCD.name)
+        .arg(ETCD.path())
         .args(arguments(folder, order))
         .current_dir(own)
         .env_clear()

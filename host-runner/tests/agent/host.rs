@@ -63,3 +63,23 @@ async fn a_machine_that_is_renamed_has_its_new_name_within_seconds() {
     };
     eventually("the new name", SOON, has_it).await;
 }
+
+#[tokio::test]
+async fn enabling_ha_is_refused_on_a_host_with_etcd_3_3() {
+    use std::os::unix::fs::PermissionsExt as _;
+    let programs = tempfile::tempdir().unwrap();
+    let etcd = programs.path().join("etcd");
+    std::fs::write(&etcd, "#!/bin/sh\necho 'etcd Version: 3.3.25'\n").unwrap();
+    std::fs::set_permissions(&etcd, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let path = format!("{}:{}", programs.path().display(), std::env::var("PATH").unwrap());
+    let agent = Agent::start(Options {
+        environment: vec![("PATH".to_owned(), path.into())],
+        ..Options::default()
+    })
+    .await;
+    let host: HostFacts = agent.get("/v1/host").await;
+    let body = serde_json::json!({"machines": [host.id, Uuid::now_v7(), Uuid::now_v7()]});
+    let response = agent.call(Method::PUT, "/v1/failover", body.to_string()).await;
+    let error = response.refused(StatusCode::CONFLICT, ErrorCode::WrongState);
+    assert!(error.message.contains("it has etcd 3.3"), "{error}");
+}

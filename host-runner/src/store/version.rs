@@ -1,0 +1,62 @@
+//! Checks the version of the host's etcd.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::process::Command;
+
+use super::StoreError;
+use super::members::Version;
+use super::server::ETCD;
+
+const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The installed version; `None` if etcd is missing or does not report one.
+pub async fn installed() -> Option<Version> {
+    let output = Command::new(ETCD.path())
+        .arg("--version")
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .output();
+    let output = tokio::time::timeout(VERSION_TIMEOUT, output).await.ok()?.ok()?;
+    Version::in_text(&String::from_utf8_lossy(&output.stdout))
+}
+
+/// Refuses an installed etcd that is too old for the cluster store. `host` names this host in the error.
+///
+/// # Errors
+/// It is older than [`Version::MINIMUM`].
+pub async fn check_installed_etcd(host: &str) -> Result<(), StoreError> {
+    check(installed().await, host)
+}
+
+fn check(version: Option<Version>, host: &str) -> Result<(), StoreError> {
+    match version {
+        Some(found) if found < Version::MINIMUM => Err(StoreError::UnsupportedEtcd {
+            host: host.to_owned(),
+            found,
+        }),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn etcd_before_3_4_is_refused_with_its_version_and_a_remedy() {
+        let checked = |version| {
+            check(
+                Version::in_text(&format!("etcd Version: {version}\nGo Version: go1.18.1\n")),
+                "atlas",
+            )
+        };
+        for version in ["3.4.0", "3.5.16", "3.10.1", "4.0.0"] {
+            checked(version).unwrap();
+        }
+        let message = checked("3.3.25").unwrap_err().to_api().message;
+        let expected = "on atlas: it has etcd 3.3, and 3.4 or newer is required; upgrade its distribution";
+        assert!(message.contains(expected), "{message}");
+    }
+}
