@@ -9,7 +9,7 @@ use api::{
     ApiError, CONSOLE_PROTOCOL, CreateInstance, CreateToken, CreatedToken, InstanceSpec, Mib, PoolEvent,
     PoolEventBody, PooledInstance, RunState, TokenRight,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 use support::{run, wait_until_async};
 use uuid::Uuid;
 
@@ -58,14 +58,20 @@ fn names(body: &str) -> Vec<String> {
     seen.into_iter().map(|one| one.instance.spec.name).collect()
 }
 
-/// Types a line at an instance's console through a machine's interface; answers all that came until it had shown `wanted`.
-fn type_at(scene: &Scene, token: &str, id: Uuid, line: &str, wanted: &str) -> String {
+/// Requests an instance's console with a token.
+fn request_console(scene: &Scene, token: &str, id: Uuid) -> UnixStream {
     let mut way = UnixStream::connect(scene.machine.run_path("host-runner/pool.sock")).expect("a way");
     way.set_read_timeout(Some(SOON)).expect("a deadline");
     let head = format!(
         "GET /v1/instances/{id}/console HTTP/1.1\r\nHost: pool\r\nAuthorization: Bearer {token}\r\nConnection: Upgrade\r\nUpgrade: {CONSOLE_PROTOCOL}\r\n\r\n"
     );
     way.write_all(head.as_bytes()).expect("asked");
+    way
+}
+
+/// Types a line at an instance's console through a machine's interface; answers all that came until it had shown `wanted`.
+fn type_at(scene: &Scene, token: &str, id: Uuid, line: &str, wanted: &str) -> String {
+    let mut way = request_console(scene, token, id);
     let mut seen = Vec::new();
     let mut is_typed = false;
     let mut piece = [0; 4096];
@@ -271,6 +277,107 @@ async fn who_has_a_token_reaches_all_machines_through_one_and_does_what_it_allow
     assert!(
         events.all(|event| !format!("{event:?}").contains("built")),
         "its stream ends with it"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn local_and_remote_consoles_close_when_their_token_is_revoked_or_expires() {
+    let (atlas, borea) = (Scene::new(), Scene::new());
+    atlas.machine.connect(&borea.machine).expect("a cable");
+    link(&[&atlas, &borea]).await;
+    until_it_hears(&borea, 1).await;
+    let id = atlas.create("pupil-1", Some("class")).await;
+    atlas.until_ready(id).await;
+    let open = |scene: &Scene, token: &CreatedToken| {
+        let mut console = request_console(scene, &token.secret, id);
+        let mut status = [0; 12];
+        console.read_exact(&mut status).expect("a response");
+        assert_eq!(&status, b"HTTP/1.1 101");
+        console.set_read_timeout(Some(FOUND)).expect("a deadline");
+        console
+    };
+    let until_closed =
+        |mut console: UnixStream| console.read_to_end(&mut Vec::new()).expect("the console closes");
+
+    let valid = token(&atlas, &[TokenRight::Change], &["class"]).await;
+    let revoked = token(&borea, &[TokenRight::Change, TokenRight::Look], &["class"]).await;
+    let is_known =
+        async || (ask(&atlas, Some(&revoked.secret), "GET", "/v1/machines", "").0 == 200).then_some(());
+    wait_until_async("both hosts know the token", FOUND, is_known)
+        .await
+        .expect("they do");
+    let mut unaffected = open(&atlas, &valid);
+    let consoles = [open(&atlas, &revoked), open(&borea, &revoked)];
+    borea
+        .client
+        .revoke_token(&borea.context, revoked.token.id)
+        .await
+        .expect("it is revoked");
+    for console in consoles {
+        until_closed(console);
+    }
+
+    let now_ms = std::time::UNIX_EPOCH.elapsed().expect("a time").as_millis();
+    let expiring = CreateToken {
+        name: "a lesson".to_owned(),
+        rights: vec![TokenRight::Change],
+        groups: Vec::new(),
+        ends_at: api::Timestamp::from_unix_ms(i64::try_from(now_ms).expect("a time") + 10_000),
+    };
+    let expiring = atlas.client.create_token(&atlas.context, &expiring).await;
+    until_closed(open(&atlas, &expiring.expect("a token")));
+    unaffected
+        .write_all(b"\n")
+        .expect("the console of a valid token stays open");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn group_token_gains_no_pool_resources_by_creating_changing_or_cloning() {
+    let scene = Scene::new();
+    let admin = token(&scene, &[TokenRight::Change], &[]).await;
+    let limited = token(&scene, &[TokenRight::Change], &["class"]).await;
+    let send = |token: &CreatedToken, method, path: String, body: Value| {
+        ask(
+            &scene,
+            Some(&token.secret),
+            method,
+            &format!("/v1/instances/{path}"),
+            &body.to_string(),
+        )
+    };
+    let put = |token, id: u128, generation: u32, group, (field, value): (&str, Value)| {
+        let spec = json!({
+            "name": format!("web-{id}"), "image": "tiny-linux", "disks": [{"size_mib": 16}], "placement": {"group": group},
+            "note": generation.to_string(), field: value,
+        });
+        let body = json!({"generation": generation, "start": false, "spec": spec});
+        send(token, "PUT", Uuid::from_u128(id).to_string(), body)
+    };
+    let expect = |status, (found, body): (u16, String)| assert_eq!(found, status, "{body}");
+    let https = || ("ports", json!([{"guest": 443, "open": true}]));
+    let on_host_port = |port: u16| ("ports", json!([{"guest": 443, "host": port, "open": true}]));
+
+    expect(201, put(&admin, 1, 1, "staff", on_host_port(9443)));
+    expect(201, put(&limited, 2, 1, "class", on_host_port(8443)));
+    for denied in [
+        https(),
+        on_host_port(9443),
+        ("networks", json!([{}, {"lan": {}}])),
+    ] {
+        expect(403, put(&limited, 3, 1, "class", denied.clone()));
+        expect(403, put(&limited, 2, 2, "class", denied));
+    }
+    expect(200, put(&admin, 2, 2, "class", https()));
+    expect(200, put(&limited, 2, 3, "class", https()));
+    let clone = format!("{}/snapshots/{}/clone", Uuid::from_u128(2), Uuid::now_v7());
+    expect(
+        403,
+        send(
+            &limited,
+            "POST",
+            clone,
+            json!({"id": Uuid::now_v7(), "name": "twin"}),
+        ),
     );
 }
 

@@ -12,7 +12,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::mpsc;
-use tokio_util::sync::CancellationToken;
 
 use super::Api;
 use super::answer::Failure;
@@ -47,7 +46,7 @@ const PIECE_BYTES_MAX: usize = 4096;
 pub async fn open(
     State(api): State<Api>,
     InstanceId(id): InstanceId,
-    mut request: Request,
+    request: Request,
 ) -> Result<Response, Failure> {
     upgrade::check(request.headers(), CONSOLE_PROTOCOL, "a console")?;
     let instance = api.instances.get(id).await?;
@@ -71,19 +70,13 @@ pub async fn open(
         .flatten()
         .ok_or_else(not_running)?;
     let viewer = hub.join().await.ok_or_else(not_running)?;
-    let upgraded = hyper::upgrade::on(&mut request);
-    let cancel = api.cancel.clone();
-    api.tasks.spawn(async move {
-        match upgraded.await {
-            Ok(upgraded) => show(upgraded, viewer, cancel).await,
-            Err(error) => tracing::debug!(%error, "a console was not upgraded"),
-        }
-    });
-    Ok(upgrade::switch_to(CONSOLE_PROTOCOL))
+    Ok(upgrade::accept(&api, request, CONSOLE_PROTOCOL, |upgraded| {
+        show(upgraded, viewer)
+    }))
 }
 
 /// Joins a viewer to the console until either end is gone.
-async fn show(upgraded: Upgraded, viewer: Viewer, cancel: CancellationToken) {
+async fn show(upgraded: Upgraded, viewer: Viewer) {
     let Some((connection, early)) = upgrade::connection(upgraded) else {
         return;
     };
@@ -94,7 +87,6 @@ async fn show(upgraded: Upgraded, viewer: Viewer, cancel: CancellationToken) {
         input,
     } = viewer;
     tokio::select! {
-        () = cancel.cancelled() => {}
         () = show_output(write, replay, output) => {}
         () = take_input(read, early, input) => {}
     }

@@ -29,21 +29,13 @@ use super::upgrade;
 pub async fn open(
     State(api): State<Api>,
     InstanceId(id): InstanceId,
-    mut request: Request,
+    request: Request,
 ) -> Result<Response, Failure> {
     upgrade::check(request.headers(), SCREEN_PROTOCOL, "a screen")?;
     let screen = api.instances.screen(id).await?;
-    let upgraded = hyper::upgrade::on(&mut request);
-    let cancel = api.cancel.clone();
-    api.tasks.spawn(async move {
-        match upgraded.await {
-            Ok(upgraded) => {
-                cancel.run_until_cancelled(join(upgraded, screen)).await;
-            }
-            Err(error) => tracing::debug!(%error, "a screen was not upgraded"),
-        }
-    });
-    Ok(upgrade::switch_to(SCREEN_PROTOCOL))
+    Ok(upgrade::accept(&api, request, SCREEN_PROTOCOL, |upgraded| {
+        join(upgraded, screen)
+    }))
 }
 
 /// Carries both directions until either end is gone: the guest's engine and the viewer hold each other back.

@@ -2,14 +2,18 @@
 
 use api::{ApiError, ErrorCode};
 use axum::body::Body;
+use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Shared};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, copy_bidirectional};
 use tokio::net::UnixStream;
 
+use super::Api;
 use super::answer::Failure;
 use super::server::Stream;
 
@@ -32,6 +36,40 @@ pub fn check(headers: &HeaderMap, protocol: &str, what: &str) -> Result<(), Fail
     Err(ApiError::new(ErrorCode::MalformedRequest, message)
         .with("field", "upgrade")
         .into())
+}
+
+/// Request extension that resolves when the caller's access ends. It closes the upgraded connection.
+#[derive(Clone)]
+pub struct AccessEnd(Shared<BoxFuture<'static, ()>>);
+
+impl AccessEnd {
+    /// The future is polled only while the connection is open.
+    pub fn new(ended: impl Future<Output = ()> + Send + 'static) -> Self {
+        Self(ended.boxed().shared())
+    }
+}
+
+/// Accepts the upgrade, and runs `session` until it returns, the agent stops, or the request's [`AccessEnd`] resolves.
+pub fn accept<F: Future<Output = ()> + Send>(
+    api: &Api,
+    mut request: Request,
+    protocol: &'static str,
+    session: impl FnOnce(Upgraded) -> F + Send + 'static,
+) -> Response {
+    let access_end = request.extensions_mut().remove::<AccessEnd>();
+    let access_end = access_end.unwrap_or_else(|| AccessEnd::new(std::future::pending()));
+    let (upgraded, cancel) = (hyper::upgrade::on(request), api.cancel.clone());
+    api.tasks.spawn(async move {
+        match upgraded.await {
+            Ok(upgraded) => tokio::select! {
+                () = cancel.cancelled() => {}
+                () = access_end.0 => tracing::info!(protocol, "closing a session whose token is no longer valid"),
+                () = session(upgraded) => {}
+            },
+            Err(error) => tracing::debug!(protocol, %error, "a connection was not upgraded"),
+        }
+    });
+    switch_to(protocol)
 }
 
 /// The answer after which both sides speak `protocol`.

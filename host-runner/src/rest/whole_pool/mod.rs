@@ -3,8 +3,12 @@
 //! What is about one instance is passed on to its machine; the answer is that machine's.
 
 mod events;
+mod group_limits;
 mod openapi;
 mod secrets;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 use api::client::{Client, PassedOn, RequestContext};
 use api::{
@@ -29,7 +33,7 @@ use super::caller::Caller;
 use super::extract::{Filter, read_json};
 use super::query::check_parameters;
 use super::tokens::digest;
-use super::upgrade;
+use super::upgrade::{self, AccessEnd};
 use crate::instance_error::InstanceError;
 use crate::ledger::now;
 use crate::pool_view::{each_once, place};
@@ -37,6 +41,8 @@ use crate::sleepers;
 
 /// What leads into an instance, with the protocol that is spoken there.
 const WAYS_IN: [(&str, &str); 2] = [("console", CONSOLE_PROTOCOL), ("screen", SCREEN_PROTOCOL)];
+/// How soon an open console notices that its token is revoked or has expired.
+const TOKEN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Headers that are passed on with a request.
 const PASSED_ON: [header::HeaderName; 2] = [header::IF_MATCH, header::IF_NONE_MATCH];
 
@@ -241,6 +247,8 @@ impl Whole {
         let (machine, instance) =
             find(&told, id).ok_or_else(|| Failure::from(InstanceError::NotFound { id }))?;
         check_group(token, group_of(instance))?;
+        let access_end = self.access_end(request.headers().clone());
+        request.extensions_mut().insert(access_end);
         let headers = headers_of(token, request.headers());
         if machine == self.api.instances.starts.facts.now().id {
             request.headers_mut().remove(header::AUTHORIZATION);
@@ -262,18 +270,19 @@ impl Whole {
             .pass_on_upgrade(&context, asked, protocol)
             .await;
         let far = far.map_err(ApiError::from)?;
-        let upgraded = hyper::upgrade::on(&mut request);
-        let cancel = self.api.cancel.clone();
-        self.api.tasks.spawn(async move {
-            match upgraded.await {
-                Ok(near) => {
-                    let joined = upgrade::join(TokioIo::new(near), far);
-                    cancel.run_until_cancelled(joined).await;
-                }
-                Err(error) => tracing::debug!(%error, "a way to an instance was not upgraded"),
+        Ok(upgrade::accept(&self.api, request, protocol, |near| {
+            upgrade::join(TokioIo::new(near), far)
+        }))
+    }
+
+    /// Resolves once the token in these headers is revoked or has expired.
+    fn access_end(&self, headers: HeaderMap) -> AccessEnd {
+        let whole = self.clone();
+        AccessEnd::new(async move {
+            while whole.token(&headers).is_ok() {
+                tokio::time::sleep(TOKEN_POLL_INTERVAL).await;
             }
-        });
-        Ok(upgrade::switch_to(protocol))
+        })
     }
 
     /// Refuses what is about an instance whose machine does not answer: it is not gone, and its id is not free.
@@ -292,6 +301,22 @@ impl Whole {
         Err(ApiError::new(ErrorCode::Unreachable, message)
             .with("machine", machine.to_string())
             .into())
+    }
+
+    /// The ports of services, and the virtual IP's ports of all instances but the token's own. These include stopped instances and unreachable hosts.
+    fn reserved_ports(&self, token: &PoolToken, snapshots: &[Snapshot]) -> BTreeSet<u16> {
+        let instances = || snapshots.iter().flat_map(|snapshot| &snapshot.instances);
+        let mut virtual_ip = self.api.links.pool_ports();
+        virtual_ip.retain(|_, name| {
+            !instances().any(|instance| instance.spec.name == *name && is_for(token, group_of(instance)))
+        });
+        let services = self
+            .api
+            .services
+            .list()
+            .into_iter()
+            .filter_map(|service| service.spec.port);
+        services.chain(virtual_ip.into_keys()).collect()
     }
 
     fn client(&self, machine: Uuid) -> Result<Client, Failure> {
@@ -333,6 +358,11 @@ impl Whole {
             check_group(token, group_of(instance))?;
         } else {
             self.check_not_silent(token, id, &told)?;
+        }
+        if !token.groups.is_empty() {
+            let action = group_limits::Action::from_request(&parts, &body, asked)?;
+            let reserved = self.reserved_ports(token, &told);
+            group_limits::check(token, &action, id, &told, &reserved)?;
         }
         let machine = match (found, asked) {
             (Some((machine, _)), _) => machine,
