@@ -33,7 +33,7 @@ pub async fn set(
     InstanceId(id): InstanceId,
     JsonBody(asked): JsonBody<SetService>,
 ) -> Result<Answer<Service>, Failure> {
-    let set = api.services.set(id, asked);
+    let set = api.services.set(id, asked).await;
     set.map(Answer).map_err(|error| Failure::from(error.to_api()))
 }
 

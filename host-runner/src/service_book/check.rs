@@ -6,9 +6,6 @@ use api::{
     Service, ServiceScale, ServiceSpec,
 };
 use jiff::civil::Time;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::sign::CertifiedKey;
 
 use super::ServiceError;
 use crate::spec_rules::{check_create, check_name, is_name, is_site};
@@ -41,8 +38,12 @@ pub fn check(service: &Service) -> Result<(), ServiceError> {
             start: true,
         })?;
     }
-    if let Some(certificate) = &spec.certificate {
-        check_certificate(certificate)?;
+    // Each host's load balancer judges the content. Dropping a gossiped service here would hide it, and the reason, from the user.
+    if (spec.certificate.as_ref()).is_some_and(|certificate| certificate.len() > CERTIFICATE_BYTES_MAX) {
+        let why = format!(
+            "it is longer than {CERTIFICATE_BYTES_MAX} bytes; provide only the certificate, its chain and its key"
+        );
+        return Err(ServiceError::Certificate { why });
     }
     let ServiceScale {
         members_min,
@@ -210,25 +211,6 @@ pub fn time(text: &str) -> Option<Time> {
         return None;
     }
     Time::new(hour.parse().ok()?, minute.parse().ok()?, 0, 0).ok()
-}
-
-/// Whether a service can show this: HAProxy would serve nobody with a certificate that it does not understand.
-fn check_certificate(pem: &str) -> Result<(), ServiceError> {
-    let refuse = |why: String| ServiceError::Certificate { why };
-    if pem.len() > CERTIFICATE_BYTES_MAX {
-        return Err(refuse(format!("it is longer than {CERTIFICATE_BYTES_MAX} bytes")));
-    }
-    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
-    let chain = chain.map_err(|error| refuse(error.to_string()))?;
-    if chain.is_empty() {
-        return Err(refuse(
-            "it has no part that begins with BEGIN CERTIFICATE".to_owned(),
-        ));
-    }
-    let key = PrivateKeyDer::from_pem_slice(pem.as_bytes());
-    let key = key.map_err(|_| refuse("its key is missing, or has a password".to_owned()))?;
-    let pair = CertifiedKey::from_der(chain, key, &http_client::ciphers());
-    pair.map(drop).map_err(|error| refuse(error.to_string()))
 }
 
 #[cfg(test)]

@@ -108,6 +108,14 @@ pub enum ServiceError {
         /// The port.
         port: u16,
     },
+    /// Another program has the port on an IPv6 address.
+    #[error(
+        "another program on this host uses port {port} on IPv6, so the service listens on IPv4 only; stop that program or choose another port"
+    )]
+    Ipv6PortTaken {
+        /// The port.
+        port: u16,
+    },
     /// Nothing spreads its work here.
     #[error("haproxy does not work here: {said}")]
     NoBalancer {
@@ -126,8 +134,8 @@ pub enum ServiceError {
     /// It does not start.
     #[error("haproxy does not start")]
     Start(#[source] io::Error),
-    /// Nobody could be shown this certificate.
-    #[error("this is no certificate with its key, as PEM: {why}")]
+    /// The certificate cannot be served.
+    #[error("cannot use the TLS certificate: {why}")]
     Certificate {
         /// What is wrong with it.
         why: String,
@@ -179,7 +187,10 @@ impl ServiceError {
         match self {
             Self::Rule(broken) => broken.to_api(),
             Self::File(error) => error.to_api(),
-            Self::Certificate { .. } => error(ErrorCode::MalformedRequest).with("field", "certificate"),
+            Self::Certificate { why } => error(ErrorCode::MalformedRequest)
+                .with("field", "certificate")
+                .with("why", "unusable_certificate")
+                .with("reason", why.as_str()),
             Self::Range {
                 field,
                 given,
@@ -209,6 +220,9 @@ impl ServiceError {
             Self::PortOfOther { port, .. } | Self::PortTaken { port } => {
                 error(ErrorCode::PortTaken).with("port", u32::from(*port))
             }
+            Self::Ipv6PortTaken { port } => error(ErrorCode::PortTaken)
+                .with("port", u32::from(*port))
+                .with("why", "ipv6"),
             Self::NoBalancer { .. } | Self::NoAddress { .. } | Self::AddressElsewhere | Self::Start(_) => {
                 error(ErrorCode::Internal)
             }

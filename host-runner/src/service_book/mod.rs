@@ -254,6 +254,16 @@ mod tests {
     }
 
     #[test]
+    fn gossiped_service_is_kept_whatever_its_certificate() {
+        let folder = tempfile::tempdir().unwrap();
+        let book = ServiceBook::open(folder.path());
+        let mut gossiped = service(1, 443, false);
+        gossiped.spec.certificate = Some("not a certificate".to_owned());
+        book.hear(vec![gossiped.clone()]).unwrap();
+        assert_eq!(book.list(), [gossiped]);
+    }
+
+    #[test]
     fn who_leaves_the_others_forgets_what_they_see_to() {
         let folder = tempfile::tempdir().unwrap();
         let book = ServiceBook::open(folder.path());

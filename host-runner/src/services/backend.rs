@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
-use api::Service;
+use api::{Progress, Service};
 use uuid::Uuid;
 
 use crate::ledger::Record;
@@ -26,6 +26,8 @@ pub struct Known {
     pub address: Option<IpAddr>,
     /// The port of this machine that leads to its own, where it has no address.
     pub published: BTreeMap<u16, u16>,
+    /// Whether its guest is known to be booting. Always false for a member on another host.
+    pub is_booting: bool,
 }
 
 /// A member of this machine, as the others know theirs.
@@ -44,11 +46,13 @@ pub fn own_member(record: &Record, here: Uuid) -> Option<Known> {
             .and_then(|launch| launch.address)
             .map(IpAddr::from),
         published: published.map(|port| (port.guest, port.host)).collect(),
+        is_booting: launch.is_none_or(|launch| launch.progress != Progress::Ready),
     })
 }
 
 /// A port of this machine, and who answers there: a service's members, or the machines behind a door.
 #[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub struct Backend {
     /// The service's id, or what stands for a door's port.
     pub id: Uuid,
@@ -56,6 +60,8 @@ pub struct Backend {
     pub name: String,
     /// The port; `None` where its members are only asked whether they answer.
     pub port: Option<u16>,
+    /// Whether the port is also served on the host's IPv6 addresses.
+    pub listens_on_ipv6: bool,
     /// Whether what is spoken there is HTTP.
     pub is_http: bool,
     /// What members are asked for by HTTP; `None` where it is enough that they take connections.
@@ -133,6 +139,7 @@ impl Backend {
         let mut members: Vec<Server> = own.filter_map(server).collect();
         members.sort_unstable();
         Self {
+            listens_on_ipv6: true,
             is_http: spec.is_http(),
             check_path: spec.check_path.clone(),
             primary_path: spec.primary_path.clone(),

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::Services;
 use super::backend::{Backend, Server};
-use super::balancer::takes_work;
+use super::health_check::probe;
 
 /// How often each member is asked anew. Earlier questions stay open until their own deadline, which bounds their number.
 const KNOCK: Duration = Duration::from_millis(100);
@@ -61,7 +61,7 @@ fn ask_members(backend: &Backend) -> Vec<impl Future<Output = Option<(Uuid, Sock
     let ask = |&member: &Server| {
         let (service, path) = (backend.id, backend.check_path.clone());
         async move {
-            let answers = takes_work(member.asked_at, path.as_deref()).await;
+            let answers = probe(member.asked_at, path.as_deref()).await.is_ok();
             answers.then_some((service, member.place))
         }
     };

@@ -8,10 +8,14 @@ mod backend;
 mod balancer;
 mod counting;
 mod foresight;
+mod haproxy;
+mod health_check;
 mod hours;
 mod keeping;
 mod knocking;
+mod member_health;
 mod members;
+mod pem;
 mod placing;
 mod rules;
 mod server_state;
@@ -34,10 +38,11 @@ use uuid::Uuid;
 
 use self::address::{PoolAddress, cards, seat};
 use self::backend::{Backend, Known, own_member};
-use self::balancer::{Balancer, takes_work};
+use self::balancer::Balancer;
 use self::counting::Counts;
+use self::member_health::MemberHealth;
 use self::stacks::roles::awaited;
-use self::state::{silent, state};
+use self::state::state;
 use self::waiting::WaitingRooms;
 use crate::host::PresentFacts;
 use crate::instances::Instances;
@@ -68,10 +73,6 @@ pub struct Services {
     changes: Mutex<BTreeMap<Uuid, Vec<ServiceChange>>>,
     /// Why a service has not as many members as it should.
     problems: Mutex<BTreeMap<Uuid, ApiError>>,
-    /// The members that have answered once, and get work.
-    admitted: Mutex<BTreeSet<Uuid>>,
-    /// Who has said last that it is the primary, of each service that has one.
-    primaries: Mutex<BTreeMap<Uuid, Uuid>>,
     /// Who changes services does so alone: what is free is found out before it is taken.
     turn: Mutex<()>,
 }
@@ -98,8 +99,6 @@ impl Services {
             changes: Mutex::default(),
             address: PoolAddress::new(runtime_dir),
             problems: Mutex::default(),
-            admitted: Mutex::default(),
-            primaries: Mutex::default(),
             turn: Mutex::default(),
         }
     }
@@ -128,8 +127,19 @@ impl Services {
     /// Makes a service, or changes it. The other machines hear of it from this one.
     ///
     /// # Errors
-    /// It breaks a rule, its port is taken, or somebody else has changed it.
-    pub fn set(&self, id: Uuid, asked: SetService) -> Result<Service, ServiceError> {
+    /// It breaks a rule, its port is taken, its certificate is unusable, or somebody else has changed it.
+    pub async fn set(&self, id: Uuid, asked: SetService) -> Result<Service, ServiceError> {
+        // A stored certificate that has become unusable must not block other changes.
+        let stored = self.book.get(id).and_then(|service| service.spec.certificate);
+        if let Some(certificate) = &asked.spec.certificate
+            && stored.as_ref() != Some(certificate)
+        {
+            self.balancer.validate_certificate(certificate).await?;
+        }
+        self.store(id, asked)
+    }
+
+    fn store(&self, id: Uuid, asked: SetService) -> Result<Service, ServiceError> {
         let _turn = self.turn();
         let service = self.next_of(id, asked, &self.list())?;
         self.book.take(vec![service.clone()])?;
@@ -216,7 +226,7 @@ impl Services {
         let mut spec = held.spec;
         spec.scale = scale;
         let generation = held.generation.saturating_add(1);
-        self.set(id, SetService { generation, spec })
+        self.store(id, SetService { generation, spec })
     }
 
     /// Ends a service: its members go. None there is as good.
@@ -240,12 +250,12 @@ impl Services {
     }
 
     async fn balance(&self, cancel: &CancellationToken) {
-        let (mut changes, mut quiet) = (self.book.changes(), BTreeMap::new());
+        let (mut changes, mut health) = (self.book.changes(), MemberHealth::default());
         let (born, mut counts) = (Instant::now(), Counts::default());
         loop {
             tokio::select! {
                 () = cancel.cancelled() => return,
-                () = self.look(&mut quiet, &mut counts, born) => {}
+                () = self.look(&mut health, &mut counts, born) => {}
             }
             let facts = self.facts.now();
             let rests = facts.services.is_empty() && facts.door.is_none() && facts.pool_address.is_none();
@@ -257,8 +267,8 @@ impl Services {
         }
     }
 
-    /// Has HAProxy know those that there are, and notes who answers. `quiet` is since when others do not, and `counts` are counted from `born` on.
-    async fn look(&self, quiet: &mut BTreeMap<Uuid, Instant>, counts: &mut Counts, born: Instant) {
+    /// Has HAProxy know those that there are, and notes who answers. `counts` are counted from `born` on.
+    async fn look(&self, health: &mut MemberHealth, counts: &mut Counts, born: Instant) {
         let (services, doors) = (self.list(), self.links.ports_of_door());
         let doors: Vec<Backend> = doors.into_iter().map(Backend::of_door).collect();
         if services.is_empty() && doors.is_empty() {
@@ -268,18 +278,18 @@ impl Services {
             return;
         }
         let (mut members, far) = (self.members().await, self.at_other_sites());
-        let backends = services
-            .iter()
-            .map(|service| Backend::of_service(service, &members, &far));
-        let mut backends = self.admit(backends.collect()).await;
-        self.find_primaries(&mut backends).await;
+        let mut backends: Vec<Backend> = (services.iter())
+            .map(|service| Backend::of_service(service, &members, &far))
+            .collect();
+        health.admit(&mut backends).await;
+        health.find_primaries(&mut backends).await;
         backends.extend(doors.iter().cloned());
         let served = match self.waiting_rooms.keep(&mut backends) {
             Ok(()) => self.balancer.serve(backends).await,
             Err(error) => Err(error.into()),
         };
         self.keep_address(served.as_ref().err()).await;
-        let answering = self.balancer.answering().await;
+        let (answering, check_failures) = self.balancer.poll().await;
         let ports = doors.iter().filter_map(|door| {
             let state = DoorPortState {
                 port: door.port?,
@@ -296,13 +306,8 @@ impl Services {
         let working: BTreeSet<Uuid> = working.map(|work| work.member).collect();
         let answering: BTreeSet<Uuid> = answering.into_iter().map(|work| work.member).collect();
         members.retain(|member| answering.contains(&member.instance) || !self.is_lost(member));
-        quiet.retain(|id, _| members.iter().any(|member| member.instance == *id) && !answering.contains(id));
-        for member in members
-            .iter()
-            .filter(|member| !answering.contains(&member.instance))
-        {
-            quiet.entry(member.instance).or_insert_with(Instant::now);
-        }
+        let now = Instant::now();
+        health.record(&members, &answering, &check_failures, now);
         let sites = self.sites();
         let state = |service: &Service| {
             let here = match &served {
@@ -311,7 +316,7 @@ impl Services {
             };
             let lacks = || self.problems().get(&service.id).cloned();
             let problem = here.map(ServiceError::to_api).or_else(lacks);
-            let problem = problem.or_else(|| silent(service, &members, quiet));
+            let problem = problem.or_else(|| health.problem(service, &members, now));
             let mut state = state(service, &members, &answering, problem);
             state.waiting = self.waiting_rooms.waiting(service.id);
             state.changes = self.changes().get(&service.id).cloned().unwrap_or_default();
@@ -354,57 +359,6 @@ impl Services {
             is_here: seat.is_held(),
             trouble: unable.or(kept.as_ref().err()).map(ToString::to_string),
         }));
-    }
-
-    /// Without those members that have never answered yet.
-    async fn admit(&self, mut backends: Vec<Backend>) -> Vec<Backend> {
-        let admitted = || self.admitted.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = admitted().clone();
-        let all = backends.iter().flat_map(|backend| {
-            let path = backend.check_path.as_deref();
-            backend
-                .members
-                .iter()
-                .map(move |member| (member.id, member.asked_at, path))
-        });
-        let asked = all.map(async |(id, place, path)| {
-            (known.contains(&id) || takes_work(place, path).await).then_some(id)
-        });
-        let now: BTreeSet<Uuid> = futures::future::join_all(asked)
-            .await
-            .into_iter()
-            .flatten()
-            .collect();
-        for backend in &mut backends {
-            backend.members.retain(|member| now.contains(&member.id));
-        }
-        *admitted() = now;
-        backends
-    }
-
-    /// Notes who the primary is, of each that has one. While nobody says so it is who was: HAProxy asks them itself.
-    async fn find_primaries(&self, backends: &mut [Backend]) {
-        let all = backends.iter().flat_map(|backend| {
-            let asked = backend.primary_path.iter();
-            asked.flat_map(move |path| {
-                backend
-                    .members
-                    .iter()
-                    .map(move |member| (backend.id, *member, path))
-            })
-        });
-        let asked = all.map(async |(service, member, path)| {
-            takes_work(member.asked_at, Some(path))
-                .await
-                .then_some((service, member.id))
-        });
-        let found = futures::future::join_all(asked).await;
-        let mut primaries = self.primaries.lock().unwrap_or_else(PoisonError::into_inner);
-        primaries.retain(|id, _| backends.iter().any(|backend| backend.id == *id));
-        primaries.extend(found.into_iter().flatten());
-        for backend in backends {
-            backend.primary = primaries.get(&backend.id).copied();
-        }
     }
 
     /// Whether a member is none any more: its machine is silent, and another one takes its place.
@@ -453,6 +407,7 @@ impl Services {
                 revision: other.revision,
                 address: Some(other.address.into()),
                 published: BTreeMap::new(),
+                is_booting: false,
             }));
         }
         members

@@ -19,10 +19,10 @@ use uuid::Uuid;
 use super::Services;
 use super::foresight::Foresight;
 use super::hours::scale_at;
+use super::member_health::unhealthy_member;
 use super::placing::{member_spec, place};
 use super::rules::{Act, Change, Demand, Down, Member, Memory, members_needed, next};
 use super::stacks::roles::{awaited, tell};
-use super::state::is_silent;
 use crate::instance_error::InstanceError;
 use crate::instances::OnlyIf;
 use crate::ledger::{Login, Record, now};
@@ -480,7 +480,13 @@ fn unready(members: &[Member], snapshots: &[Snapshot]) -> Option<ApiError> {
 /// What is said of a member that runs, and has not answered in time.
 fn silent(service: &Service, id: Uuid, snapshots: &[Snapshot]) -> ApiError {
     let name = instance(id, snapshots).map_or("a member", |instance| &instance.spec.name);
-    is_silent(name, service.spec.member_port)
+    // The load balancers know the cause, and have usually reported it by now.
+    let states = snapshots.iter().flat_map(|snapshot| &snapshot.host.services);
+    let mut problems = states.filter_map(|state| state.problem.as_ref().filter(|_| state.id == service.id));
+    let reported = problems.find(|problem| problem.details.get("member") == Some(&name.into()));
+    reported
+        .cloned()
+        .unwrap_or_else(|| unhealthy_member(service, name, None))
 }
 
 /// What is asked of a service now: by its spec, by the clock, by what was usual on other days, and by those who wait.

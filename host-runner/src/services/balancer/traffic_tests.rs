@@ -1,0 +1,370 @@
+//! Tests that send traffic through a real HAProxy to mock members.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::os::unix::fs::PermissionsExt as _;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU16;
+
+use tempfile::TempDir;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::tests::Running;
+use super::*;
+use crate::services::backend::Server;
+use crate::services::haproxy::old_workers::OLD_WORKERS_MAX;
+use crate::services::health_check::probe;
+
+const DEADLINE: Duration = Duration::from_secs(60);
+const LOCALHOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+struct Fixture {
+    running: Running,
+    _runtime_dir: TempDir,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let runtime_dir = tempfile::tempdir().unwrap();
+        fs::set_permissions(runtime_dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
+        Self {
+            running: Running(Balancer::new(runtime_dir.path())),
+            _runtime_dir: runtime_dir,
+        }
+    }
+
+    fn balancer(&self) -> &Balancer {
+        &self.running.0
+    }
+
+    async fn serve(&self, backends: &[&Backend]) -> Refused {
+        let backends = backends.iter().copied().cloned().collect();
+        self.balancer().serve(backends).await.unwrap()
+    }
+
+    /// Polls the load balancer as the agent does, until the condition holds.
+    async fn until(&self, mut holds: impl FnMut(&[Work], &BTreeMap<Uuid, CheckFailure>) -> bool) {
+        let deadline = Instant::now() + DEADLINE;
+        loop {
+            let (work, failures) = self.balancer().poll().await;
+            if holds(&work, &failures) {
+                return;
+            }
+            assert!(Instant::now() < deadline, "{work:?} {failures:?}");
+            tokio::time::sleep(ASK).await;
+        }
+    }
+
+    /// Right after a reload, the previous worker may still accept a connection.
+    async fn connect_to_current_worker(&self, service: &Backend) -> TcpStream {
+        let deadline = Instant::now() + DEADLINE;
+        loop {
+            let (client, _) = connect(LOCALHOST, service).await;
+            let source = format!("src={} ", client.local_addr().unwrap());
+            let sessions = cli::request(&self.balancer().paths.master_socket, "@1 show sess").await;
+            if sessions.is_some_and(|sessions| sessions.contains(&source)) {
+                return client;
+            }
+            assert!(Instant::now() < deadline);
+        }
+    }
+
+    async fn until_primary(&self, member: &Member) {
+        let is_primary = |work: &Work| work.member == member.server.id && !work.stands_by;
+        self.until(|work, _| work.iter().any(is_primary)).await;
+    }
+}
+
+/// Responds to HTTP requests with its status, and to anything else with its number. Like Django, it rejects a request without the expected host.
+struct Member {
+    server: Server,
+    status: Arc<AtomicU16>,
+    _task: AbortOnDropHandle<()>,
+}
+
+impl Member {
+    async fn start(number: u8) -> Self {
+        let listener = TcpListener::bind((LOCALHOST, 0)).await.unwrap();
+        let server = Server::at(Uuid::from_u128(number.into()), listener.local_addr().unwrap());
+        let status = Arc::new(AtomicU16::new(200));
+        let shared = Arc::clone(&status);
+        let task = tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                tokio::spawn(Self::respond(stream, number, Arc::clone(&shared)));
+            }
+        });
+        Self {
+            server,
+            status,
+            _task: AbortOnDropHandle::new(task),
+        }
+    }
+
+    async fn respond(mut stream: TcpStream, number: u8, status: Arc<AtomicU16>) -> std::io::Result<()> {
+        let mut buffer = [0; 1024];
+        while let length @ 1.. = stream.read(&mut buffer).await? {
+            let request = String::from_utf8_lossy(&buffer[..length]).to_lowercase();
+            if !request.starts_with("get ") {
+                stream.write_u8(number).await?;
+                continue;
+            }
+            if request.starts_with("get /slow") {
+                tokio::time::sleep(Duration::from_secs(2)).await;
+            }
+            let has_host = request.contains("\r\nhost: 127.0.0.1\r\n");
+            let status = if has_host {
+                status.load(Ordering::Relaxed)
+            } else {
+                400
+            };
+            let response = format!("HTTP/1.1 {status} X\r\nContent-Length: 0\r\n\r\n");
+            return stream.write_all(response.as_bytes()).await;
+        }
+        Ok(())
+    }
+}
+
+fn service(id: u128, members: &[&Member]) -> Backend {
+    let free = std::net::TcpListener::bind((Ipv6Addr::UNSPECIFIED, 0)).unwrap();
+    Backend {
+        listens_on_ipv6: true,
+        members: members.iter().map(|member| member.server).collect(),
+        ..Backend::new(
+            Uuid::from_u128(id),
+            "test",
+            Some(free.local_addr().unwrap().port()),
+        )
+    }
+}
+
+/// Connects to a service, and returns the number of the member that responds.
+async fn connect(address: IpAddr, service: &Backend) -> (TcpStream, u8) {
+    let mut stream = TcpStream::connect((address, service.port.unwrap()))
+        .await
+        .unwrap();
+    let number = ping(&mut stream).await.unwrap();
+    (stream, number)
+}
+
+async fn ping(stream: &mut TcpStream) -> std::io::Result<u8> {
+    stream.write_u8(b'?').await?;
+    tokio::time::timeout(DEADLINE, stream.read_u8()).await.unwrap()
+}
+
+fn is_closed(stream: &TcpStream) -> bool {
+    !matches!(stream.try_read(&mut [0]), Err(error) if error.kind() == std::io::ErrorKind::WouldBlock)
+}
+
+/// A self-signed certificate with an RSA key of this size.
+fn certificate(bits: u32) -> String {
+    let arguments = format!("req -x509 -newkey rsa:{bits} -nodes -subj /CN=test -keyout -");
+    let output = std::process::Command::new("openssl")
+        .args(arguments.split(' '))
+        .output();
+    String::from_utf8(output.unwrap().stdout).unwrap()
+}
+
+#[tokio::test]
+async fn unusable_certificate_affects_only_its_own_service() {
+    let fixture = Fixture::new();
+    let members = [Member::start(1).await, Member::start(2).await];
+    let with_certificate = |id, members: &[&Member], text| Backend {
+        certificate: Some(text),
+        ..service(id, members)
+    };
+    let weak = with_certificate(1, &[&members[0]], certificate(512));
+    let garbage = with_certificate(2, &[], "garbage".to_owned());
+    let pasted = with_certificate(3, &[], certificate(2048).replace('\n', "\r\n\r\n"));
+    let plain = service(4, &[&members[1]]);
+
+    let refused = fixture.serve(&[&weak, &garbage, &pasted, &plain]).await;
+    assert_eq!(refused.keys().collect::<Vec<_>>(), [&weak.id, &garbage.id]);
+    let reason = refused[&weak.id].to_string();
+    assert!(
+        reason.contains("HAProxy rejects it (unable to load SSL") && !reason.contains("check.pem"),
+        "{reason}"
+    );
+    assert_eq!(connect(LOCALHOST, &plain).await.1, 2);
+    TcpStream::connect((LOCALHOST, pasted.port.unwrap()))
+        .await
+        .unwrap();
+    TcpStream::connect((LOCALHOST, weak.port.unwrap()))
+        .await
+        .unwrap_err();
+    fixture
+        .until(|work, _| work.iter().any(|work| work.backend == weak.id))
+        .await;
+
+    let validate = async |backend: &Backend| {
+        fixture
+            .balancer()
+            .validate_certificate(backend.certificate.as_ref().unwrap())
+            .await
+    };
+    assert_eq!(validate(&weak).await.unwrap_err().to_string(), reason);
+    validate(&pasted).await.unwrap();
+
+    // Alone, it is still no failure of the load balancer, which would give up the virtual IP.
+    assert_eq!(fixture.serve(&[&weak]).await.len(), 1);
+}
+
+#[tokio::test]
+async fn health_checks_send_a_host_wait_for_slow_members_and_report_the_cause() {
+    let (fixture, member) = (Fixture::new(), Member::start(1).await);
+    let path = "/slow?name=a%20b&x=%[y]";
+    assert_eq!(probe(member.server.asked_at, Some(path)).await, Ok(()));
+    let web = Backend {
+        is_http: true,
+        check_path: Some(path.to_owned()),
+        ..service(1, &[&member])
+    };
+    fixture.serve(&[&web]).await;
+    fixture
+        .until(|work, failures| work.len() == 1 && failures.is_empty())
+        .await;
+
+    let id = member.server.id;
+    member.status.store(503, Ordering::Relaxed);
+    fixture
+        .until(|_, failures| failures.get(&id) == Some(&CheckFailure::Status(503)))
+        .await;
+    drop(member);
+    fixture
+        .until(|_, failures| failures.get(&id) == Some(&CheckFailure::ConnectionFailed))
+        .await;
+}
+
+#[tokio::test]
+async fn sticky_clients_keep_their_member_across_reloads_on_ipv4_and_ipv6() {
+    let fixture = Fixture::new();
+    let members = [
+        Member::start(1).await,
+        Member::start(2).await,
+        Member::start(3).await,
+    ];
+    let mut sticky = Backend {
+        is_sticky: true,
+        ..service(1, &[&members[1], &members[2]])
+    };
+    fixture.serve(&[&sticky]).await;
+    let addresses = [LOCALHOST, Ipv6Addr::LOCALHOST.into()];
+    let clients = [
+        connect(addresses[0], &sticky).await,
+        connect(addresses[1], &sticky).await,
+    ];
+    // A new first server shifts HAProxy's numeric ids, and would get the next unknown client.
+    sticky.members.insert(0, members[0].server);
+    for _ in 0..3 {
+        fixture.serve(&[&sticky]).await;
+        for (address, (_, member)) in addresses.iter().zip(&clients) {
+            assert_eq!(connect(*address, &sticky).await.1, *member, "{address}");
+        }
+        sticky.members.swap(1, 2);
+    }
+}
+
+#[tokio::test]
+async fn old_workers_drop_a_demoted_primary_and_a_deleted_service_and_keep_the_rest() {
+    let fixture = Fixture::new();
+    let [first, second, other] = [
+        Member::start(1).await,
+        Member::start(2).await,
+        Member::start(3).await,
+    ];
+    second.status.store(503, Ordering::Relaxed);
+    let database = Backend {
+        primary_path: Some("/primary".to_owned()),
+        primary: Some(first.server.id),
+        ..service(1, &[&first, &second])
+    };
+    let (kept, deleted) = (service(2, &[&other]), service(3, &[&other]));
+    fixture.serve(&[&database, &kept, &deleted]).await;
+    let (mut to_primary, _) = connect(LOCALHOST, &database).await;
+    let (mut to_kept, _) = connect(LOCALHOST, &kept).await;
+    let (to_deleted, _) = connect(LOCALHOST, &deleted).await;
+
+    fixture.serve(&[&database, &kept]).await;
+    fixture.until(|_, _| is_closed(&to_deleted)).await;
+    fixture.until_primary(&first).await;
+    assert_eq!(
+        ping(&mut to_primary).await.unwrap(),
+        1,
+        "a reload alone closes nothing"
+    );
+
+    first.status.store(503, Ordering::Relaxed);
+    second.status.store(200, Ordering::Relaxed);
+    fixture
+        .until(|_, failures| is_closed(&to_primary) && failures.is_empty())
+        .await;
+    fixture.until_primary(&second).await;
+    assert_eq!(connect(LOCALHOST, &database).await.1, 2);
+    assert_eq!(ping(&mut to_kept).await.unwrap(), 3);
+}
+
+#[tokio::test]
+async fn idle_connection_through_the_gateway_expires_only_after_weeks() {
+    let (fixture, member) = (Fixture::new(), Member::start(1).await);
+    let port = service(1, &[]).port.unwrap();
+    let gateway = Backend {
+        members: vec![member.server],
+        ..Backend::of_door((port, Vec::new()))
+    };
+    fixture.serve(&[&gateway]).await;
+    let _client = connect(LOCALHOST, &gateway).await;
+    let sessions = fixture.balancer().ask("show sess").await.unwrap();
+    let session = sessions.lines().find(|line| line.contains("be=b-")).unwrap();
+    // The remaining time of each direction. HAProxy's versions name these fields differently.
+    let timeouts = session.matches("=24d").chain(session.matches("=23d"));
+    assert!(timeouts.count() >= 2, "{session}");
+}
+
+#[tokio::test]
+async fn master_of_an_earlier_version_is_replaced_without_closing_connections() {
+    let (fixture, member) = (Fixture::new(), Member::start(1).await);
+    let (balancer, echo) = (fixture.balancer(), service(1, &[&member]));
+    fixture.serve(&[&echo]).await;
+    balancer.end().await;
+    let mut earlier = Command::new("setsid");
+    earlier
+        .arg(HAPROXY.path())
+        .args(["-W", "-f"])
+        .arg(&balancer.paths.config);
+    balancer.daemon().start(earlier).unwrap();
+    fixture.until(|work, _| !work.is_empty()).await;
+    let old_master = balancer.daemon().process().unwrap();
+    let (mut client, _) = connect(LOCALHOST, &echo).await;
+
+    fixture.serve(&[&echo, &service(2, &[])]).await;
+    assert_ne!(balancer.daemon().process(), Some(old_master));
+    assert!(
+        cli::request(&balancer.paths.master_socket, "show proc")
+            .await
+            .is_some()
+    );
+    assert_eq!(ping(&mut client).await.unwrap(), 1);
+    fixture.serve(&[&echo]).await;
+    assert_eq!(connect(LOCALHOST, &echo).await.1, 1);
+
+    drop(client);
+    fixture
+        .until(|_, _| rustix::process::test_kill_process(old_master).is_err())
+        .await;
+}
+
+#[tokio::test]
+async fn only_the_oldest_worker_is_terminated_beyond_the_limit() {
+    let (fixture, member) = (Fixture::new(), Member::start(1).await);
+    let mut echo = service(1, &[&member]);
+    let mut clients = Vec::new();
+    for _ in 0..OLD_WORKERS_MAX + 2 {
+        echo.members[0].is_far ^= true;
+        fixture.serve(&[&echo]).await;
+        clients.push(fixture.connect_to_current_worker(&echo).await);
+    }
+    fixture.until(|_, _| is_closed(&clients[0])).await;
+    for client in &mut clients[1..] {
+        assert_eq!(ping(client).await.unwrap(), 1);
+    }
+}

@@ -1,0 +1,145 @@
+//! Validates certificates with HAProxy itself, one at a time.
+//!
+//! What HAProxy accepts depends on the host's OpenSSL version and security policy, and one certificate that it rejects invalidates the whole configuration.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::paths::{CERTIFICATE_EXTENSION, HaproxyPaths, short_digest};
+use super::{check_config, config, failure_reason};
+use crate::files::{FileError, failed, private_dir, remove_if_there, write_private};
+use crate::service_book::ServiceError;
+use crate::services::backend::Backend;
+use crate::services::pem::{self, CertificateError};
+
+/// An administrator may relax the host's security policy, so a rejection is not final.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The normalized PEM, or why the certificate cannot be used.
+pub type Verdict = Result<String, CertificateError>;
+
+/// Normalizes a certificate and has HAProxy load it.
+///
+/// # Errors
+/// HAProxy does not work, whatever the certificate.
+pub async fn validate(text: &str, paths: &HaproxyPaths) -> Result<Verdict, ServiceError> {
+    let normalized = match pem::normalize(text) {
+        Ok(normalized) => normalized,
+        Err(error) => return Ok(Err(error)),
+    };
+    private_dir(&paths.directory)?;
+    let scratch = tempfile::tempdir_in(&paths.directory).map_err(failed("write", &paths.directory))?;
+    let (certificate, config) = (scratch.path().join("check.pem"), scratch.path().join("check.cfg"));
+    write_private(&certificate, normalized.as_bytes())?;
+    write_private(&config, config::certificate_check(Some(&certificate)).as_bytes())?;
+    let Some(output) = check_config(&config).await? else {
+        return Ok(Ok(normalized));
+    };
+    // The certificate is to blame only if the same configuration passes without it.
+    write_private(&config, config::certificate_check(None).as_bytes())?;
+    if let Some(output) = check_config(&config).await? {
+        let said = failure_reason(&output);
+        return Err(ServiceError::NoBalancer { said });
+    }
+    let reason = rejection_reason(&output, &certificate, &config);
+    Ok(Err(CertificateError::Rejected { reason }))
+}
+
+/// HAProxy's reason, without the scratch files, which mean nothing to the user.
+fn rejection_reason(output: &str, certificate: &Path, config: &Path) -> String {
+    let output = output.replace(&format!(" '{}'", certificate.display()), "");
+    let reason = failure_reason(&output.replace(&config.display().to_string(), ""));
+    let reason = reason
+        .split_once("' : ")
+        .map_or(&*reason, |(_bind_line, reason)| reason);
+    reason.trim_end_matches('.').to_owned()
+}
+
+/// Caches verdicts, since the load balancer is reconciled every second.
+#[derive(Debug, Default)]
+pub struct CertificateFilter {
+    /// By the digest of the certificate as it is stored.
+    verdicts: Mutex<BTreeMap<String, (Verdict, Instant)>>,
+}
+
+impl CertificateFilter {
+    fn verdicts(&self) -> MutexGuard<'_, BTreeMap<String, (Verdict, Instant)>> {
+        self.verdicts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Normalizes each backend's certificate, and returns why some are unusable.
+    ///
+    /// Such a backend loses its port rather than serve plain text. It keeps its health checks, so that its members are not replaced.
+    ///
+    /// # Errors
+    /// HAProxy does not work, whatever the certificate.
+    pub async fn apply(
+        &self,
+        backends: &mut [Backend],
+        paths: &HaproxyPaths,
+    ) -> Result<BTreeMap<Uuid, ServiceError>, ServiceError> {
+        let (mut in_use, mut unusable) = (BTreeSet::new(), BTreeMap::new());
+        for backend in backends {
+            let Some(text) = backend.certificate.take() else {
+                continue;
+            };
+            let digest = short_digest(&text);
+            let cached = self.verdicts().get(&digest).cloned();
+            let cached = cached.filter(|(verdict, at)| verdict.is_ok() || at.elapsed() < RECHECK_INTERVAL);
+            let verdict = if let Some((verdict, _)) = cached {
+                verdict
+            } else {
+                let verdict = validate(&text, paths).await?;
+                self.verdicts()
+                    .insert(digest.clone(), (verdict.clone(), Instant::now()));
+                verdict
+            };
+            in_use.insert(digest);
+            match verdict {
+                Ok(normalized) => backend.certificate = Some(normalized),
+                Err(error) => {
+                    backend.port = None;
+                    unusable.insert(backend.id, error.into());
+                }
+            }
+        }
+        self.verdicts().retain(|digest, _| in_use.contains(digest));
+        Ok(unusable)
+    }
+
+    /// Forgets all verdicts. After an upgrade, OpenSSL may reject what it accepted before.
+    pub fn invalidate(&self) {
+        self.verdicts().clear();
+    }
+}
+
+/// Writes the backends' certificates to where the configuration expects them.
+///
+/// # Errors
+/// A file cannot be written.
+pub fn write_files(backends: &[Backend], paths: &HaproxyPaths) -> Result<(), FileError> {
+    let mut certificates = backends.iter().filter_map(|backend| backend.certificate.as_ref());
+    certificates.try_for_each(|pem| write_private(&paths.certificate(pem), pem.as_bytes()))
+}
+
+/// Removes the certificate files that no backend uses: they hold private keys.
+///
+/// # Errors
+/// A file cannot be removed.
+pub fn remove_unused_files(backends: &[Backend], paths: &HaproxyPaths) -> Result<(), FileError> {
+    let certificates = backends.iter().filter_map(|backend| backend.certificate.as_ref());
+    let in_use: BTreeSet<PathBuf> = certificates.map(|pem| paths.certificate(pem)).collect();
+    let entries = std::fs::read_dir(&paths.directory).map_err(failed("read", &paths.directory))?;
+    (entries.flatten().map(|entry| entry.path()))
+        .filter(|path| {
+            path.extension()
+                .is_some_and(|extension| extension == CERTIFICATE_EXTENSION)
+        })
+        .filter(|path| !in_use.contains(path))
+        .try_for_each(|path| remove_if_there(&path))
+}

@@ -1,0 +1,222 @@
+//! Renders HAProxy's configuration. Pure.
+//!
+//! The only user-supplied text in it is the health check paths, which [`check`](crate::service_book::check) restricts to characters without meaning there.
+
+use std::fmt::{self, Display, Formatter};
+use std::path::Path;
+
+use super::listeners::{IpFamily, frontend_name};
+use super::paths::HaproxyPaths;
+use crate::services::backend::{Backend, Server};
+use crate::services::health_check::{CONNECT_TIMEOUT, RESPONSE_TIMEOUT};
+
+/// Name prefix of the backend that carries a service's traffic.
+pub const TRAFFIC_BACKEND: &str = "b-";
+/// Name prefix of the backend that only checks the members of a service with a primary.
+pub const STANDBY_BACKEND: &str = "s-";
+/// Name of the server that holds requests for a service that is scaled to zero.
+const ACTIVATOR_SERVER: &str = "waiting";
+/// HAProxy's longest timeout is 24.8 days. Connections to dead peers are ended by TCP keepalive instead.
+const IDLE_TIMEOUT: &str = "24d";
+const TLS_OPTIONS: &str = "ssl-default-bind-options ssl-min-ver TLSv1.2";
+
+/// A complete configuration.
+#[derive(Debug)]
+pub struct HaproxyConfig<'a> {
+    /// What to serve.
+    pub backends: &'a [Backend],
+    /// Where its files are.
+    pub paths: &'a HaproxyPaths,
+    /// The user and group of the workers.
+    pub user: Option<&'a str>,
+}
+
+impl Display for HaproxyConfig<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        self.write_global(f)?;
+        write_defaults(f)?;
+        if self.backends.iter().any(uses_stick_table) {
+            self.write_peers(f)?;
+        }
+        for backend in self.backends {
+            self.write_frontend(f, backend, IpFamily::V4)?;
+            if backend.listens_on_ipv6 {
+                self.write_frontend(f, backend, IpFamily::V6)?;
+            }
+            write_traffic_backend(f, backend)?;
+            if backend.primary_path.is_some() {
+                write_standby_backend(f, backend)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl HaproxyConfig<'_> {
+    fn write_global(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let stats_socket = self.paths.stats_socket.display();
+        writeln!(f, "global\n  {TLS_OPTIONS}\n  localpeer local")?;
+        writeln!(
+            f,
+            "  stats socket {stats_socket} mode 600 level operator expose-fd listeners"
+        )?;
+        writeln!(f, "  server-state-file {}", self.paths.server_state.display())?;
+        if let Some(user) = self.user {
+            writeln!(f, "  user {user}\n  group {user}")?;
+        }
+        Ok(())
+    }
+
+    fn write_peers(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "peers reload\n  bind unix@{} mode 600",
+            self.paths.peer_socket.display()
+        )?;
+        if let Some(user) = self.user {
+            write!(f, " user {user}")?;
+        }
+        writeln!(f, "\n  server local")
+    }
+
+    fn write_frontend(&self, f: &mut Formatter<'_>, backend: &Backend, family: IpFamily) -> fmt::Result {
+        let Some(port) = backend.port else { return Ok(()) };
+        writeln!(f, "frontend {}", frontend_name(backend.id, port, family))?;
+        match family {
+            IpFamily::V4 => write!(f, "  bind :{port}")?,
+            // On a dual-stack socket, members would see IPv4 clients as `::ffff:a.b.c.d`.
+            IpFamily::V6 => write!(f, "  bind :::{port} v6only")?,
+        }
+        if let Some(pem) = &backend.certificate {
+            write!(f, " ssl crt {}", self.paths.certificate(pem).display())?;
+            if backend.is_http {
+                write!(
+                    f,
+                    " alpn h2,http/1.1\n  http-request set-header X-Forwarded-Proto https"
+                )?;
+            }
+        }
+        writeln!(f)?;
+        if backend.is_http {
+            // Without it, a reload closes keep-alive connections while a request may be on its way.
+            writeln!(f, "  mode http\n  option idle-close-on-response")?;
+        } else {
+            writeln!(f, "  mode tcp\n  timeout client {IDLE_TIMEOUT}")?;
+        }
+        writeln!(f, "  default_backend {TRAFFIC_BACKEND}{}", backend.id)
+    }
+}
+
+/// The smallest configuration that loads a certificate as a service does. It is only checked, never run.
+pub fn certificate_check(certificate: Option<&Path>) -> String {
+    let tls = certificate.map(|path| format!(" ssl crt {}", path.display()));
+    let tls = tls.unwrap_or_default();
+    format!("global\n  {TLS_OPTIONS}\nfrontend check\n  timeout client 1s\n  bind 127.0.0.1:1{tls}\n")
+}
+
+fn write_defaults(f: &mut Formatter<'_>) -> fmt::Result {
+    writeln!(f, "defaults")?;
+    writeln!(f, "  timeout connect {}ms", CONNECT_TIMEOUT.as_millis())?;
+    writeln!(f, "  timeout check {}ms", RESPONSE_TIMEOUT.as_millis())?;
+    writeln!(
+        f,
+        "  timeout client 5m\n  timeout server 5m\n  timeout http-request 30s"
+    )?;
+    // Applies to upgraded HTTP connections, such as WebSockets.
+    writeln!(f, "  timeout tunnel {IDLE_TIMEOUT}")?;
+    // The kernel's default of two hours is longer than many NAT routers remember a connection.
+    for side in ["clitcpka", "srvtcpka"] {
+        writeln!(
+            f,
+            "  option {side}\n  {side}-idle 60s\n  {side}-intvl 15s\n  {side}-cnt 8"
+        )?;
+    }
+    writeln!(
+        f,
+        "  retries 3\n  option redispatch\n  load-server-state-from-file global"
+    )?;
+    writeln!(f, "  default-server inter 1s fall 2 rise 1")
+}
+
+fn uses_stick_table(backend: &Backend) -> bool {
+    backend.is_sticky && !backend.is_http
+}
+
+fn write_traffic_backend(f: &mut Formatter<'_>, backend: &Backend) -> fmt::Result {
+    writeln!(f, "backend {TRAFFIC_BACKEND}{}\n  balance leastconn", backend.id)?;
+    if backend.is_http {
+        writeln!(f, "  mode http\n  option forwardfor")?;
+    } else {
+        writeln!(f, "  mode tcp\n  timeout server {IDLE_TIMEOUT}")?;
+    }
+    // Many browsers can share one address, so HTTP clients are recognized by a cookie.
+    let uses_cookie = backend.is_sticky && backend.is_http;
+    if uses_cookie {
+        writeln!(f, "  cookie millpond insert indirect nocache httponly")?;
+    }
+    if uses_stick_table(backend) {
+        // An IPv6 table holds IPv4 addresses too.
+        writeln!(
+            f,
+            "  stick-table type ipv6 size 100k expire 30m peers reload\n  stick on src"
+        )?;
+    }
+    write_http_check(
+        f,
+        backend.primary_path.as_deref().or(backend.check_path.as_deref()),
+    )?;
+    if backend.members.iter().any(|member| member.is_far) {
+        // By default only the first backup server gets traffic.
+        writeln!(f, "  option allbackups")?;
+    }
+    for member in &backend.members {
+        write_server(f, member)?;
+        // After a reload every server counts as up until its first check. As a backup, a standby gets no traffic meanwhile, yet takes over once it is the
+        // only one up, even if no agent runs.
+        let is_standby = backend.primary_path.is_some() && backend.primary != Some(member.id);
+        if member.is_far || is_standby {
+            write!(f, " backup")?;
+        }
+        if uses_cookie {
+            write!(f, " cookie {}", member.id)?;
+        }
+        if backend.primary_path.is_some() {
+            // Clients of a demoted primary would hang, or could only read.
+            write!(f, " on-marked-down shutdown-sessions")?;
+        }
+        writeln!(f)?;
+    }
+    if let Some(socket) = &backend.waiting_room {
+        writeln!(f, "  server {ACTIVATOR_SERVER} unix@{} backup", socket.display())?;
+    }
+    Ok(())
+}
+
+fn write_standby_backend(f: &mut Formatter<'_>, backend: &Backend) -> fmt::Result {
+    writeln!(f, "backend {STANDBY_BACKEND}{}", backend.id)?;
+    write_http_check(f, backend.check_path.as_deref())?;
+    for member in &backend.members {
+        write_server(f, member)?;
+        writeln!(f)?;
+    }
+    Ok(())
+}
+
+/// Sends the same request as the agent's own [probe](crate::services::health_check::probe). `bc_dst` is the member's address.
+fn write_http_check(f: &mut Formatter<'_>, path: Option<&str>) -> fmt::Result {
+    let Some(path) = path else { return Ok(()) };
+    writeln!(f, "  option httpchk")?;
+    writeln!(
+        f,
+        "  http-check send meth GET uri {path} ver HTTP/1.1 hdr Host %[bc_dst]"
+    )
+}
+
+fn write_server(f: &mut Formatter<'_>, member: &Server) -> fmt::Result {
+    let check_port = member.asked_at.port();
+    write!(
+        f,
+        "  server {} {} check port {check_port}",
+        member.id, member.place
+    )
+}

@@ -1,0 +1,59 @@
+//! Keeps clients of sticky TCP services with their member across reloads.
+//!
+//! A stopping worker sends its stick tables to its successor over the peer socket, but only if it considers them complete. A worker that did not receive
+//! them from a predecessor first waits ten seconds for peers that never come.
+
+use std::fs::{Permissions, create_dir_all, set_permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::time::Duration;
+
+use super::cli;
+use super::paths::HaproxyPaths;
+use crate::files::{FileError, failed};
+
+const SYNC_TIMEOUT: Duration = Duration::from_secs(12);
+const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The flags of a peers section that waits for neither a local nor a remote peer. Source: HAProxy, `PEERS_RESYNC_FINISHED`.
+const RESYNC_FINISHED: u32 = 0b11;
+
+/// Creates the directory of the peer socket, which unprivileged workers must be able to enter.
+///
+/// # Errors
+/// The directory cannot be created.
+pub fn create_peer_directory(paths: &HaproxyPaths) -> Result<(), FileError> {
+    let directory = &paths.peer_directory;
+    create_dir_all(directory).map_err(failed("create", directory))?;
+    set_permissions(directory, Permissions::from_mode(0o755)).map_err(failed("create", directory))
+}
+
+/// Waits until a reload would lose no stick table entries.
+pub async fn wait_until_transferable(paths: &HaproxyPaths) {
+    let show = async |command| {
+        cli::request(&paths.stats_socket, command)
+            .await
+            .unwrap_or_default()
+    };
+    let transferable = async {
+        while has_entries(&show("show table").await) && is_syncing(&show("show peers").await) {
+            tokio::time::sleep(SYNC_POLL_INTERVAL).await;
+        }
+    };
+    if tokio::time::timeout(SYNC_TIMEOUT, transferable).await.is_err() {
+        tracing::warn!("reloading HAProxy without its stick tables; sticky clients may change members");
+    }
+}
+
+fn has_entries(tables: &str) -> bool {
+    let mut counts = tables
+        .split_whitespace()
+        .filter_map(|word| word.strip_prefix("used:"));
+    counts.any(|count| count != "0")
+}
+
+fn is_syncing(peers: &str) -> bool {
+    let flags = peers
+        .split_whitespace()
+        .find_map(|word| word.strip_prefix("flags=0x"));
+    let flags = flags.and_then(|flags| u32::from_str_radix(flags, 16).ok());
+    flags.is_some_and(|flags| flags & RESYNC_FINISHED != RESYNC_FINISHED)
+}

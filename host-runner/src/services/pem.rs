@@ -1,0 +1,291 @@
+//! Normalizes a certificate chain with its key from the way people paste it into the strict PEM that OpenSSL reads. Pure.
+//!
+//! PEM parsers work line by line, but mail, chat, YAML and JSON rewrap, indent, quote and escape lines. This one relies only on the markers and the Base64
+//! between them.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use rustls::pki_types::PrivateKeyDer;
+
+use crate::service_book::ServiceError;
+
+const LINE_BYTES: usize = 48;
+
+/// Why a certificate cannot be used.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CertificateError {
+    /// There is no certificate block.
+    #[error("there is no BEGIN CERTIFICATE block; provide the certificate, its chain and its key as PEM")]
+    NoCertificate,
+    /// There is no key block.
+    #[error("the private key is missing; append its BEGIN PRIVATE KEY block")]
+    NoKey,
+    /// The key needs a passphrase.
+    #[error("the private key is encrypted; remove its passphrase with `openssl pkey -in KEY`")]
+    EncryptedKey,
+    /// The chain is in a PKCS #7 container.
+    #[error(
+        "the certificates are in PKCS #7 format; convert them with `openssl pkcs7 -print_certs -in FILE`"
+    )]
+    Pkcs7,
+    /// A block is truncated, or is not Base64.
+    #[error("the {label} block is incomplete or damaged; copy it again, including its BEGIN and END lines")]
+    Damaged {
+        /// The block's label.
+        label: &'static str,
+    },
+    /// No certificate has the key's public half.
+    #[error(
+        "the private key belongs to none of the certificates; provide the key that the certificate was issued for"
+    )]
+    KeyMismatch,
+    /// HAProxy does not load it.
+    #[error(
+        "HAProxy rejects it ({reason}); the usual causes are a SHA-1 signature or an RSA key below 2048 bits in the chain, which require a new certificate"
+    )]
+    Rejected {
+        /// HAProxy's own words.
+        reason: String,
+    },
+}
+
+impl From<CertificateError> for ServiceError {
+    fn from(error: CertificateError) -> Self {
+        Self::Certificate {
+            why: error.to_string(),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum BlockKind {
+    Certificate,
+    Key,
+    DhParameters,
+}
+
+/// The blocks that HAProxy uses. Others, such as signing requests, are dropped.
+const LABELS: [(&str, BlockKind); 7] = [
+    ("CERTIFICATE", BlockKind::Certificate),
+    ("X509 CERTIFICATE", BlockKind::Certificate),
+    ("TRUSTED CERTIFICATE", BlockKind::Certificate),
+    ("PRIVATE KEY", BlockKind::Key),
+    ("RSA PRIVATE KEY", BlockKind::Key),
+    ("EC PRIVATE KEY", BlockKind::Key),
+    ("DH PARAMETERS", BlockKind::DhParameters),
+];
+
+#[derive(Debug, PartialEq, Eq)]
+struct Block {
+    label: &'static str,
+    kind: BlockKind,
+    der: Vec<u8>,
+}
+
+/// Returns the key's certificate, the rest of the chain, and the key, in that order.
+///
+/// # Errors
+/// A part is missing or damaged, or the key and the certificates do not belong together.
+pub fn normalize(text: &str) -> Result<String, CertificateError> {
+    let text = compact(text);
+    let blocks = parse(&text)?;
+    let of_kind = |kind| {
+        blocks
+            .iter()
+            .filter(|block| block.kind == kind)
+            .collect::<Vec<_>>()
+    };
+    let (mut chain, keys) = (of_kind(BlockKind::Certificate), of_kind(BlockKind::Key));
+    if chain.is_empty() && text.contains("-BEGINPKCS7-") {
+        return Err(CertificateError::Pkcs7);
+    } else if chain.is_empty() {
+        return Err(CertificateError::NoCertificate);
+    } else if keys.is_empty() && text.contains("-BEGINENCRYPTEDPRIVATEKEY-") {
+        return Err(CertificateError::EncryptedKey);
+    } else if keys.is_empty() {
+        return Err(CertificateError::NoKey);
+    }
+    let pair = keys
+        .into_iter()
+        .find_map(|key| Some((leaf_position(&chain, key)?, key)));
+    let (position, key) = pair.ok_or(CertificateError::KeyMismatch)?;
+    // HAProxy takes the first certificate for the server's own.
+    let leaf = chain.remove(position);
+    let ordered = [vec![leaf], chain, vec![key], of_kind(BlockKind::DhParameters)].concat();
+    Ok(ordered.into_iter().map(encode).collect())
+}
+
+/// Removes comment lines and everything that is only layout: whitespace, invisible characters, escapes and the quote marks of mail.
+fn compact(text: &str) -> String {
+    let is_comment = |line: &str| {
+        let is_flattened_file = line.contains("BEGIN") && line.contains("END");
+        line.trim_start().starts_with(['#', ';']) && !is_flattened_file
+    };
+    let text = ["\\r", "\\n", "\\t"]
+        .iter()
+        .fold(text.to_owned(), |text, escape| text.replace(escape, "\n"));
+    let lines = text.split(['\r', '\n']).filter(|line| !is_comment(line));
+    lines
+        .flat_map(str::chars)
+        // Word processors turn runs of hyphens into dashes.
+        .map(|c| {
+            if matches!(c, '\u{2010}'..='\u{2015}' | '\u{2212}') {
+                '-'
+            } else {
+                c
+            }
+        })
+        .filter(|c| c.is_ascii_graphic() && !matches!(c, '>' | '\\' | '"'))
+        .collect()
+}
+
+/// Reads the distinct blocks of compacted text, in which only hyphens separate markers and content.
+fn parse(text: &str) -> Result<Vec<Block>, CertificateError> {
+    let mut parts = text.split('-').filter(|part| !part.is_empty());
+    let mut blocks = Vec::new();
+    while let Some(part) = parts.next() {
+        let Some(marker) = part.strip_prefix("BEGIN") else {
+            continue;
+        };
+        let Some(&(label, kind)) = LABELS.iter().find(|(label, _)| label.replace(' ', "") == marker) else {
+            continue;
+        };
+        let content = parts.next().unwrap_or_default();
+        // The header `Proc-Type: 4,ENCRYPTED` of OpenSSL's traditional format.
+        if content == "Proc" {
+            return Err(CertificateError::EncryptedKey);
+        }
+        let is_closed = parts.next().and_then(|end| end.strip_prefix("END")) == Some(marker);
+        let der = STANDARD_NO_PAD.decode(content.trim_end_matches('=')).ok();
+        let der = der.filter(|der| is_closed && is_complete_der(der));
+        let der = der.ok_or(CertificateError::Damaged { label })?;
+        let block = Block { label, kind, der };
+        if !blocks.contains(&block) {
+            blocks.push(block);
+        }
+    }
+    Ok(blocks)
+}
+
+/// Whether the bytes are a DER sequence that is at least as long as its header says. This detects lost lines.
+fn is_complete_der(der: &[u8]) -> bool {
+    match der {
+        [0x30, 0x82, high, low, content @ ..] => {
+            content.len() >= usize::from(u16::from_be_bytes([*high, *low]))
+        }
+        [0x30, 0x81, length, content @ ..] | [0x30, length @ 0..=0x7f, content @ ..] => {
+            content.len() >= usize::from(*length)
+        }
+        _ => false,
+    }
+}
+
+/// Finds the certificate that contains the key's public half. For a key type that the agent cannot read, assumes the first and leaves the check to HAProxy.
+fn leaf_position(chain: &[&Block], key: &Block) -> Option<usize> {
+    let key = PrivateKeyDer::try_from(key.der.clone()).ok();
+    let key = key.and_then(|key| http_client::ciphers().key_provider.load_private_key(key).ok());
+    let Some(public_key) = key.as_ref().and_then(|key| key.public_key()) else {
+        return Some(0);
+    };
+    let public_key: &[u8] = public_key.as_ref();
+    (chain.iter()).position(|certificate| {
+        certificate
+            .der
+            .windows(public_key.len())
+            .any(|bytes| bytes == public_key)
+    })
+}
+
+fn encode(Block { label, der, .. }: &Block) -> String {
+    let lines: Vec<String> = der.chunks(LINE_BYTES).map(|line| STANDARD.encode(line)).collect();
+    format!(
+        "-----BEGIN {label}-----\n{}\n-----END {label}-----\n",
+        lines.join("\n")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A new self-signed certificate and its key.
+    fn pair() -> (String, String) {
+        let pair = rcgen::generate_simple_self_signed(["shop.example".to_owned()]).unwrap();
+        (pair.cert.pem(), pair.signing_key.serialize_pem())
+    }
+
+    #[test]
+    fn pasted_forms_normalize_to_the_same_pem() {
+        let ((leaf, key), (issuer, other_key), (old, old_key)) = (pair(), pair(), pair());
+        let clean = format!("{leaf}{issuer}{key}");
+        let commented_out = format!("# {}\n", format!("{old}{old_key}").replace('\n', "\n# "));
+        let request = other_key.replace("PRIVATE KEY", "CERTIFICATE REQUEST");
+        for (form, text) in [
+            ("clean", clean.clone()),
+            (
+                "CRLF with BOM",
+                format!("\u{feff}{}", clean.replace('\n', "\r\n")),
+            ),
+            ("CR", clean.replace('\n', "\r")),
+            ("blank lines", clean.replace('\n', "\n\n")),
+            ("indented", clean.replace('\n', " \n\t  ")),
+            ("one line", clean.replace('\n', " ")),
+            ("no line breaks", clean.replace('\n', "")),
+            (
+                "JSON string",
+                serde_json::to_string(&clean).unwrap().replace('/', "\\/"),
+            ),
+            ("quoted mail", clean.replace('\n', "\n> ")),
+            (
+                "web page",
+                clean.replace(' ', "\u{a0}").replace('\n', "\u{200b}\n"),
+            ),
+            ("word processor", clean.replace("-----", "\u{2014}\u{2013}")),
+            ("no padding", clean.replace('=', "")),
+            ("key first", format!("{key}{leaf}{issuer}")),
+            ("issuer first", format!("{issuer}{leaf}{key}")),
+            ("certificate and full chain", format!("{leaf}{clean}")),
+            ("stray key", format!("{old_key}{clean}")),
+            ("signing request", format!("{request}{clean}")),
+            ("commented-out predecessor", format!("{commented_out}{clean}")),
+            (
+                "PKCS #12 export",
+                clean.replace("-----BEGIN", "Bag Attributes\n  name: my-shop\n-----BEGIN"),
+            ),
+        ] {
+            assert_eq!(normalize(&text).as_ref(), Ok(&clean), "{form}");
+        }
+    }
+
+    #[test]
+    fn unusable_input_is_rejected_with_its_cause() {
+        let ((leaf, key), (_, other_key)) = (pair(), pair());
+        let without_line = |index| {
+            let mut lines: Vec<&str> = leaf.lines().collect();
+            lines.remove(index);
+            format!("{}\n{key}", lines.join("\n"))
+        };
+        let traditional =
+            "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\nAAAA\n";
+        let damaged = CertificateError::Damaged { label: "CERTIFICATE" };
+        for (text, error) in [
+            (String::new(), CertificateError::NoCertificate),
+            (key.clone(), CertificateError::NoCertificate),
+            (leaf.clone(), CertificateError::NoKey),
+            (
+                leaf.replace("CERTIFICATE", "PKCS7") + &key,
+                CertificateError::Pkcs7,
+            ),
+            (
+                leaf.clone() + &key.replace("PRIVATE", "ENCRYPTED PRIVATE"),
+                CertificateError::EncryptedKey,
+            ),
+            (leaf.clone() + traditional, CertificateError::EncryptedKey),
+            (leaf.clone() + &other_key, CertificateError::KeyMismatch),
+            (without_line(3), damaged.clone()),
+            (without_line(leaf.lines().count() - 1), damaged),
+        ] {
+            assert_eq!(normalize(&text), Err(error), "{text}");
+        }
+    }
+}
