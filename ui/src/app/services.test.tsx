@@ -37,7 +37,7 @@ it('replaces a service’s members by others, and says how far that is', async (
 
 it('goes back to the former version when somebody says so, and tells where it did so by itself', async () => {
   const { user, platform, shop } = await serving();
-  expect(screen.getByText(/^Its new version did not work, so it has its former one again\./)).toBeVisible();
+  expect(screen.getByText(/^Its new version did not work, so it has its former one again\. queue-2 fails its health check \(TCP on port 5672\)\. The connection is refused/)).toBeVisible();
   await user.click(shop.getByRole('button', { name: 'Former version' }));
   expect(platform.asked.some(({ name }) => name === 'service_roll_back')).toBe(true);
 });

@@ -1,8 +1,11 @@
+import { renderHook } from '@testing-library/react';
 import { expect, it } from 'vitest';
 
-import type { Instance, ServiceMember, ServiceState } from '../api/generated/contract';
+import type { ApiError, Instance, ServiceMember, ServiceState } from '../api/generated/contract';
+import { startWords } from '../i18n';
+import { useWords } from '../i18n/useWords';
 import { idOf, instanceOf, machineOf } from '../platform/testing/scenes';
-import { ailingServices, standingOfMember } from './members';
+import { ailingServices, standingOfMember, troubleText } from './members';
 import { poolOf } from './pool';
 
 const READY_MS = Date.parse('2026-01-31T08:00:10Z');
@@ -39,4 +42,20 @@ it('none ails while it starts, rolls, shrinks or sleeps', () => {
   expect(ailingServices(poolWith({}, { state: 'deleting' }), LATER_MS)).toEqual([]);
   const changes = [{ at: '2026-01-31T08:05:00Z', from: 1, to: 0, why: 'asleep' as const }];
   expect(ailingServices(poolWith({ scale: { members_min: 0, members_max: 1 }, changes }), LATER_MS)).toEqual([]);
+});
+
+it('says why a health check fails or a certificate is unusable, in both languages', async () => {
+  const check = { address: 'shop-1:80', why: 'silent', member: 'shop-1', port: 80, check: 'GET /health' };
+  const text = async (language: 'en' | 'zh-CN', code: ApiError['code'], details: ApiError['details']) => {
+    await startWords(language);
+    return troubleText(poolWith(), { code, message: '', details }, 'atlas', renderHook(useWords).result.current);
+  };
+  const status = { ...check, cause: 'status', status: 400 };
+  expect(await text('en', 'unreachable', status)).toBe(
+    'shop-1 fails its health check (GET /health on port 80). It returns HTTP status 400; a healthy member returns 2xx or 3xx.',
+  );
+  expect(await text('zh-CN', 'unreachable', status)).toContain('HTTP 状态码 400');
+  expect(await text('en', 'unreachable', { ...check, cause: 'from_a_later_agent' })).toBe('shop-1:80 does not answer.');
+  const certificate = { field: 'certificate', why: 'unusable_certificate', reason: 'HAProxy rejects it (ee key too small)' };
+  expect(await text('en', 'malformed_request', certificate)).toContain('on atlas, which cannot use its certificate: HAProxy rejects it (ee key too small)');
 });

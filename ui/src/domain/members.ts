@@ -1,6 +1,6 @@
 import type { ApiError, Instance, PoolMachine, ServiceMember, ServiceState } from '../api/generated/contract';
 import type { Words } from '../i18n/useWords';
-import { errorWords } from './errors';
+import { type Catalogue, errorWords } from './errors';
 import { phaseOf } from './lifecycle';
 import type { Message } from './message';
 import { machineOfHost } from './moves';
@@ -89,10 +89,19 @@ export function endTexts(services: readonly ServiceState[]): readonly Message[] 
   return [{ key: 'stacks.end.kept', values: { count: kept } }, ...others];
 }
 
+/** An error's cause. For a failed health check it names the member, the check and what went wrong. */
+export function causeText(error: ApiError, words: Catalogue): string {
+  const { details } = error;
+  const cause = details['cause'] === undefined ? undefined : words.find(`services.check.${String(details['cause'])}`, details);
+  return (cause && words.find('services.check.failed', { ...details, cause })) ?? errorWords(error, words).cause;
+}
+
 /** What is wrong with a service, as the machine says that tells of it. */
 export function troubleText(pool: Pick<Pool, 'machines'>, problem: ApiError, machine: string, words: Words): string {
   const { code, details } = problem;
-  if (code === 'port_taken') return words.t('services.port_taken', { machine });
+  if (code === 'port_taken') return words.t(details['why'] === 'ipv6' ? 'services.port_taken.ipv6' : 'services.port_taken', { machine });
+  if (details['why'] === 'unusable_certificate') return words.t('services.certificate.unusable', { machine, why: String(details['reason']) });
+  if (details['check'] !== undefined) return causeText(problem, words);
   // What stands in HAProxy's way is told as it is: most often its package is missing.
   if (code === 'internal') return words.t('services.balancer', { machine, why: problem.message });
   if (details['why'] === 'rent') return words.t('services.rent.spent');

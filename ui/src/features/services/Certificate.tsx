@@ -19,7 +19,9 @@ export function Certificate({ id }: { id: string }) {
   const { service, machine } = served;
   const isNone = pem.trim() === '';
   const ends = isNone && service.has_certificate === true;
-  const lacks = isNone ? undefined : ['BEGIN CERTIFICATE', 'PRIVATE KEY'].find((part) => !pem.includes(part));
+  // Text from a web page or a mail has other spaces and line breaks; the agent normalizes them.
+  const flattened = pem.replace(/\s+/g, ' ');
+  const lacks = isNone ? undefined : ['BEGIN CERTIFICATE', 'PRIVATE KEY'].find((part) => !flattened.includes(part));
   const problem = lacks === undefined ? undefined : words.t('services.certificate.lacks', { part: lacks });
   const why = isNone && !ends ? words.t('services.certificate.none') : problem;
   const submit = async () => {

@@ -2,9 +2,8 @@ import type { ReactNode } from 'react';
 
 import type { ServiceMember, ServiceScale } from '../../api/generated/contract';
 import { poolAddressOf } from '../../domain/address';
-import { errorWords } from '../../domain/errors';
 import { formatList } from '../../domain/format';
-import { lacksPrimary, type MemberStanding, standingOfMember, troubleText } from '../../domain/members';
+import { causeText, lacksPrimary, type MemberStanding, standingOfMember, troubleText } from '../../domain/members';
 import { machineOfHost } from '../../domain/moves';
 import { addressOf, machineNamer, namesText } from '../../domain/naming';
 import { amountText, canRent, costOf } from '../../domain/rent';
@@ -112,7 +111,7 @@ export function Troubles({ served: { service, machine } }: { served: Served }) {
         <p>{service.keeps_data === true ? words.t('stacks.outdated', { count: outdated }) : words.t('services.rolling', { outdated, count: members.length })}</p>
       )}
       {lacksPrimary(service) && <Notice tone="warn">{words.t('stacks.no_primary')}</Notice>}
-      {service.went_back && <Notice tone="warn">{words.t('services.went_back', { why: errorWords(service.went_back, words).cause })}</Notice>}
+      {service.went_back && <Notice tone="warn">{words.t('services.went_back', { why: causeText(service.went_back, words) })}</Notice>}
       {problem && <Notice tone="warn">{troubleText(pool, problem, machineNamer(words).within(machine), words)}</Notice>}
     </>
   );

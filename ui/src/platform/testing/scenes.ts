@@ -544,7 +544,11 @@ export const SCENES: Readonly<Record<string, () => PoolPicture>> = {
         scale: { members_min: 2, members_max: 2 },
         hours: [{ days: [1, 2, 3, 4, 5], from: '08:00', until: '18:00', members_min: 4 }],
         members: [member(3, 'queue-1', atlas, false)],
-        went_back: { code: 'unreachable', message: 'queue-2 runs, and nothing answers at its port 5672', details: { address: 'queue-2:5672', why: 'silent' } },
+        went_back: {
+          code: 'unreachable',
+          message: 'queue-2 fails its health check (TCP on port 5672): the connection was refused or closed',
+          details: { address: 'queue-2:5672', why: 'silent', member: 'queue-2', port: 5672, check: 'TCP', cause: 'connection_failed' },
+        },
         problem: { code: 'insufficient_memory', message: 'no machine can take another member: the nearest, borea, needs 1 GiB of memory, and has 512 MiB free', details: {} },
       },
     ];
