@@ -4,7 +4,7 @@ mod check;
 mod error;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use api::{SERVICES_MAX, Service};
@@ -14,10 +14,12 @@ use uuid::Uuid;
 
 pub use self::check::{check, time};
 pub use self::error::ServiceError;
-use crate::files::{FileError, write_json};
+use crate::files::FileError;
+use crate::state_file::{OnCorruption, StateFile};
 
 /// The file in the state directory.
 const FILE: &str = "services.json";
+const FORMAT_VERSION: u32 = 1;
 /// How many are remembered that have ended, so that a machine that was away hears of it.
 const ENDED_MAX: usize = 100;
 
@@ -30,7 +32,7 @@ struct Written {
 /// All services.
 #[derive(Debug)]
 pub struct ServiceBook {
-    file: PathBuf,
+    file: StateFile<Written>,
     known: Mutex<BTreeMap<Uuid, Service>>,
     changed: watch::Sender<()>,
 }
@@ -38,16 +40,9 @@ pub struct ServiceBook {
 impl ServiceBook {
     /// With what the state directory has of them.
     pub fn open(state_dir: &Path) -> Self {
-        let file = state_dir.join(FILE);
-        let written = std::fs::read(&file)
-            .ok()
-            .map(|text| serde_json::from_slice::<Written>(&text));
-        let written = written.and_then(|written| {
-            written
-                .inspect_err(|error| tracing::warn!(%error, "the services cannot be read; other machines may know them"))
-                .ok()
-        });
-        let services = written.unwrap_or_default().services.into_iter();
+        // Linked hosts gossip the services again if the file is lost.
+        let file = StateFile::<Written>::new(state_dir.join(FILE), FORMAT_VERSION, OnCorruption::SetAside);
+        let services = file.load_or_log().unwrap_or_default().services.into_iter();
         Self {
             file,
             known: Mutex::new(services.map(|service| (service.id, service)).collect()),
@@ -100,11 +95,11 @@ impl ServiceBook {
             return Ok(false);
         }
         let written = Written {
-            version: 1,
+            version: FORMAT_VERSION,
             services: next.values().cloned().collect(),
         };
         // First: what is not on disk counts for nothing.
-        write_json(&self.file, &written)?;
+        self.file.save(&written)?;
         *known = next;
         drop(known);
         self.changed.send_replace(());
@@ -136,13 +131,10 @@ impl ServiceBook {
         if known.is_empty() {
             return Ok(());
         }
-        write_json(
-            &self.file,
-            &Written {
-                version: 1,
-                services: Vec::new(),
-            },
-        )?;
+        self.file.save(&Written {
+            version: FORMAT_VERSION,
+            services: Vec::new(),
+        })?;
         known.clear();
         drop(known);
         self.changed.send_replace(());
@@ -251,6 +243,19 @@ mod tests {
         odd.spec.check_path = Some("/\nprogram x\n  command id".to_owned());
         assert!(!book.hear(vec![odd]).unwrap());
         assert!(book.hear(vec![service(1, 80, false)]).unwrap());
+    }
+
+    #[test]
+    fn damaged_file_is_set_aside_instead_of_overwritten() {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join(FILE), "{").unwrap();
+        ServiceBook::open(folder.path())
+            .take(vec![service(1, 80, false)])
+            .unwrap();
+        assert_eq!(
+            std::fs::read(folder.path().join("services.json.damaged")).unwrap(),
+            b"{"
+        );
     }
 
     #[test]

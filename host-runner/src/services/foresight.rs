@@ -3,14 +3,15 @@
 //! Each machine of the pool keeps this by itself: whoever sees to the services next knows their days, too.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use api::{SERVICE_MEMBERS, Service, ServiceScale};
 use planner::forecast::{History, Sampling};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::files::{FileError, write_json};
+use crate::files::FileError;
+use crate::state_file::{OnCorruption, StateFile};
 
 /// The file, in the state directory, and its version.
 const FILE: &str = "services-needs.json";
@@ -26,7 +27,7 @@ const WRITTEN_EVERY_S: i64 = 15 * 60;
 /// What services have needed, and what follows from it.
 #[derive(Debug)]
 pub struct Foresight {
-    path: PathBuf,
+    file: StateFile<Written>,
     series: BTreeMap<Uuid, Series>,
     written_at_s: i64,
 }
@@ -80,10 +81,8 @@ impl Series {
 impl Foresight {
     /// What was written down there; nothing where that cannot be read.
     pub fn open(state_dir: &Path) -> Self {
-        let path = state_dir.join(FILE);
-        let read = std::fs::read(&path).ok();
-        let written = read.and_then(|bytes| serde_json::from_slice::<Written>(&bytes).ok());
-        let written = written.filter(|written| written.version == VERSION);
+        let file = StateFile::<Written>::new(state_dir.join(FILE), VERSION, OnCorruption::Discard);
+        let written = file.load_or_log();
         let step_s = i64::from(sampling().step_s);
         let series = written.into_iter().flat_map(|written| written.services);
         let series = series.filter_map(|(id, one)| {
@@ -94,7 +93,7 @@ impl Foresight {
         });
         Self {
             series: series.collect(),
-            path,
+            file,
             written_at_s: 0,
         }
     }
@@ -156,7 +155,7 @@ impl Foresight {
             version: VERSION,
             services: series.collect(),
         };
-        write_json(&self.path, &written)
+        self.file.save(&written)
     }
 }
 
