@@ -38,7 +38,7 @@ use uuid::Uuid;
 
 use self::address::{PoolAddress, cards, seat};
 use self::backend::{Backend, Known, own_member};
-use self::balancer::Balancer;
+use self::balancer::{Balancer, Refused};
 use self::counting::Counts;
 use self::member_health::MemberHealth;
 use self::stacks::roles::awaited;
@@ -272,6 +272,7 @@ impl Services {
         let (services, doors) = (self.list(), self.links.ports_of_door());
         let doors: Vec<Backend> = doors.into_iter().map(Backend::of_door).collect();
         if services.is_empty() && doors.is_empty() {
+            self.links.set_service_ports(BTreeSet::new());
             self.balancer.end().await;
             self.keep_address(None).await;
             self.facts.show_services(Vec::new());
@@ -288,6 +289,9 @@ impl Services {
             Ok(()) => self.balancer.serve(backends).await,
             Err(error) => Err(error.into()),
         };
+        if let Ok(refused) = &served {
+            self.links.set_service_ports(ipv4_ports(&services, refused));
+        }
         self.keep_address(served.as_ref().err()).await;
         let (answering, check_failures) = self.balancer.poll().await;
         let ports = doors.iter().filter_map(|door| {
@@ -414,6 +418,21 @@ impl Services {
     }
 }
 
+/// The ports on which HAProxy serves the services over IPv4. The firewall opens these to instances, so none may be another program's.
+fn ipv4_ports(services: &[Service], refused: &Refused) -> BTreeSet<u16> {
+    let is_served = |service: &&Service| {
+        matches!(
+            refused.get(&service.id),
+            None | Some(ServiceError::Ipv6PortTaken { .. })
+        )
+    };
+    services
+        .iter()
+        .filter(is_served)
+        .filter_map(|service| service.spec.port)
+        .collect()
+}
+
 /// A service that has ended. Only that is told on, and not what its members began with.
 fn ended(held: Service) -> Service {
     let ServiceSpec {
@@ -477,6 +496,22 @@ mod tests {
     fn spec(image: &str) -> ServiceSpec {
         let member = InstanceSpec::new("web", image, 1, Mib(128));
         ServiceSpec::new("web", member, 80, ServiceScale::of(2, 2))
+    }
+
+    #[test]
+    fn only_ports_that_haproxy_holds_are_opened_to_instances() {
+        let services = [80, 81, 82].map(|port| {
+            let spec = ServiceSpec {
+                port: Some(port),
+                ..spec("any")
+            };
+            Service::new(Uuid::from_u128(port.into()), 1, spec)
+        });
+        let refused = Refused::from([
+            (services[1].id, ServiceError::PortTaken { port: 81 }),
+            (services[2].id, ServiceError::Ipv6PortTaken { port: 82 }),
+        ]);
+        assert_eq!(ipv4_ports(&services, &refused), [80, 82].into());
     }
 
     #[test]

@@ -15,7 +15,7 @@ use axum::http::request::Parts;
 use uuid::Uuid;
 
 use super::{check_group, find, group_of, is_for};
-use crate::network::STORE_PEERS;
+use crate::network::{NAMES_PORT, STORE_PEERS};
 use crate::rest::answer::Failure;
 use crate::rest::extract::read_json;
 
@@ -195,7 +195,7 @@ fn check_port(request: PortRequest, reserved: &ReservedPorts) -> Result<(), Deni
     if port < FIRST_UNPRIVILEGED_PORT {
         return Err(Denial::PrivilegedPort(port));
     }
-    let is_agents = CLUSTER_PORTS.contains(&port);
+    let is_agents = CLUSTER_PORTS.contains(&port) || port == NAMES_PORT;
     if is_agents
         || reserved.requested.contains(&port)
         || (request.host.is_some() && reserved.in_use.contains(&port))
