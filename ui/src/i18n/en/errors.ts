@@ -2,6 +2,8 @@
 export const errors = {
   'error.malformed_request': 'The machine did not understand the request.',
   'error.malformed_request.certificate': 'This is no certificate with its key.',
+  'error.malformed_request.unusable_certificate': 'The certificate cannot be used: {{reason}}.',
+  'error.malformed_request.unusable_certificate.remedy': 'Correct it and paste it again.',
   'error.malformed_request.remedy': 'Millpond and host-runner there may be different versions: update both.',
   'error.malformed_request.first_boot.user_data': 'cloud-init would not understand line {{line}} of what you wrote for it.',
   'error.malformed_request.first_boot.user_data.remedy': 'Correct it in “New instance…”, under “Install at the first start”.',

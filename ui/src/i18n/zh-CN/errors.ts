@@ -5,6 +5,8 @@ import type { InWords } from '../en';
 export const errors: InWords<typeof english> = {
   'error.malformed_request': '机器无法理解这个请求。',
   'error.malformed_request.certificate': '这不是带有密钥的证书。',
+  'error.malformed_request.unusable_certificate': '无法使用该证书：{{reason}}。',
+  'error.malformed_request.unusable_certificate.remedy': '请更正后重新粘贴。',
   'error.malformed_request.remedy': 'Millpond 与那里的 host-runner 版本可能不同：请都更新。',
   'error.malformed_request.first_boot.user_data': 'cloud-init 无法理解你所写内容的第 {{line}} 行。',
   'error.malformed_request.first_boot.user_data.remedy': '请在“新建实例…”的“首次启动时安装”中更正。',
