@@ -25,11 +25,13 @@ pub(crate) async fn change(
     let failed = |err| app.agent_error(machine, err);
     // Asked anew: what this desktop has seen may be a change behind.
     let held = client.instance(context, instance).await.map_err(failed)?;
+    let is_restart_requested = change.restart.unwrap_or(false);
     let spec = changed(&held.spec, change);
     if spec == held.spec {
         return Ok(held);
     }
-    let restarts = held.wanted_running && needs_a_start(&held.spec, &spec, held.takes_disks);
+    let restarts =
+        held.wanted_running && (is_restart_requested || needs_a_start(&held.spec, &spec, held.takes_disks));
     if restarts {
         app.recorder().expect(instance, context.request_id());
         stopped(&client, context, instance).await.map_err(failed)?;
@@ -62,6 +64,7 @@ fn changed(held: &InstanceSpec, change: InstanceChange) -> InstanceSpec {
         autostart,
         note,
         group,
+        restart: _,
     } = change;
     spec.name = name.unwrap_or(spec.name);
     spec.vcpus = vcpus.unwrap_or(spec.vcpus);
@@ -91,7 +94,7 @@ fn changed(held: &InstanceSpec, change: InstanceChange) -> InstanceSpec {
     spec
 }
 
-/// Whether a guest that runs has to be started anew to have it. Disks grow under it, and some guests take another one while they run.
+/// Whether a guest that runs has to be started anew to have it. Disks grow and port forwards change under it, and some guests take another one while they run.
 fn needs_a_start(held: &InstanceSpec, spec: &InstanceSpec, takes_disks: bool) -> bool {
     let has_more_disks = held.disks.len() != spec.disks.len() && !takes_disks;
     let as_held = InstanceSpec {
@@ -99,6 +102,7 @@ fn needs_a_start(held: &InstanceSpec, spec: &InstanceSpec, takes_disks: bool) ->
         disks: held.disks.clone(),
         note: held.note.clone(),
         placement: held.placement.clone(),
+        ports: held.ports.clone(),
         ..spec.clone()
     };
     has_more_disks || as_held != *held
@@ -127,6 +131,21 @@ mod tests {
     use api::{Autostart, Mib};
 
     use super::*;
+
+    #[test]
+    fn port_forwards_change_without_a_restart() {
+        let held = InstanceSpec::new("web-1", "tiny-linux", 1, Mib(128));
+        let change = InstanceChange {
+            ports: Some(vec![api::PortRequest {
+                guest: 443,
+                host: None,
+                open: true,
+            }]),
+            ..InstanceChange::default()
+        };
+        let spec = changed(&held, change);
+        assert!(spec != held && !needs_a_start(&held, &spec, false));
+    }
 
     #[test]
     fn what_is_not_named_stays_and_a_turn_needs_no_restart() {

@@ -944,6 +944,8 @@ pub struct InstanceChange {
     pub note: Option<String>,
     /// The group that it belongs to; empty for none.
     pub group: Option<String>,
+    /// Restart a running instance even if the change does not need it. An older agent changes port forwards only that way.
+    pub restart: Option<bool>,
 }
 
 /// What a service's members are to be from now on; the rest of them stays.

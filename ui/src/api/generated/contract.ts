@@ -2567,7 +2567,11 @@ note?: string,
 /**
  * The group that it belongs to; empty for none.
  */
-group?: string, };
+group?: string, 
+/**
+ * Restart a running instance even if the change does not need it. An older agent changes port forwards only that way.
+ */
+restart?: boolean, };
 
 /**
  * The second copy of an instance's disks, as the machine with the first knows it.

@@ -1,11 +1,12 @@
 import { useState } from 'react';
 
-import type { Instance, PoolMachine } from '../../api/generated/contract';
+import type { Instance, InstanceChange, PoolMachine } from '../../api/generated/contract';
 import { lacksAddress, poolAddressOf } from '../../domain/address';
 import { findInstance, groupsOf } from '../../domain/pool';
 import { audienceHint, audienceOf, AUDIENCES, portsLabel } from '../../domain/ports';
 import { storagesOf } from '../../domain/storages';
 import { useWords } from '../../i18n/useWords';
+import { CommandRefused } from '../../platform';
 import { Button } from '../../primitives/Button';
 import { Choice, Field, Lines } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
@@ -13,7 +14,7 @@ import { useSession } from '../../session';
 import { tellRefusal } from '../../session/instances';
 import { useCloseDialog } from '../../session/useCloseDialog';
 import { useDetour } from '../../session/useDetour';
-import { changeFrom, changeProblem, diskProblem, enginesFor, formOf, needsStart, withMoreDisks, type ChangeForm } from './change';
+import { changeFrom, changeProblem, diskProblem, enginesFor, formOf, needsStart, portChangeDisconnects, withMoreDisks, type ChangeForm } from './change';
 
 /** A form with what can still be changed of an instance; `share` asks only who reaches its ports. */
 export function ChangeInstance({ id, share }: { id: string; share: boolean }) {
@@ -21,6 +22,10 @@ export function ChangeInstance({ id, share }: { id: string; share: boolean }) {
   const machine = session.pool((state) => findInstance(state.pool, id)?.machine);
   const instance = session.pool((state) => findInstance(state.pool, id)?.instance);
   return !machine || !instance ? null : <Form machine={machine} instance={instance} share={share} />;
+}
+
+function isRefusedWhileRunning(thrown: unknown): boolean {
+  return thrown instanceof CommandRefused && thrown.error.code === 'wrong_state' && thrown.error.details['state'] === 'running' && thrown.error.details['action'] === 'change';
 }
 
 function Form({ machine, instance, share }: { machine: PoolMachine; instance: Instance; share: boolean }) {
@@ -37,20 +42,33 @@ function Form({ machine, instance, share }: { machine: PoolMachine; instance: In
     const wrong = changeProblem(field, form, before.spec);
     return wrong && words.say(wrong);
   };
-  const submit = async () => {
-    if (!change) return;
-    close();
+  // What it has to start anew for, once something is changed. Port forwards alone never need that.
+  const runs = instance.wanted_running;
+  const restarts = runs && (change ? needsStart(change, { spec: before.spec, takes_disks: instance.takes_disks ?? false }) : !share);
+  const disconnects = (share || change?.ports !== undefined) && portChangeDisconnects(instance);
+  const liveLine = disconnects ? 'change.line.reconnect' : 'change.line.now';
+  const apply = async (change: InstanceChange, withRestart: boolean): Promise<void> => {
+    const toasts = session.toasts.getState();
+    const values = { name: change.name ?? before.spec.name };
     // The answer comes once it is off, and until then its panel shows it unchanged.
-    if (restarts) session.toasts.getState().show({ kind: 'said', message: { key: 'change.restarts', values: { name: change.name ?? before.spec.name } } });
+    if (withRestart) toasts.show({ kind: 'said', message: { key: 'change.restarts', values } });
     try {
       await session.platform.call('instance_change', { machine: machine.id, instance: before.id, change });
     } catch (thrown) {
-      tellRefusal(session.toasts, thrown);
+      // An older agent refuses new port forwards for a running instance. The dialog promised no restart, so the user decides.
+      if (!withRestart && change.ports && isRefusedWhileRunning(thrown)) {
+        const act = { label: { key: 'change.restart' }, run: () => void apply({ ...change, restart: true }, true) } as const;
+        toasts.show({ kind: 'refused', title: { key: 'change.ports.old_agent', values }, reasons: [] }, { act });
+      } else {
+        tellRefusal(session.toasts, thrown);
+      }
     }
   };
-  // What it has to start anew for, once something is changed.
-  const runs = instance.wanted_running;
-  const restarts = runs && (!change || needsStart(change, { spec: before.spec, takes_disks: instance.takes_disks ?? false }));
+  const submit = async () => {
+    if (!change) return;
+    close();
+    await apply(change, restarts);
+  };
   const more = withMoreDisks(form);
   const storages = storagesOf(machine);
   const audience = AUDIENCES.find((one) => one === form.audience) ?? 'me';
@@ -60,7 +78,7 @@ function Form({ machine, instance, share }: { machine: PoolMachine; instance: In
   return (
     <FormDialog
       title={words.t(share ? 'change.share' : 'change.title', { name: before.spec.name })}
-      line={words.t(restarts ? 'change.line.restart' : runs ? 'change.line.now' : 'change.line')}
+      line={words.t(restarts ? 'change.line.restart' : runs ? liveLine : 'change.line')}
       closeLabel={words.t('dialog.close')}
       cancel={words.t('dialog.cancel')}
       submit={{

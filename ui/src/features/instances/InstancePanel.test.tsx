@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 
 import type { Instance } from '../../api/generated/contract';
 import { startWords } from '../../i18n';
+import { CommandRefused } from '../../platform';
 import type { Session } from '../../session';
 import { openScene } from '../../testing/openScene';
 
@@ -42,15 +43,49 @@ it('has nothing above its buttons that comes and goes with its state', async () 
   expect(above()).toBe(before);
 });
 
-it('says that a new port is still to come while it shuts down for it, and does not call it off', async () => {
-  const { panel, become, user } = await openPanel();
+async function openPortDialog({ panel, user }: Awaited<ReturnType<typeof openPanel>>) {
   await user.click(within(panel).getByRole('button', { name: 'Open a port…' }));
-  const ports = within(await screen.findByRole('dialog')).getByLabelText('Open ports');
-  vi.spyOn(session.platform, 'call').mockReturnValue(new Promise<never>(() => undefined));
-  await user.type(ports, ', 443{Enter}');
+  return within(await screen.findByRole('dialog'));
+}
+
+it('opens a port without a restart', async () => {
+  const opened = await openPanel();
+  opened.become({ address: '10.77.1.1' });
+  const dialog = await openPortDialog(opened);
+  const call = vi.spyOn(session.platform, 'call');
+  await opened.user.type(dialog.getByLabelText('Open ports'), ', 443');
+  expect(dialog.getByText('It has this at once, without a restart.')).toBeVisible();
+  await opened.user.click(dialog.getByRole('button', { name: 'Save' }));
+  expect(call.mock.calls.find(([name]) => name === 'instance_change')?.[1]).not.toHaveProperty('change.restart');
+  expect(screen.queryByText(/restarts, and has the change/)).toBeNull();
+});
+
+it('warns that a port change breaks the connections of a microVM in user-mode networking', async () => {
+  const opened = await openPanel();
+  opened.become({ engine: { kind: 'microvm', accelerated: true, reason: '' } });
+  expect((await openPortDialog(opened)).getByText(/open connections break/)).toBeVisible();
+});
+
+it('offers a restart when an older agent refuses a port change, and does not call the change off while it shuts down', async () => {
+  const opened = await openPanel();
+  const { panel, become, user } = opened;
+  const dialog = await openPortDialog(opened);
+  const error = { code: 'wrong_state', message: '', details: { state: 'running', action: 'change' } } as const;
+  const call = vi.spyOn(session.platform, 'call').mockReturnValue(new Promise<never>(() => undefined));
+  call.mockRejectedValueOnce(new CommandRefused({ error, machine: null, request_id: '' }));
+  await user.type(dialog.getByLabelText('Open ports'), ', 443{Enter}');
+  await user.click(await screen.findByRole('button', { name: 'Save and restart' }));
+  expect(call.mock.calls.findLast(([name]) => name === 'instance_change')?.[1]).toMatchObject({ change: { restart: true } });
   become({ state: 'stopping', wanted_running: false });
   expect(await screen.findByText(/restarts, and has the change once it is back/)).toBeInTheDocument();
   expect(await within(panel).findByText('Stays off, unless it has been started again by then')).toBeVisible();
+});
+
+it('shows a fallback to user-mode networking with its cause', async () => {
+  const { panel, become } = await openPanel();
+  become({ failure: { code: 'no_network', message: 'Cause: ufw drops what they would send', log: '', at: '2026-01-01T00:00:00Z' } });
+  expect(await within(panel).findByText(/^Fell back to user-mode networking/)).toBeVisible();
+  expect(within(panel).getByText(/ufw drops/)).toBeVisible();
 });
 
 it('uses no more than all of its vCPUs, whatever its engine takes besides', async () => {

@@ -1,6 +1,6 @@
 import type { ReactNode } from 'react';
 
-import type { Instance, PoolMachine } from '../../api/generated/contract';
+import type { ErrorCode, Instance, PoolMachine } from '../../api/generated/contract';
 import { ACTIONS, blocked, consoleBlocked } from '../../domain/actions';
 import { sentence } from '../../domain/errors';
 import { formatDuration, formatMib, formatMoment, formatShare } from '../../domain/format';
@@ -206,6 +206,13 @@ function Leftover({ machine, instance }: { machine: PoolMachine; instance: Insta
   );
 }
 
+function failureKind(code: ErrorCode, state: Instance['state']): 'engine' | 'user_mode' | 'port_forward' | 'other' {
+  if (state === 'failed' && code === 'engine_failed') return 'engine';
+  if (state !== 'running' && state !== 'paused') return 'other';
+  if (code === 'no_network') return 'user_mode';
+  return code === 'port_taken' ? 'port_forward' : 'other';
+}
+
 function FailureNotice({ instance }: { instance: Instance }) {
   const words = useWords();
   const { failure } = instance;
@@ -226,7 +233,7 @@ function FailureNotice({ instance }: { instance: Instance }) {
   return (
     <Section title={words.t(failed ? 'instance.failed' : 'instance.state')}>
       <Notice tone={failed ? 'no' : 'warn'}>
-        <b>{words.t(`failure.${failed && failure.code === 'engine_failed' ? 'engine' : 'other'}`)}</b>
+        <b>{words.t(`failure.${failureKind(failure.code, instance.state)}`)}</b>
         {/* The machine's own words. */}
         {words.locale.startsWith('en') ? (
           <p>{sentence(failure.message)}</p>

@@ -107,13 +107,19 @@ function isWithin(value: number | undefined, { min, max }: { min: number; max: n
   return value !== undefined && value >= min && value <= max;
 }
 
-/** Whether an instance that runs has to start anew for a change. Disks grow under it, and some take another one at once. */
+/** Whether an instance that runs has to start anew for a change. Disks grow and port forwards change under it, and some take another one at once. */
 export function needsStart(change: InstanceChange, { spec, takes_disks: takesDisks = false }: Pick<Instance, 'spec' | 'takes_disks'>): boolean {
   const { disks_mib: disks, storage, ...others } = change;
   delete others.note;
   delete others.group;
+  delete others.ports;
   const adds = storage !== undefined || (disks !== undefined && disks.length > spec.disks.length);
   return Object.keys(others).length > 0 || (adds && !takesDisks);
+}
+
+/** Whether changing its port forwards breaks an instance's connections: a microVM in user-mode networking gets a new passt process. */
+export function portChangeDisconnects({ address, engine }: Pick<Instance, 'address' | 'engine'>): boolean {
+  return address === undefined && engine?.kind === 'microvm';
 }
 
 /** What the form changes of an instance; undefined where that is nothing, or something in it is wrong. */
