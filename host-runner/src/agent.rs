@@ -71,6 +71,8 @@ pub struct Settings {
     pub offer_disk: Option<Mib>,
     /// Whether instances are to have addresses of the pool's.
     pub gives_addresses: bool,
+    /// Host interfaces that are exempt from network isolation.
+    pub allowed_interfaces: Vec<String>,
     /// How long guests may take to shut down when the machine does.
     pub shutdown_deadline: Duration,
     /// The watchdog that stands behind the guards of guests.
@@ -451,7 +453,9 @@ fn network(
     tasks: &TaskTracker,
     stop: &CancellationToken,
 ) -> Arc<PoolNetwork> {
-    let network = Arc::new(PoolNetwork::new(&settings.places.runtime_dir, registry));
+    let network = Arc::new(
+        PoolNetwork::new(&settings.places.runtime_dir, registry).allowing(&settings.allowed_interfaces),
+    );
     if settings.has_network() {
         tasks.spawn(Arc::clone(&network).keep_up(stop.clone()));
     }

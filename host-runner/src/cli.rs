@@ -217,6 +217,17 @@ pub struct Serve {
     #[arg(long, env = "HOST_RUNNER_NETWORK", value_enum, default_value_t = NetworkChoice::Auto)]
     pub network: NetworkChoice,
 
+    /// Let instances reach what is behind this container bridge or VPN interface
+    ///
+    /// The firewall also leaves traffic alone that the host routes between this interface and others. Repeat the option, or separate names with commas.
+    #[arg(
+        long = "allow-interface",
+        env = "HOST_RUNNER_ALLOW_INTERFACES",
+        value_name = "NAME",
+        value_delimiter = ','
+    )]
+    pub allowed_interfaces: Vec<String>,
+
     /// Restart the machine where it stands still, and could not end in time what another one starts in its place
     ///
     /// `softdog`, the kernel's own watchdog, a device such as /dev/watchdog0, or `none`. It counts only while instances run here that start elsewhere by

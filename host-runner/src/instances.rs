@@ -21,10 +21,10 @@ use crate::images::ImageRef;
 use crate::instance_files::{Beginning, InstanceFiles, NewDisks};
 use crate::ledger::{self, HeldSnapshot, Intent, Live, Login, Record, Shape, Status};
 use crate::mac_address::MacAddress;
-use crate::reconcile::Reconciler;
+use crate::reconcile::{Reconciler, check_port_change};
 use crate::registry::{Addition, Records, Registry};
 use crate::spec_rules;
-use crate::starts::{AdmissionInputs, Starts, could_start, has_room_for_disk, may_start};
+use crate::starts::{AdmissionInputs, Starts, could_start, has_room_for_disk, may_start, ports_are_free};
 
 use crate::first_boot;
 
@@ -311,17 +311,22 @@ impl Instances {
             if body.spec.disks != held.spec.disks {
                 inputs.has_storages_of(&body.spec)?;
             }
-            // Wishes about the place and about the next reboot change nothing here, and disks are made larger under a guest: all that may change while
-            // it runs.
+            // Wishes about the place and about the next reboot change nothing here, and disks and port forwards change under a guest: all that may
+            // change while it runs.
             let as_running = InstanceSpec {
                 placement: held.spec.placement.clone(),
                 autostart: held.spec.autostart,
                 disks: held.spec.disks.clone(),
                 note: held.spec.note.clone(),
+                ports: held.spec.ports.clone(),
                 ..body.spec.clone()
             } == held.spec;
             if !as_running && held.memory_promised() > Mib::ZERO {
                 return Err(wrong_state(held, "change"));
+            }
+            if body.spec.ports != held.spec.ports && held.memory_promised() > Mib::ZERO {
+                ports_are_free(held.id, &body.spec, records)?;
+                check_port_change(held, &body.spec, records)?;
             }
             if !as_running || body.spec.disks != held.spec.disks {
                 self.name_is_free(held.id, &body.spec.name, records)?;

@@ -430,7 +430,7 @@ fn room<'a>(
 }
 
 /// A fixed port of the machine is promised like memory: to one instance that is meant to run, until its guest is gone.
-fn ports_are_free(id: Uuid, spec: &InstanceSpec, records: &Records) -> Result<(), InstanceError> {
+pub fn ports_are_free(id: Uuid, spec: &InstanceSpec, records: &Records) -> Result<(), InstanceError> {
     for port in spec.ports.iter().filter_map(|request| request.host) {
         let holder = records
             .values()

@@ -1,5 +1,7 @@
 //! The pool's network on one machine: real guests with addresses of their own, which find each other and are walled off.
 
+mod host_networks;
+
 use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Instant;

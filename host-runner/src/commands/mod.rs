@@ -177,6 +177,7 @@ async fn serve(common: &Common, options: Serve) -> Result<ExitCode, CommandError
     let places = common.places()?;
     agent::run(agent::Settings {
         gives_addresses: options.network.gives_addresses(&places),
+        allowed_interfaces: options.allowed_interfaces,
         places,
         offer_memory: options.offer_memory_mib,
         offer_disk: options.offer_disk_mib,

@@ -294,6 +294,11 @@ pub trait Guest: Send + Sync + std::fmt::Debug {
         false
     }
 
+    /// Makes the forwards of the guest's user-mode network equal to `ports`. Safe to repeat.
+    ///
+    /// Fails with [`EngineError::PortTaken`] for a host port that the engine cannot bind; part of the change may then be in effect.
+    async fn set_port_forwards(&mut self, ports: &[PublishedPort]) -> Result<(), EngineError>;
+
     /// Presses the power button.
     async fn press_power(&mut self) -> Result<(), EngineError>;
 

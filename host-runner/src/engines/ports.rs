@@ -25,6 +25,8 @@ pub struct OthersPorts {
     pub have: BTreeSet<u16>,
     /// Free, and wanted again by those who had them.
     pub had: BTreeSet<u16>,
+    /// Still bound for the instance's own running guest, which is about to give them up. They count as free.
+    pub releasing: BTreeSet<u16>,
 }
 
 /// Chooses a free port of the machine wherever none is asked for: the one that was published `before`, where it is free still, for one that is
@@ -48,13 +50,18 @@ pub fn choose_ports(
             if others.have.contains(&port) {
                 return Err(io::ErrorKind::AddrInUse.into());
             }
-            HeldPort::bind(port, open)
+            if others.releasing.contains(&port) {
+                return Ok((port, None));
+            }
+            let listener = HeldPort::bind(port, open)?;
+            Ok::<_, io::Error>((listener.number()?, Some(listener)))
         };
-        // People know it by that number.
-        let usual = Some(guest).filter(|port| open && !others.had.contains(port));
         let earlier = before
             .iter()
             .find(|port| port.guest == guest && port.open == open);
+        // People know it by that number. A forward that has had another one does not move to it: that may be a port that its owner
+        // could not have asked for.
+        let usual = Some(guest).filter(|port| open && earlier.is_none() && !others.had.contains(port));
         let chosen = if asked == 0 {
             earlier
                 .and_then(|port| bind(port.host).ok())
@@ -63,16 +70,13 @@ pub fn choose_ports(
         } else {
             None
         };
-        let listener = match chosen {
-            Some(listener) => listener,
+        let (host, listener) = match chosen {
+            Some(chosen) => chosen,
             None => bind(asked).map_err(|err| match err.kind() {
                 io::ErrorKind::AddrInUse => EngineError::PortTaken { port: asked },
                 _ => EngineError::Port { guest, err },
             })?,
         };
-        let host = listener
-            .number()
-            .map_err(|err| EngineError::Port { guest, err })?;
         published.push(PublishedPort {
             guest,
             host,
@@ -217,6 +221,24 @@ mod tests {
         assert_eq!((chosen.host, chosen.open), (guest, true));
         let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, guest)).unwrap();
         assert_ne!(choose(&wanted, &[]).unwrap()[0].host, guest);
+    }
+
+    #[test]
+    fn forward_whose_earlier_port_is_taken_does_not_move_to_the_guests_number() {
+        let taken = HeldPort::bind(0, true).unwrap();
+        let guest = HeldPort::bind(0, true).unwrap().number().unwrap();
+        let before = PublishedPort {
+            guest,
+            host: taken.number().unwrap(),
+            open: true,
+            pool: None,
+        };
+        let wanted = PortRequest {
+            guest,
+            host: None,
+            open: true,
+        };
+        assert_ne!(choose(&[wanted], &[before]).unwrap()[0].host, guest);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! From what was seen to findings: pure, one function for each thing that `doctor` looks at.
 
-use api::{Capability, CapabilityName, CapabilityState, HardwareVirtualization, Mib};
+use api::{Capability, CapabilityName, CapabilityState, HardwareVirtualization, HostFacts, Mib};
 
 use super::limits::limits;
 use super::proc::CpuVirtualization;
@@ -186,6 +186,17 @@ fn tiny_linux(found: &TinyFound) -> Capability {
     capability(CapabilityName::TinyLinux, state, finding, remedy)
 }
 
+/// Introduces the cause in the finding of a host that cannot use pool networking.
+const NETWORK_OBSTACLE: &str = "They could have addresses of their own, but ";
+
+/// The cause and the remedy, if the host is meant to use pool networking and cannot.
+pub fn network_obstacle(facts: &HostFacts) -> Option<(&str, &str)> {
+    let mut capabilities = facts.capabilities.iter();
+    let network = capabilities.find(|capability| capability.name == CapabilityName::Network)?;
+    let (_, cause) = network.finding.split_once(NETWORK_OBSTACLE)?;
+    Some((cause, network.remedy.as_deref()?))
+}
+
 fn network(found: &Standing) -> Capability {
     const SHARED: &str = "instances share this machine's address: they reach out to anywhere, this machine's own 127.0.0.1 included (as \
                           10.0.2.2), and are reached through published ports on 127.0.0.1";
@@ -199,7 +210,7 @@ fn network(found: &Standing) -> Capability {
         Standing::User => (CapabilityState::Ok, SHARED.to_owned(), None),
         Standing::Hindered { reason, remedy } => (
             CapabilityState::Limited,
-            format!("{SHARED}. They could have addresses of their own, but {reason}"),
+            format!("{SHARED}. {NETWORK_OBSTACLE}{reason}"),
             Some(remedy.as_str()),
         ),
     };

@@ -17,6 +17,7 @@ mod seen;
 mod systemd;
 
 pub use addresses::{MOVING_LABEL, OwnAddress, own_addresses};
+pub use checks::network_obstacle;
 pub use doctor::{render, render_json};
 pub use error::HostError;
 pub(crate) use error::read_text;

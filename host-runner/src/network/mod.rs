@@ -341,7 +341,7 @@ impl PoolNetwork {
     ///
     /// # Errors
     /// All addresses are taken, or the host routes them elsewhere.
-    pub async fn try_address(
+    pub async fn address(
         &self,
         record: &Record,
         pool: &PoolIdentity,
@@ -386,11 +386,6 @@ impl PoolNetwork {
         promised.insert(record.id, address);
         let ipv6 = range.ipv6(address).filter(|_| has_ipv6);
         Ok(PoolAddress { ipv4: address, ipv6 })
-    }
-
-    /// The same, without the reason.
-    pub async fn address(&self, record: &Record, pool: &PoolIdentity, machine: Uuid) -> Option<PoolAddress> {
-        self.try_address(record, pool, machine).await.ok()
     }
 
     /// Makes the port of a guest that is about to start, and has all others know of it. The ledger has its address already.

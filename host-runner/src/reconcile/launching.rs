@@ -5,6 +5,7 @@ use api::{
     Progress, PublishedPort,
 };
 
+use super::network_fallback::{self, NetworkFallback};
 use super::snapshots::{self, on_disk};
 use super::{World, ports};
 use crate::apart::apart;
@@ -144,9 +145,12 @@ impl Launching<'_> {
         let (world, record) = (self.world, self.record);
         let overhead = (engine.description().memory_overhead)(choice.accelerated);
         let budget = Budget::new(record.spec.vcpus, record.spec.memory_mib, overhead);
-        let mut address = address(world, record).await;
+        let (mut address, mut fallback) = match address(world, record).await {
+            Ok(address) => (address, None),
+            Err(fallback) => (None, Some(fallback)),
+        };
         if address.is_none() && lan_card(record).is_some() {
-            return Err(NotMade::Before(no_address(world)));
+            return Err(NotMade::Before(no_address(fallback)));
         }
         let mut order = LaunchOrder {
             id: record.id,
@@ -197,10 +201,7 @@ impl Launching<'_> {
                         error.to_string(),
                     )));
                 }
-                tracing::warn!(
-                    error = &error as &dyn std::error::Error,
-                    "the instance gets no port of its own; it shares the machine's address"
-                );
+                fallback = Some(NetworkFallback::of_setup(&error));
                 address = None;
                 order.networks = networks(record, None);
                 let Some(ports) = write_down(world, record, &choice, &order, None, &refused).await? else {
@@ -209,7 +210,10 @@ impl Launching<'_> {
                 order.ports = ports;
             }
             match engine.launch(&order).await {
-                Ok(guest) => return Ok(Some(guest)),
+                Ok(guest) => {
+                    network_fallback::record(world, record.id, fallback.as_ref());
+                    return Ok(Some(guest));
+                }
                 Err(EngineError::PortTaken { port })
                     if refused.len() < PORT_TRIES && ports::may_differ(record, port) =>
                 {
@@ -233,22 +237,14 @@ fn membership(world: &World, record: &Record) -> Membership {
 }
 
 /// Why an instance with a card on the machine's own network does not start without an address of the pool's.
-fn no_address(world: &World) -> ApiError {
-    let (why, remedy) = if world.starts.facts.now().network == NetworkMode::Pool {
-        (
-            "has none left for it, or another of its networks has the pool's",
-            "delete an instance, or start this one on another machine",
-        )
-    } else {
-        (
-            "gives instances none",
-            "`host-runner doctor` says what keeps it from that; or start the instance on another machine",
+fn no_address(fallback: Option<NetworkFallback>) -> ApiError {
+    let by_choice = || {
+        NetworkFallback::new(
+            "this host uses user-mode networking",
+            "start its agent with `--network pool`, or use another host",
         )
     };
-    let message =
-        format!("an instance with a LAN address needs an address of the pool's, too, and this machine {why}");
-    let error = ApiError::new(ErrorCode::NoNetwork, format!("{message}; {remedy}"));
-    error.with("remedy", remedy)
+    fallback.unwrap_or_else(by_choice).to_lan_error()
 }
 
 /// The error of the last engine that was tried, behind why those before it did not start the guest either.
@@ -387,21 +383,18 @@ async fn disks(world: &World, record: &Record) -> Result<Vec<GuestDisk>, ApiErro
     .await
 }
 
-/// Its address on the pool's network; `None` where the machine has none, or no address is left.
-async fn address(world: &World, record: &Record) -> Option<PoolAddress> {
+/// Its address in the pool network; `None` where the host uses user-mode networking by choice.
+async fn address(world: &World, record: &Record) -> Result<Option<PoolAddress>, NetworkFallback> {
     let facts = &world.starts.facts;
     let now = facts.now();
     if now.network != NetworkMode::Pool {
-        return None;
+        return NetworkFallback::of_host(world).map_or(Ok(None), Err);
     }
-    let pool = facts
-        .pool()
-        .inspect_err(|error| tracing::warn!(%error, "the instance gets no address"));
-    let address = world.network.address(record, &pool.ok()?, now.id).await;
-    if address.is_none() {
-        tracing::warn!("this machine has given out all of its addresses: the instance gets none");
-    }
+    let pool = facts.pool().map_err(|error| NetworkFallback::of_setup(&error))?;
+    let address = world.network.address(record, &pool, now.id).await;
     address
+        .map(Some)
+        .map_err(|error| NetworkFallback::new(error.to_string(), error.remedy()))
 }
 
 fn networks(record: &Record, address: Option<PoolAddress>) -> Vec<NetworkCard> {

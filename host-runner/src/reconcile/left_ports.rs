@@ -1,34 +1,64 @@
-//! The ports that deleted instances have left. The next instance of the same name has them where they are free: it takes the other's place, as after a reset,
+//! The ports that deleted instances have left. The next instance of the same name and group has them where they are free: it takes the other's place, as after a reset,
 //! and people have them in their bookmarks.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use api::PublishedPort;
+use api::{InstanceSpec, PublishedPort};
 
 /// Of how many instances they are remembered: more than a machine has addresses for.
 const INSTANCES_MAX: usize = 256;
 
+/// An instance's name and group. Without the group, a token that is limited to one group could claim another's ports by name.
+type Key = (String, Option<String>);
+
+fn key(spec: &InstanceSpec) -> Key {
+    (spec.name.clone(), spec.placement.group.clone())
+}
+
 /// They, by their instances' names, the last deleted first.
 #[derive(Debug, Default)]
-pub struct LeftPorts(Mutex<VecDeque<(String, Vec<PublishedPort>)>>);
+pub struct LeftPorts(Mutex<VecDeque<(Key, Vec<PublishedPort>)>>);
 
 impl LeftPorts {
-    fn all(&self) -> MutexGuard<'_, VecDeque<(String, Vec<PublishedPort>)>> {
+    fn all(&self) -> MutexGuard<'_, VecDeque<(Key, Vec<PublishedPort>)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Notes those of an instance that goes.
-    pub fn leave(&self, name: &str, ports: &[PublishedPort]) {
+    pub fn leave(&self, spec: &InstanceSpec, ports: &[PublishedPort]) {
         let mut all = self.all();
-        all.push_front((name.to_owned(), ports.to_vec()));
+        all.push_front((key(spec), ports.to_vec()));
         all.truncate(INSTANCES_MAX);
     }
 
-    /// Those that the last instance of a name has left.
-    pub fn of(&self, name: &str) -> Vec<PublishedPort> {
+    /// Those that the last instance of this name and group has left.
+    pub fn of(&self, spec: &InstanceSpec) -> Vec<PublishedPort> {
         let all = self.all();
-        let last = all.iter().find(|(known, _)| known == name);
+        let last = all.iter().find(|(known, _)| *known == key(spec));
         last.map(|(_, ports)| ports.clone()).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::Mib;
+
+    use super::*;
+
+    #[test]
+    fn ports_are_inherited_only_within_a_group() {
+        let mut spec = InstanceSpec::new("web", "tiny-linux", 1, Mib(128));
+        let ports = [PublishedPort {
+            guest: 443,
+            host: 443,
+            open: true,
+            pool: None,
+        }];
+        let left = LeftPorts::default();
+        left.leave(&spec, &ports);
+        assert_eq!(left.of(&spec), ports);
+        spec.placement.group = Some("shop".to_owned());
+        assert_eq!(left.of(&spec), []);
     }
 }

@@ -9,7 +9,9 @@ mod failure;
 mod knocking;
 mod launching;
 mod left_ports;
+mod network_fallback;
 mod owner;
+mod port_forwards;
 mod ports;
 mod resets;
 mod snapshots;
@@ -32,6 +34,7 @@ pub use decide::{
 };
 
 use self::owner::Owner;
+pub use self::port_forwards::check_port_change;
 pub use self::resets::ResetStreak;
 pub use self::stopping::{Stopped, stop};
 pub use self::turns::Turns;
@@ -144,7 +147,7 @@ impl Reconciler {
         loop {
             let (world, consoles) = (Arc::clone(&self.world), Arc::clone(&self.consoles));
             let owner = Owner::new(id, world, Arc::clone(&wake_up), consoles, self.cancel.clone());
-            owner.run().await;
+            Box::pin(owner.run()).await;
             self.consoles.remove(id);
             let mut wake_ups = self.wake_ups();
             if self.cancel.is_cancelled() || !was_rung(&wake_up) {

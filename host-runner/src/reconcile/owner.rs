@@ -13,6 +13,8 @@ use super::apart::put_apart;
 use super::creation::Creation;
 use super::failure::{Cause, failure, with_remedy};
 use super::launching::Launching;
+use super::network_fallback;
+use super::port_forwards::PortForwarder;
 use super::resets::ResetStreak;
 use super::snapshots::{self, DiskStep, Tidying, Undone};
 use super::{Consoles, Decision, GuestSeen, LastLaunch, Seen, Step, StopSoFar, World, decide, knocking};
@@ -55,6 +57,7 @@ pub struct Owner {
     stop: StopSoFar,
     resets: ResetStreak,
     group: GroupWatch,
+    port_forwarder: PortForwarder,
     /// Why the instance may not start yet.
     waits_for: Option<ApiError>,
     /// Whether this task has had a guest: it has seen how that went.
@@ -105,6 +108,7 @@ impl Owner {
             stop: StopSoFar::default(),
             resets: ResetStreak::default(),
             group: GroupWatch::default(),
+            port_forwarder: PortForwarder::default(),
             waits_for: None,
             has_watched: false,
             powered_on: None,
@@ -163,6 +167,15 @@ impl Owner {
             Worked::Waits(error) => Some(error),
             Worked::Nothing => None,
         };
+        if seen.guest == GuestSeen::Alive(GuestStatus::Running)
+            && let Some(guest) = &mut self.guest
+            && self
+                .port_forwarder
+                .step(&self.world, &record, guest.as_mut())
+                .await
+        {
+            return Pass::LookAgain(Duration::ZERO);
+        }
         let mut decision = decide(&record.intent, &seen, self.born.elapsed());
         self.waits_for = None;
         if decision.step != Step::Launch {
@@ -374,6 +387,7 @@ impl Owner {
         self.sightings = None;
         self.stop = StopSoFar::default();
         self.powered_on = None;
+        self.port_forwarder = PortForwarder::default();
         match self.guest.take() {
             None => false,
             Some(mut guest) => {
@@ -444,7 +458,7 @@ impl Owner {
             _ => false,
         };
         let first_boot = self.hub.as_ref().and_then(|hub| hub.first_boot());
-        let trouble = self.trouble(decision.state, record.status.failure.as_ref());
+        let trouble = self.trouble(decision.state, record);
         let shown = |now: &mut Record| {
             // Where something else is meant by now, the next pass has the say.
             if now.intent == record.intent {
@@ -490,12 +504,14 @@ impl Owner {
     }
 
     /// What the instance waits for, or what its live guest lacks; what was shown before keeps its time.
-    fn trouble(&self, state: RunState, shown: Option<&Failure>) -> Option<Failure> {
+    fn trouble(&self, state: RunState, record: &Record) -> Option<Failure> {
+        let shown = record.status.failure.as_ref();
         let (code, message) = if let Some(error) = &self.waits_for {
             let message = format!("{}; it starts as soon as that has changed", with_remedy(error));
             (error.code, message)
         } else {
-            let error = self.lack(state)?.to_api();
+            let error = self.lack(state).map(|error| error.to_api());
+            let error = error.or_else(|| self.network_warning(state, record))?;
             (error.code, error.message)
         };
         Some(Failure {
@@ -506,6 +522,14 @@ impl Owner {
                 .filter(|shown| shown.code == code)
                 .map_or_else(ledger::now, |shown| shown.at),
         })
+    }
+
+    fn network_warning(&self, state: RunState, record: &Record) -> Option<ApiError> {
+        if !matches!(state, RunState::Running | RunState::Paused) {
+            return None;
+        }
+        let port_problem = self.port_forwarder.problem().cloned();
+        port_problem.or_else(|| network_fallback::warning(&self.world, record))
     }
 
     fn lack(&self, state: RunState) -> Option<EngineError> {
@@ -754,7 +778,7 @@ impl Owner {
 
     async fn remove(&mut self, record: &Record) -> Result<Pass, ApiError> {
         if let Some(launch) = &record.launch {
-            self.world.left_ports.leave(&record.spec.name, &launch.ports);
+            self.world.left_ports.leave(&record.spec, &launch.ports);
         }
         let (deleted, description) = (Arc::clone(&self.world.deleted), Description::of_deleted(record));
         let (files, id) = (self.world.files.clone(), self.id);

@@ -16,7 +16,7 @@ use crate::registry::Records;
 pub fn known(record: &Record, left: &LeftPorts) -> Vec<PublishedPort> {
     match &record.launch {
         Some(launch) => launch.ports.clone(),
-        None => left.of(&record.spec.name),
+        None => left.of(&record.spec),
     }
 }
 
@@ -29,7 +29,11 @@ pub fn of_others(record: &Record, records: &Records, boot_id: &str) -> OthersPor
         let ports = if is_up { &mut have } else { &mut had };
         ports.extend(launch.ports.iter().map(|port| port.host));
     }
-    OthersPorts { have, had }
+    OthersPorts {
+        have,
+        had,
+        ..OthersPorts::default()
+    }
 }
 
 /// Chooses them: the `known` ones, as far as those are free. An instance that [stands in](crate::ledger::Intent::stands_in) gives up a number that is taken.
@@ -42,6 +46,9 @@ pub fn choose(
     let given_up = record.intent.ports_given_up.iter();
     let given_up: BTreeSet<u16> = given_up.filter_map(|port| port.host).collect();
     others.had.extend(&given_up);
+    // A forward that loses its host port gets a random one, not the guest's own number: whoever asked for 8443 may not be entitled to 443.
+    let replaced = record.intent.ports_given_up.iter();
+    others.had.extend(replaced.map(|port| port.guest));
     let mut known = known.to_vec();
     known.retain(|port| !given_up.contains(&port.host));
     let is_asked_for = |port| record.spec.ports.iter().any(|request| request.host == Some(port));
@@ -58,4 +65,27 @@ pub fn choose(
 /// Whether the machine may choose another port in place of this one.
 pub fn may_differ(record: &Record, port: u16) -> bool {
     record.intent.stands_in || record.spec.ports.iter().all(|request| request.host != Some(port))
+}
+
+#[cfg(test)]
+mod tests {
+    use api::PortRequest;
+
+    use super::*;
+    use crate::network::HeldPort;
+
+    #[test]
+    fn forward_that_loses_its_host_port_does_not_take_the_guests_number() {
+        let taken = HeldPort::bind(0, true).unwrap();
+        let guest = HeldPort::bind(0, true).unwrap().number().unwrap();
+        let mut record = crate::admission::tests::record(128, 0);
+        record.intent.stands_in = true;
+        record.spec.ports = vec![PortRequest {
+            guest,
+            host: Some(taken.number().unwrap()),
+            open: true,
+        }];
+        let chosen = choose(&mut record, &[], OthersPorts::default()).unwrap();
+        assert_ne!(chosen[0].host, guest);
+    }
 }

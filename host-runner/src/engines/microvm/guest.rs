@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use api::{Consistency, EngineKind, Mib};
+use api::{Consistency, EngineKind, Mib, PublishedPort};
 use async_trait::async_trait;
 use microvm_api::{DiskRequest, MachineStatus, OverlayRequest, Route, RunState, SnapshotRequest};
 use tokio::net::UnixStream;
@@ -332,6 +332,14 @@ impl Guest for MicrovmGuest {
         };
         let operation = "make its guest's disk larger";
         control::tell_with(&self.file(API_SOCKET), operation, Route::Disks, &request, None).await
+    }
+
+    async fn set_port_forwards(&mut self, ports: &[PublishedPort]) -> Result<(), EngineError> {
+        let Some(network) = &mut self.network else {
+            return Err(control("find its guest's passt", io::ErrorKind::NotFound.into()));
+        };
+        let group = GuestGroup::of_process(self.id, self.process.pid());
+        network.set_ports(&installed()?.passt, ports, &group).await
     }
 
     async fn press_power(&mut self) -> Result<(), EngineError> {

@@ -146,6 +146,31 @@ impl Network {
         }
     }
 
+    /// Changes the published ports. passt reads them only at its start, so it is replaced: the guest runs on, and its connections break.
+    pub async fn set_ports(
+        &mut self,
+        passt: &Path,
+        ports: &[PublishedPort],
+        group: &GuestGroup,
+    ) -> Result<(), EngineError> {
+        if self.ports != ports {
+            if let Some(old) = self.passt.as_ref().filter(|passt| !passt.has_ended()) {
+                let failed = |err| control("end its guest's passt", err);
+                old.kill().map_err(failed)?;
+                let ended = tokio::time::timeout(PORT_GRACE, old.ended()).await;
+                ended.map_err(|late| failed(late.into()))?;
+            }
+            self.ports = ports.to_vec();
+            self.mended = None;
+        }
+        self.mend(passt, group).await?;
+        if self.is_up() {
+            Ok(())
+        } else {
+            Err(EngineError::CutOff)
+        }
+    }
+
     /// Puts another passt in the place of one that has ended. Gives the monitor a moment to come; where it does not, the next look goes on.
     pub async fn mend(&mut self, passt: &Path, group: &GuestGroup) -> Result<(), EngineError> {
         if self.has_passt() {
@@ -394,6 +419,33 @@ mod tests {
             !next.is_up() && next.listener.is_none(),
             "the monitor is not waited for"
         );
+    }
+
+    #[tokio::test]
+    async fn changed_ports_are_served_by_a_new_passt() {
+        let folder = tempfile::tempdir().unwrap();
+        let (passt, group) = (Path::new(super::super::PASST), GuestGroup::default());
+        let wanted = [80, 22].map(|guest| api::PortRequest {
+            guest,
+            host: None,
+            open: false,
+        });
+        let ports = choose_ports(&wanted, &[], &OthersPorts::default(), candidates()).unwrap();
+        let (before, after) = ports.split_at(1);
+        let (_monitor, connection) = UnixStream::pair().unwrap();
+        let first = join(passt, folder.path(), connection, before, &group)
+            .await
+            .unwrap();
+        let pid = first.pid();
+        let mut network = Network::new(folder.path(), first, before);
+        network.set_ports(passt, before, &group).await.unwrap();
+        assert_eq!(network.passt.as_ref().unwrap().pid(), pid);
+
+        let socket = folder.path().join(NETWORK_SOCKET);
+        let (changed, _monitor) = tokio::join!(network.set_ports(passt, after, &group), come_back(&socket));
+        changed.unwrap();
+        assert!(is_served(after[0]) && !is_served(before[0]));
+        assert_eq!(Network::adopt(folder.path()).unwrap().ports, after);
     }
 
     /// Connects as the monitor does whose passt has ended, again and again, and answers as its guest.

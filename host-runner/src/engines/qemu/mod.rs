@@ -7,6 +7,7 @@ mod command_line;
 mod doctor;
 mod guest_agent;
 mod hardware;
+mod host_forwards;
 mod mirror_start;
 mod open_files;
 mod passes;
@@ -640,6 +641,11 @@ impl Guest for QemuGuest {
 
     fn takes_disks(&self) -> bool {
         self.free_ports > 0
+    }
+
+    async fn set_port_forwards(&mut self, ports: &[PublishedPort]) -> Result<(), EngineError> {
+        let answer = self.qmp().await?.set_host_forwards(ports).await;
+        self.checked(answer)
     }
 
     async fn press_power(&mut self) -> Result<(), EngineError> {
