@@ -44,6 +44,7 @@ use self::member_health::MemberHealth;
 use self::stacks::roles::awaited;
 use self::state::state;
 use self::waiting::WaitingRooms;
+use crate::first_boot;
 use crate::host::PresentFacts;
 use crate::instances::Instances;
 use crate::links::Links;
@@ -148,7 +149,14 @@ impl Services {
 
     /// What a service would be that is asked for beside `all` others.
     fn next_of(&self, id: Uuid, asked: SetService, all: &[Service]) -> Result<Service, ServiceError> {
-        let (SetService { generation, spec }, held) = (asked, self.book.get(id));
+        let (SetService { generation, mut spec }, held) = (asked, self.book.get(id));
+        // Before the comparison below: validation also normalizes, and a repeated request must match what was stored.
+        if let Some(settings) = &mut spec.member.first_boot {
+            let previous = held
+                .as_ref()
+                .and_then(|held| held.spec.member.first_boot.as_ref());
+            first_boot::validate(settings, previous)?;
+        }
         let is_as_asked = |held: &&Service| !held.ended && held.generation == generation && held.spec == spec;
         if let Some(held) = held.as_ref().filter(is_as_asked) {
             return Ok(held.clone());

@@ -83,3 +83,17 @@ async fn enabling_ha_is_refused_on_a_host_with_etcd_3_3() {
     let error = response.refused(StatusCode::CONFLICT, ErrorCode::WrongState);
     assert!(error.message.contains("it has etcd 3.3"), "{error}");
 }
+
+#[tokio::test]
+async fn service_with_invalid_user_data_is_refused() {
+    let agent = Agent::start(Options::default()).await;
+    let first_boot = serde_json::json!({"user": "ada", "user_data": "#cloud-config\npackages: [nginx\n"});
+    let body = serde_json::json!({"generation": 1, "spec": {
+        "name": "web", "member_port": 80, "scale": {"members_min": 1, "members_max": 1},
+        "member": {"name": "web", "image": "tiny-linux", "first_boot": first_boot},
+    }});
+    let path = format!("/v1/services/{}", Uuid::now_v7());
+    let response = agent.call(Method::PUT, &path, body.to_string()).await;
+    let error = response.refused(StatusCode::BAD_REQUEST, ErrorCode::MalformedRequest);
+    assert!(error.details["field"] == "first_boot.user_data".into(), "{error}");
+}
