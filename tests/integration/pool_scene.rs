@@ -50,9 +50,8 @@ impl Scene {
             ..options
         };
         let agent = AgentProcess::start(Place::Machine(&machine), options).expect("an agent");
-        let socket = machine.run_path("host-runner/api.sock");
         Self {
-            client: Client::new(Arc::new(LocalConnector { socket })),
+            client: connect(&machine),
             context: RequestContext::new("network"),
             agent,
             machine,
@@ -122,6 +121,12 @@ impl Scene {
     pub fn page(&self, address: &str) -> String {
         self.there("curl", &["-s", "-m", "5", &format!("http://{address}/")])
     }
+}
+
+/// A client for a machine's agent.
+pub fn connect(machine: &Machine) -> Client {
+    let socket = machine.run_path("host-runner/api.sock");
+    Client::new(Arc::new(LocalConnector { socket }))
 }
 
 /// Gives machines one storage, as a NAS is that they have all mounted: its folder, and its name.

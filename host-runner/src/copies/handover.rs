@@ -117,11 +117,12 @@ impl Copies {
 
     /// If the migration has used up the replica on `target`, links the last sent checkpoint into a replica on this host.
     async fn demote_to_replica(&self, record: &Record, target: Uuid) -> Result<(), CopyError> {
-        let order = record.intent.copy.as_ref();
-        let previous_host = order
-            .and_then(|order| order.previous)
-            .map(|previous| previous.machine);
-        if ![order.map(|order| order.keep.machine), previous_host].contains(&Some(target)) {
+        if !record
+            .intent
+            .copy
+            .as_ref()
+            .is_some_and(|order| order.uses_host(target))
+        {
             return Ok(());
         }
         let mut snapshots = record

@@ -129,8 +129,8 @@ impl Copies {
     /// Removes what was sent of an instance that stays, unless its second copy is there.
     async fn clear_away(&self, id: Uuid, to: Option<Uuid>) {
         let record = self.instances.registry.get(id).await;
-        let copy = record.and_then(|record| Some(record.intent.copy?.keep.machine));
-        if to != copy {
+        let order = record.and_then(|record| record.intent.copy);
+        if !to.zip(order).is_some_and(|(host, order)| order.uses_host(host)) {
             self.release_replicas(to, id);
         }
     }

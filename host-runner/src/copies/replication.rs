@@ -60,7 +60,7 @@ impl Copies {
             });
         }
         self.may_send_to(keep.machine)?;
-        let mut former_host = None;
+        let mut incomplete_on = None;
         let kept = self.instances.intend(id, |held, _| {
             may_change(held)?;
             if held.spec.disks.is_empty() {
@@ -68,7 +68,9 @@ impl Copies {
                 return Err(InstanceError::NoDisk { name });
             }
             let before = held.intent.copy.as_ref();
-            former_host = before.map(|order| order.keep.machine);
+            incomplete_on = before
+                .filter(|order| order.taken_at.is_none())
+                .map(|order| order.keep.machine);
             let mut record = held.clone();
             record.intent.copy = Some(before.map_or_else(|| CopyOrder::new(keep), |order| order.with(keep)));
             Ok(Some(record))
@@ -76,7 +78,7 @@ impl Copies {
         let kept = kept.await?;
         self.statuses().remove(&id);
         // A transfer that never completed leaves files behind.
-        self.release_replicas(former_host.filter(|host| *host != keep.machine), id);
+        self.release_replicas(incomplete_on.filter(|host| *host != keep.machine), id);
         self.wake.notify_one();
         Ok(kept)
     }

@@ -163,6 +163,11 @@ impl CopyOrder {
         order
     }
 
+    /// Whether `host` has, or is getting, a replica that is needed.
+    pub fn uses_host(&self, host: Uuid) -> bool {
+        self.keep.machine == host || self.previous.is_some_and(|previous| previous.machine == host)
+    }
+
     /// The newest complete replica.
     pub fn complete_replica(&self) -> Option<ReplicaLocation> {
         let machine = self.keep.machine;

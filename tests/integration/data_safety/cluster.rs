@@ -18,7 +18,7 @@ use super::journal;
 use crate::backups::{bring_back, daily, until_taken};
 use crate::failover::pool_of;
 use crate::linked::{link, until_it_hears};
-use crate::pool_scene::{BOOT_DEADLINE, Scene};
+use crate::pool_scene::{BOOT_DEADLINE, Scene, connect};
 
 /// A host, by its position.
 pub type Host = usize;
@@ -425,7 +425,14 @@ impl Cluster {
     }
 
     pub fn power_on(&mut self, host: Host) {
-        let Scene { agent, machine, .. } = &mut self.hosts[host];
+        let Scene {
+            agent,
+            machine,
+            client,
+            ..
+        } = &mut self.hosts[host];
+        // The old client may still hold a connection to the dead agent.
+        *client = connect(machine);
         agent
             .start_again(Place::Machine(machine))
             .expect("the host boots");
