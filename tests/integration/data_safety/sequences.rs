@@ -182,7 +182,7 @@ impl Model {
             }
             Operation::Restore(host) => self.restore(host).await,
             Operation::Snapshot => {
-                self.snapshot = Some((self.cluster.take_snapshot(owner).await, self.journal.clone()))
+                self.snapshot = Some((self.cluster.take_snapshot(owner).await, self.journal.clone()));
             }
             Operation::Revert => {
                 let (snapshot, journal) = self.snapshot.clone().expect("there is a snapshot");
@@ -407,7 +407,7 @@ fn random_sequences_keep_the_invariants() {
         let run = || {
             runtime
                 .expect("a runtime")
-                .block_on(Box::pin(run_sequence(*seed)))
+                .block_on(Box::pin(run_sequence(*seed)));
         };
         let has_failed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(run)).is_err();
         eprintln!("seed {seed} {}", if has_failed { "FAILED" } else { "passed" });
