@@ -381,6 +381,7 @@ pub(crate) mod tests {
             addresses: Vec::new(),
             health: None,
             wakes_on: Vec::new(),
+            hardware: None,
             privileged: false,
             portable: false,
             capabilities: Vec::new(),

@@ -28,7 +28,7 @@ pub use user::{GuestUser, guest_user};
 
 use std::path::{Path, PathBuf};
 
-use api::{Consistency, DiskLimit, Mib, NetworkLimit, PortForward};
+use api::{Consistency, DiskLimit, Hardware, Mib, NetworkLimit, PortForward};
 use async_trait::async_trait;
 use serde_json::Value;
 use tokio::net::UnixStream;
@@ -161,6 +161,10 @@ pub struct LaunchConfig {
     pub cloud_init_disk: Option<SeedDisk>,
     /// Network interfaces.
     pub nics: Vec<GuestNic>,
+    /// The spec's hardware section.
+    pub requested: Hardware,
+    /// The medium in each CD drive, including the image's own CD; `None` for an empty drive.
+    pub cd_media: Vec<Option<PathBuf>>,
     /// The record from [`Hypervisor::resolve_hardware`]; null until one exists.
     pub hardware: Value,
     /// Port forwards.
@@ -343,6 +347,16 @@ pub trait Guest: Send + Sync + std::fmt::Debug {
     /// then be partly applied.
     async fn set_port_forwards(&mut self, ports: &[PortForward]) -> Result<(), HypervisorError>;
 
+    /// Inserts or ejects CDs, so that each drive holds the given medium. Idempotent.
+    async fn set_cd_media(&mut self, _media: &[Option<PathBuf>]) -> Result<(), HypervisorError> {
+        Ok(())
+    }
+
+    /// Plugs or unplugs the cable of each NIC. Idempotent.
+    async fn set_links(&mut self, _is_connected: &[bool]) -> Result<(), HypervisorError> {
+        Ok(())
+    }
+
     /// Presses the virtual power button.
     async fn press_power_button(&mut self) -> Result<(), HypervisorError>;
 
@@ -392,6 +406,8 @@ pub(crate) mod tests {
             ports: Vec::new(),
             cgroup: GuestCgroup::default(),
             restores_state: false,
+            requested: Hardware::default(),
+            cd_media: Vec::new(),
             memory_file: None,
             membership: ServiceMembership::None,
         }

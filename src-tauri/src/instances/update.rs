@@ -106,6 +106,7 @@ fn requires_restart(current: &InstanceSpec, spec: &InstanceSpec, supports_disk_h
         autostart: current.autostart,
         disks: current.disks.clone(),
         note: current.note.clone(),
+       
         placement: current.placement.clone(),
         ports: current.ports.clone(),
         ..spec.clone()

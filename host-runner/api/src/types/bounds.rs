@@ -61,7 +61,7 @@ pub const SPEC_BOUNDS: SpecBounds = SpecBounds {
     disk_mib: Bounds::new(1, 67_108_864),
     disk_mib_per_second: Bounds::new(1, 1_048_576),
     disk_requests_per_second: Bounds::new(1, 10_000_000),
-    networks: Bounds::new(1, 2),
+    networks: Bounds::new(1, 8),
     network_mbit_per_second: Bounds::new(1, 1_000_000),
     network_frames_per_second: Bounds::new(1, 100_000_000),
     ports: Bounds::new(0, 16),

@@ -9,8 +9,8 @@ use uuid::Uuid;
 
 use super::forward_compat::values_or_unknown;
 use super::{
-    ClusterNetworkStatus, HaStatus, Health, HypervisorKind, IngressStatus, Mib, PoolMembership, ServiceState,
-    Storage, Timestamp, VirtualIpStatus,
+    ClusterNetworkStatus, HaStatus, HardwareSupport, Health, HypervisorKind, IngressStatus, Mib,
+    PoolMembership, ServiceState, Storage, Timestamp, VirtualIpStatus,
 };
 
 /// How instances on a host are connected to the network.
@@ -187,6 +187,11 @@ pub struct HostInfo {
     #[ts(as = "Option<Vec<String>>", optional)]
     #[schema(required = false)]
     pub wakes_on: Vec<String>,
+    /// The virtual hardware that the host can provide. Absent if the agent does not support a spec's
+    /// `hardware` section.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub hardware: Option<Box<HardwareSupport>>,
     /// Results of all `host-runner doctor` checks.
     pub capabilities: Vec<Capability>,
     /// Agent version, such as `0.1.0`.

@@ -9,8 +9,8 @@ use uuid::Uuid;
 
 use super::forward_compat::value_or_unknown;
 use super::{
-    DiskSnapshot, FailoverRecord, HypervisorKind, InstanceMigration, InstanceReplication, Mib, Placement,
-    SnapshotScheduleStatus, Timestamp,
+    DiskSnapshot, FailoverRecord, Hardware, HardwareConfig, HypervisorKind, InstanceMigration,
+    InstanceReplication, Mib, Placement, SnapshotScheduleStatus, Timestamp,
 };
 use crate::ErrorCode;
 
@@ -159,7 +159,8 @@ pub struct InstanceSpec {
     /// Instance name, unique on the host. An RFC 1123 host name label: 1 to 63 characters of `a-z`, `0-9` and
     /// `-`, starting and ending with a letter or digit.
     pub name: String,
-    /// Image name.
+    /// Image name. With a `hardware` section it may be empty: the instance then boots from its own disks or
+    /// CD drives.
     pub image: String,
     /// Number of vCPUs, at most the host's thread count. Defaults to 1.
     #[schema(required = false)]
@@ -196,6 +197,11 @@ pub struct InstanceSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub note: Option<String>,
+    /// Virtual hardware. An update without it keeps the current hardware, so that a client that predates this
+    /// field cannot remove it; `{}` restores the defaults.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub hardware: Option<Box<Hardware>>,
 }
 
 /// Maximum length of an instance's note, in characters.
@@ -281,6 +287,7 @@ struct RawInstanceSpec {
     autostart: Autostart,
     first_boot: Option<CloudInitSettings>,
     note: Option<String>,
+    hardware: Option<Box<Hardware>>,
     disk_mib: Option<Mib>,
     disk_limit: Option<DiskLimit>,
     network_limit: Option<NetworkLimit>,
@@ -327,6 +334,7 @@ impl TryFrom<RawInstanceSpec> for InstanceSpec {
             autostart: raw.autostart,
             first_boot: raw.first_boot,
             note: raw.note,
+            hardware: raw.hardware,
         })
     }
 }
@@ -364,7 +372,13 @@ impl InstanceSpec {
             autostart: Autostart::default(),
             first_boot: None,
             note: None,
+            hardware: None,
         }
+    }
+
+    /// Returns the image's name, or `None` if the instance has no image.
+    pub fn image(&self) -> Option<&str> {
+        Some(self.image.as_str()).filter(|name| !name.is_empty())
     }
 
     /// Returns the total size of all disks.
@@ -392,6 +406,9 @@ impl InstanceSpec {
     pub fn hypervisor_needed(&self) -> HypervisorRequest {
         match self.engine {
             HypervisorRequest::Auto if self.limits_network() => HypervisorRequest::Microvm,
+            HypervisorRequest::Auto if !self.hardware().is_default() || self.image().is_none() => {
+                HypervisorRequest::Qemu
+            }
             requested => requested,
         }
     }
@@ -711,6 +728,23 @@ pub struct Instance {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub snapshot_schedule: Option<Box<SnapshotScheduleStatus>>,
+    /// The hardware that the instance gets at its next start. Absent if no change is pending.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub pending_hardware: Option<Box<HardwareConfig>>,
+    /// MAC address of each NIC, in order. Older agents omit it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[ts(as = "Option<Vec<String>>", optional)]
+    #[schema(required = false)]
+    pub macs: Vec<String>,
+    /// The QEMU machine type that the guest was last started with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub machine_type: Option<String>,
+    /// The QEMU CPU model that the guest was last started with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub cpu_model: Option<String>,
 }
 
 /// Body of `POST /v1/instances/{id}/reset`.

@@ -8,11 +8,13 @@ mod backup;
 mod backup_job;
 mod bounds;
 mod cluster_network;
+mod device;
 mod disk_snapshot;
 mod download;
 mod event;
 mod forward_compat;
 mod ha;
+mod hardware;
 mod health;
 mod host;
 mod image;
@@ -32,6 +34,8 @@ mod storage;
 mod task;
 mod timestamp;
 mod token;
+mod vm_import;
+mod windows;
 
 pub use audit::{AuditAction, AuditEntry, AuditPage, AuditQuery};
 pub use backup::{
@@ -49,6 +53,7 @@ pub use cluster_network::{
     ClusterNetworkStatus, ClusterPeer, JoinClusterNetwork, PeerAnnouncement, PeerAnnouncementQuery,
     PeerState, RemoteInstance, VirtualIpPort,
 };
+pub use device::{DeviceBus, DeviceObstacle, DeviceRequest, HostDevice, SharedFolder, SharedFolderMount};
 pub use disk_snapshot::{
     CloneInstance, Consistency, DISK_SNAPSHOT_NAME_CHARS_MAX, DISK_SNAPSHOTS_MAX, DiskSnapshot,
     SCHEDULED_SNAPSHOTS_MAX, SnapshotPolicy, SnapshotScheduleStatus, TakeSnapshot,
@@ -58,6 +63,11 @@ pub use download::{
 };
 pub use event::{Event, EventBody, EventCursor, HostSnapshot};
 pub use ha::{EnableHa, FailoverRecord, HaObstacle, HaState, HaStatus};
+pub use hardware::{
+    BootDevice, BootDeviceKind, CdDrive, ClockBase, CpuTopology, DiskBus, DiskHardware, Firmware, GuestOs,
+    Hardware, HardwareConfig, HardwareSupport, NicAttachment, NicHardware, NicModel, NicPciAddress,
+    ScsiController,
+};
 pub use health::{Health, NOTIFICATION_TARGET_CHARS_MAX, NotificationTarget, Notifications, Problem};
 pub use host::{
     Capability, CapabilityName, CapabilityState, HardwareVirtualization, HostInfo, HostUsage, NetworkMode,
@@ -121,6 +131,11 @@ pub use token::{
     CreateToken, CreatedToken, ON_BEHALF_HEADER, PoolEvent, PoolEventBody, PoolToken, PooledHost,
     PooledInstance, TOKEN_GROUPS_MAX, TOKENS_MAX, TokenRight,
 };
+pub use vm_import::{
+    AfterImport, ImportChunk, ImportEffect, ImportKey, ImportNote, ImportSource, ImportSourceKind,
+    ImportTopic, SourceServer, SourceVm, StartImport, UploadedFile, VmFormat,
+};
+pub use windows::WindowsSetup;
 
 #[doc(hidden)]
 pub use crate::deprecated::types::*;

@@ -41,6 +41,10 @@ pub enum TaskKind {
     Snapshot,
     /// Execute a plan.
     Plan,
+    /// Import a VM from another hypervisor or from files.
+    VmImport,
+    /// Export an instance to files.
+    VmExport,
     /// A value added in a newer version.
     #[serde(other)]
     Unknown,

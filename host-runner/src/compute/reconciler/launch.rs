@@ -164,6 +164,8 @@ impl GuestLauncher<'_> {
             name: record.spec.name.clone(),
             vcpus: record.spec.vcpus,
             memory: record.spec.memory_mib,
+            requested: record.spec.hardware().clone(),
+            cd_media: boot.cd.iter().cloned().map(Some).collect(),
             boot,
             disks: guest_disks(context, record).await.map_err(LaunchFailure::Setup)?,
             cloud_init_disk: cloud_init_disk(context, record)

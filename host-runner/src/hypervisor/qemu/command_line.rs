@@ -6,13 +6,13 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use api::{Mib, PortForward};
+use api::Mib;
 
-use super::block_nodes;
+use super::arguments::CommandLine;
 use super::hardware::PinnedHardware;
 use super::probe::RunAs;
-use crate::hypervisor::{CLOCK_PARAMETERS, CLOUD_INIT_DISK, GuestNic, LaunchConfig};
-use crate::network::forward_listen_address;
+use super::{block_nodes, nics};
+use crate::hypervisor::{CLOCK_PARAMETERS, CLOUD_INIT_DISK, LaunchConfig};
 use crate::state::device_name::device_name;
 
 /// The main QMP socket.
@@ -42,8 +42,6 @@ pub const ROOT_PORT_COUNT: u8 = 4;
 const CD_ID: &str = "cd";
 const CD_BOOT_INDEX: u32 = 100;
 const USB_ID: &str = "usb";
-/// NIC model for guests with VirtIO drivers.
-const VIRTIO_NET: &str = "virtio-net-pci";
 
 /// Size of the TCG translation cache. QEMU's default is up to 1 GiB, but a larger cache does not speed up
 /// boot.
@@ -198,16 +196,7 @@ pub fn arguments(
     );
     line.option("-serial", "chardev:console");
     add_kernel(&mut line, config, accelerator);
-    for (index, nic) in config.nics.iter().enumerate() {
-        // Port forwards apply only to the first NIC.
-        let ports = if index == 0 { config.ports.as_slice() } else { &[] };
-        let model = if config.boot.needs_emulated_devices {
-            "e1000e"
-        } else {
-            VIRTIO_NET
-        };
-        add_nic(&mut line, &device_name("net", index), model, nic, ports);
-    }
+    nics::add_nics(&mut line, config);
     line.option("-object", "rng-builtin,id=rng");
     line.device("rng", "virtio-rng-pci,rng=rng");
     // The balloon is never inflated; free page reporting returns unused memory to the host.
@@ -302,40 +291,6 @@ fn add_kernel(line: &mut CommandLine, config: &LaunchConfig, accelerator: Accele
     line.option("-append", command_line.trim_start());
 }
 
-/// Adds a NIC backed by its tap device or by a private user-mode network.
-fn add_nic(line: &mut CommandLine, name: &str, model: &str, nic: &GuestNic, ports: &[PortForward]) {
-    use std::fmt::Write as _;
-    if let Some(tap) = &nic.tap {
-        line.option(
-            "-netdev",
-            format!("tap,id={name},ifname={},script=no,downscript=no", tap.name),
-        );
-        // Advertise the MTU through the device, because not every guest requests it over DHCP.
-        let mtu = if model == VIRTIO_NET {
-            format!(",host_mtu={}", tap.mtu)
-        } else {
-            String::new()
-        };
-        line.device(
-            name,
-            &format!("{model},netdev={name},romfile=,mac={}{mtu}", nic.mac),
-        );
-        return;
-    }
-    let mut backend = format!("user,id={name}");
-    for PortForward {
-        guest, host, open, ..
-    } in ports
-    {
-        let address = forward_listen_address(*open);
-        // Writing to a String cannot fail.
-        let _ = write!(backend, ",hostfwd=tcp:{address}:{host}-:{guest}");
-    }
-    line.option("-netdev", backend);
-    // No option ROM: guests never boot from the network, and the ROM is in a separate package.
-    line.device(name, &format!("{model},netdev={name},romfile=,mac={}", nic.mac));
-}
-
 /// Adds the installation medium on the chipset's last SATA port.
 fn add_cdrom(line: &mut CommandLine, path: &Path) {
     let node = serde_json::json!({
@@ -408,31 +363,6 @@ fn add_clipboard(line: &mut CommandLine) {
     line.option("-device", port);
 }
 
-struct CommandLine<'a> {
-    arguments: Vec<OsString>,
-    hardware: &'a PinnedHardware,
-}
-
-impl CommandLine<'_> {
-    fn flag(&mut self, flag: &str) -> &mut Self {
-        self.arguments.push(flag.into());
-        self
-    }
-
-    fn option(&mut self, flag: &str, value: impl Into<OsString>) -> &mut Self {
-        self.arguments.push(flag.into());
-        self.arguments.push(value.into());
-        self
-    }
-
-    /// Adds a device at its pinned PCI slot.
-    fn device(&mut self, name: &str, spec: &str) {
-        let address = self.hardware.slots.get(name);
-        let address = address.map_or(String::new(), |slot| format!(",addr={slot:#x}"));
-        self.option("-device", format!("{spec}{address}"));
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -440,6 +370,7 @@ mod tests {
     use crate::hypervisor::cloud_init::SeedDisk;
     use crate::hypervisor::tests::{launch_config, raw_disk};
     use crate::storage::disks::LayerFormat;
+    use api::PortForward;
     use uuid::Uuid;
 
     fn build_line(

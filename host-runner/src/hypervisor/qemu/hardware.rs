@@ -29,6 +29,10 @@ pub struct PinnedHardware {
     pub cpu: String,
     /// PCI slot of each device, by device name.
     pub slots: BTreeMap<String, u8>,
+    /// Whether the guest gets the performance features that it can detect, such as multiqueue. Guests that
+    /// first started under an earlier release do not, so that their hardware stays the same.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_tuned: bool,
 }
 
 impl PinnedHardware {
@@ -74,6 +78,7 @@ impl PinnedHardware {
             machine: machine.to_owned(),
             cpu: accelerator.default_cpu().to_owned(),
             slots: BTreeMap::new(),
+            is_tuned: true,
         })
     }
 

@@ -2,6 +2,7 @@
 //!
 //! QEMU's working directory is the one that holds its [`GuestSockets`].
 
+mod arguments;
 mod backing_chain;
 mod block_nodes;
 mod command_line;
@@ -12,6 +13,7 @@ mod hardware;
 mod host_forwards;
 mod migration;
 mod mirror_start;
+mod nics;
 mod precopy;
 mod probe;
 mod qmp;

@@ -9,10 +9,10 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use api::{
     Ancestor, ApiError, BootProgress, Checkpoint, DiskSnapshot, DiskSpec, FailoverRecord, Failure,
-    FirstBootProgress, HypervisorChoice, Instance, InstanceMigration, InstanceReplication, InstanceSpec,
-    InstanceUsage, LanNetwork, Lineage, Mib, MigrationPhase, OwnershipClaim, PortForward, PortForwardSpec,
-    ReplicaLocation, ReplicationConfig, RunState, SnapshotPolicy, SnapshotScheduleStatus, StopInstance,
-    Timestamp, VirtualIpPort,
+    FirstBootProgress, HardwareConfig, HypervisorChoice, Instance, InstanceMigration, InstanceReplication,
+    InstanceSpec, InstanceUsage, LanNetwork, Lineage, Mib, MigrationPhase, OwnershipClaim, PortForward,
+    PortForwardSpec, ReplicaLocation, ReplicationConfig, RunState, SnapshotPolicy, SnapshotScheduleStatus,
+    StopInstance, Timestamp, VirtualIpPort,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -102,6 +102,9 @@ pub struct InstanceIntent {
     /// The snapshot schedule, if the instance has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot_job: Option<Box<SnapshotJob>>,
+    /// Hardware that replaces the spec's once the running guest has exited.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pending_hardware: Option<Box<HardwareConfig>>,
 }
 
 /// Snapshot schedule of one instance, and its progress.
@@ -303,6 +306,7 @@ impl InstanceIntent {
             reinstalled_as: None,
             reinstalled_from: None,
             snapshot_job: None,
+            pending_hardware: None,
         }
     }
 
@@ -731,6 +735,11 @@ impl InstanceRecord {
         (migration.map(Box::new), replication.map(Box::new))
     }
 
+    /// Returns a member of the virtual hardware that QEMU pinned at the last start.
+    fn pinned_qemu_setting(&self, name: &str) -> Option<String> {
+        Some(self.hardware.get("qemu")?.get(name)?.as_str()?.to_owned())
+    }
+
     /// Converts the record to its API representation.
     pub fn to_api(&self) -> Instance {
         let running = matches!(
@@ -774,6 +783,12 @@ impl InstanceRecord {
             reset_to: self.intent.reinstalled_as,
             reset_of: self.intent.reinstalled_from.map(|origin| origin.id),
             snapshot_schedule: (self.intent.snapshot_job.as_ref()).map(|job| Box::new(job.to_api())),
+            pending_hardware: self.intent.pending_hardware.clone(),
+            macs: (self.macs.iter().take(self.spec.networks.len()))
+                .map(MacAddress::to_string)
+                .collect(),
+            machine_type: self.pinned_qemu_setting("machine"),
+            cpu_model: self.pinned_qemu_setting("cpu"),
             snapshots: (self.snapshots.iter())
                 .filter(|snapshot| !snapshot.deleting && !snapshot.is_internal)
                 .map(|snapshot| DiskSnapshot {
