@@ -466,6 +466,7 @@ fn downgrade_error_code(code: ErrorCode) -> ErrorCode {
         ErrorCode::GuestPanicked => ErrorCode::EngineFailed,
         ErrorCode::NoNetwork => ErrorCode::NoEngine,
         ErrorCode::CopyFailed | ErrorCode::MayRunElsewhere | ErrorCode::BackupFailed => ErrorCode::WrongState,
+        ErrorCode::ImportFailed => ErrorCode::WrongState,
         ErrorCode::TaskNotFound => ErrorCode::NoSuchEndpoint,
         ErrorCode::SnapshotNotFound => ErrorCode::InstanceNotFound,
         ErrorCode::NoImage | ErrorCode::DownloadFailed => ErrorCode::ImageNotFound,

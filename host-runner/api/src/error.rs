@@ -122,6 +122,8 @@ pub enum ErrorCode {
     CopyFailed,
     /// A backup or restore failed, or the backup does not exist. Details: `remedy`, if any.
     BackupFailed,
+    /// The source of an import cannot be read, or its VM cannot be imported. Details: `remedy`, if any.
+    ImportFailed,
     /// The instance may be running on the host that has its replica. Details: `machine` (host ID), `remedy`.
     MayRunElsewhere,
     /// The token is missing, unknown or expired, or lacks a permission. Details: `right`, if a permission is
@@ -171,6 +173,7 @@ impl ErrorCode {
             | Self::CopyFailed
             | Self::MayRunElsewhere
             | Self::BackupFailed
+            | Self::ImportFailed
             | Self::Cancelled => 409,
             Self::EventsLost => 410,
             Self::BodyTooLarge => 413,

@@ -51,6 +51,7 @@ pub mod ssh;
 mod storage_pools;
 mod tasks;
 mod tokens;
+mod vm_import;
 
 use std::sync::Arc;
 use std::time::Duration;

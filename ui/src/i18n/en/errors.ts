@@ -125,6 +125,7 @@ export const errors = {
   'error.link_failed.linked.remedy': 'Remove it from the cluster network first.',
   'error.no_network': 'The host has no network for one of the instance’s network interfaces.',
   'error.backup_failed': 'The backup operation failed.',
+  'error.import_failed': 'The import failed.',
   'error.copy_failed': 'The transfer between hosts failed.',
   'error.guest_panicked': 'The guest crashed during boot.',
   'error.guest_panicked.remedy': 'Check the console for the cause. Choose “Force stop”, then start the instance again.',

@@ -127,6 +127,7 @@ export const errors: InWords<typeof english> = {
   'error.link_failed.linked.remedy': '请先将其移出集群网络。',
   'error.no_network': '主机上没有可供实例某块网卡使用的网络。',
   'error.backup_failed': '备份操作失败。',
+  'error.import_failed': '导入失败。',
   'error.copy_failed': '主机间传输失败。',
   'error.guest_panicked': '客户机在引导时崩溃。',
   'error.guest_panicked.remedy': '请在控制台中查看原因。选择“强制停止”后，再重新启动实例。',
