@@ -300,6 +300,8 @@ impl ApiError {
             | Refusal::StorageMissing { .. }
             | Refusal::TooManyVcpusPromised { .. }
             | Refusal::TooBusy { .. }
+            | Refusal::FeatureMissing { .. }
+            | Refusal::InsufficientDevices { .. }
             | Refusal::TagMissing { .. }
             | Refusal::TagForbidden { .. }
             | Refusal::SiteWrong { .. }

@@ -3,6 +3,8 @@
 //!
 //! Implausible values are clamped, so that one faulty host cannot block placement on the others.
 
+mod hardware;
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -14,10 +16,11 @@ use planner::inventory::{
 use uuid::Uuid;
 
 use crate::{
-    HostInfo, HostUsage, HypervisorKind, Image, ImageState, Instance, InstanceSpec, Mib, NetworkMode,
-    RunState,
+    GuestOs, HostInfo, HostUsage, HypervisorKind, Image, ImageState, Instance, InstanceSpec, Mib,
+    NetworkMode, NicAttachment, RunState,
 };
 
+pub(crate) use self::hardware::device_requirement;
 #[doc(hidden)]
 pub use crate::deprecated::planner_input::*;
 
@@ -91,6 +94,8 @@ pub fn reachable_host(
             .collect(),
         fetches: catalogue.to_vec(),
         tags: tags(host),
+        features: (host.hardware.as_deref()).map_or_else(Vec::new, hardware::provided_features),
+        devices: (host.hardware.as_deref()).map_or_else(Vec::new, hardware::provided_devices),
         engines: host
             .engines
             .iter()
@@ -186,12 +191,24 @@ pub fn without_image_requirement(mut instance: inventory::Instance) -> inventory
 /// Returns whether the instance can be live migrated, judging by the source host alone.
 fn supports_live_migration(instance: &Instance) -> bool {
     let hypervisor = instance.engine.as_ref().map(|hypervisor| hypervisor.kind);
-    let has_clipboard = instance.has_screen && instance.spec.first_boot.is_none();
-    hypervisor == Some(HypervisorKind::Qemu) && !has_lan(&instance.spec) && !has_clipboard
+    let (spec, hardware) = (&instance.spec, instance.spec.hardware());
+    let has_clipboard = instance.has_screen
+        && spec.first_boot.is_none()
+        && spec.image().is_some()
+        && !hardware.tpm
+        && hardware.os != Some(GuestOs::Windows);
+    hypervisor == Some(HypervisorKind::Qemu) && !has_lan(spec) && !has_clipboard
 }
 
 fn has_lan(spec: &InstanceSpec) -> bool {
     spec.networks.iter().any(|network| network.lan.is_some())
+}
+
+/// Returns whether a connected NIC is on a LAN or an isolated network, which user-mode networking cannot
+/// provide.
+fn needs_tap_networking(spec: &InstanceSpec) -> bool {
+    (spec.nic_attachments().enumerate())
+        .any(|(index, network)| network != NicAttachment::Pool && !spec.hardware().nic(index).disconnected)
 }
 
 /// Converts a spec to placement requirements. `host_ids` maps agent IDs to inventory host IDs.
@@ -208,7 +225,10 @@ pub fn needs_of(spec: &InstanceSpec, host_ids: &BTreeMap<Uuid, Uuid>) -> Require
     let is_unknown = |affinity: &&Affinity| affinity.target == AffinityTarget::Unknown;
     let is_understood = placement.mobility != Mobility::Unknown
         && !placement.affinities.iter().any(|affinity| is_unknown(&affinity));
-    let network = has_lan(spec).then(|| Affinity {
+    // An instance pinned to a host outside this pool also stays where it is.
+    let is_tied_to_host =
+        (placement.pin.is_some() && pin.is_none()) || spec.hardware().device_address().is_some();
+    let network = needs_tap_networking(spec).then(|| Affinity {
         kind: AffinityKind::Together,
         target: AffinityTarget::Tag {
             name: POOL_NETWORK.to_owned(),
@@ -217,7 +237,9 @@ pub fn needs_of(spec: &InstanceSpec, host_ids: &BTreeMap<Uuid, Uuid>) -> Require
     });
     Requirements {
         disks: disks.collect(),
-        image: Some(spec.image.clone()),
+        image: spec.image().map(str::to_owned),
+        features: hardware::required_features(spec),
+        devices: spec.hardware().devices.iter().map(device_requirement).collect(),
         engine: spec.hypervisor_needed().kind(),
         group: placement.group.clone(),
         affinities: placement
@@ -230,9 +252,10 @@ pub fn needs_of(spec: &InstanceSpec, host_ids: &BTreeMap<Uuid, Uuid>) -> Require
         hint: in_pool(placement.hint),
         pin,
         priority: placement.priority,
-        // An instance pinned to a host outside this pool also stays where it is.
-        mobility: if !is_understood || (placement.pin.is_some() && pin.is_none()) {
+        mobility: if !is_understood || is_tied_to_host {
             Mobility::Fixed
+        } else if placement.mobility == Mobility::Live && spec.hardware().has_passthrough() {
+            Mobility::Cold
         } else {
             placement.mobility
         },
@@ -315,6 +338,43 @@ mod tests {
         assert_eq!(pinned(Some(host)), (Some(in_pool), Mobility::Live));
         assert_eq!(pinned(Some(Uuid::from_u128(3))), (None, Mobility::Fixed));
         assert_eq!(pinned(None), (None, Mobility::Live));
+    }
+
+    #[test]
+    fn passthrough_restricts_migration() {
+        let mobility = |hardware: serde_json::Value| {
+            let mut spec = spec_pinned_to(None);
+            spec.hardware = Some(serde_json::from_value(hardware).unwrap());
+            needs_of(&spec, &BTreeMap::new()).mobility
+        };
+        let device = |request| mobility(serde_json::json!({ "devices": [request] }));
+        assert_eq!(mobility(serde_json::json!({"tpm": true})), Mobility::Live);
+        assert_eq!(
+            mobility(serde_json::json!({"shared_folders": [{"name": "media"}]})),
+            Mobility::Cold
+        );
+        assert_eq!(
+            device(serde_json::json!({"bus": "pci", "model": "10de:2204"})),
+            Mobility::Cold
+        );
+        assert_eq!(
+            device(serde_json::json!({"bus": "usb", "address": "1-2"})),
+            Mobility::Fixed
+        );
+    }
+
+    #[test]
+    fn hardware_section_requires_host_features() {
+        use planner::inventory::HostFeature::{HardwareSettings, SecureBoot, Tpm};
+        let mut spec = spec_pinned_to(None);
+        assert!(needs_of(&spec, &BTreeMap::new()).features.is_empty());
+        spec.image.clear();
+        spec.hardware_mut().firmware = Some(crate::Firmware::SecureBoot);
+        spec.hardware_mut().tpm = true;
+        spec.hardware_mut().cpu_model = Some("host".into());
+        let needs = needs_of(&spec, &BTreeMap::new());
+        assert_eq!(needs.features, [HardwareSettings, SecureBoot, Tpm]);
+        assert_eq!(needs.image, None);
     }
 
     #[test]

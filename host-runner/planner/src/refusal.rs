@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 use utoipa::ToSchema;
 
+use crate::inventory::HostFeature;
 use crate::{HypervisorKind, Mib};
 
 /// Why a host cannot accept an instance.
@@ -140,6 +141,22 @@ pub enum Refusal {
         /// Number of instances that could not be restarted.
         stranded: u32,
     },
+    /// The host lacks a feature that the instance uses.
+    FeatureMissing {
+        /// The missing feature.
+        feature: HostFeature,
+    },
+    /// The host has too few free devices of a model, or the device at an address is absent or in use.
+    InsufficientDevices {
+        /// Model or address of the device.
+        device: String,
+        /// Number of such devices that the instance requires.
+        needed: u32,
+        /// Number of such devices that no running instance uses.
+        free: u32,
+        /// Number of such devices that the host can pass through.
+        total: u32,
+    },
 }
 
 impl Refusal {
@@ -222,6 +239,16 @@ impl fmt::Display for Refusal {
             Self::NoEngine {
                 needed: Some(HypervisorKind::Microvm),
             } => f.write_str("needs the microVM hypervisor, which is unavailable on the host"),
+            Self::FeatureMissing { feature } => write!(f, "needs {feature}, {}", feature.remedy()),
+            Self::InsufficientDevices { device, total: 0, .. } => {
+                write!(f, "host has no device {device} that can be passed through")
+            }
+            Self::InsufficientDevices {
+                device,
+                needed,
+                free,
+                total,
+            } => write!(f, "needs {needed} of device {device}, {free} of {total} free"),
             Self::TagMissing { tag } => write!(f, "host lacks the required tag {tag}"),
             Self::TagForbidden { tag } => write!(f, "host has the excluded tag {tag}"),
             Self::SiteWrong { wanted, has } => {

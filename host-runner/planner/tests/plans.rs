@@ -19,6 +19,8 @@ mod budgets;
 mod consolidating;
 #[path = "plans/convergence.rs"]
 mod convergence;
+#[path = "plans/devices.rs"]
+mod devices;
 #[path = "plans/draining.rs"]
 mod draining;
 #[path = "plans/duplicate_names.rs"]

@@ -217,12 +217,14 @@ fn check_pool_rules(
     }
 }
 
-/// Returns whether a refusal comes from a pool-level rule, which the host itself would not enforce.
+/// Returns whether a refusal comes from a pool-level rule, which the host itself would not enforce. Features
+/// count, because an older agent ignores the hardware section.
 fn is_pool_rule(refusal: &Refusal) -> bool {
     match refusal {
         Refusal::Draining
         | Refusal::PinnedElsewhere { .. }
         | Refusal::WrongHardware { .. }
+        | Refusal::FeatureMissing { .. }
         | Refusal::TagMissing { .. }
         | Refusal::TagForbidden { .. }
         | Refusal::SiteWrong { .. }
@@ -239,6 +241,7 @@ fn is_pool_rule(refusal: &Refusal) -> bool {
         | Refusal::TooManyVcpus { .. }
         | Refusal::TooManyVcpusPromised { .. }
         | Refusal::TooBusy { .. }
+        | Refusal::InsufficientDevices { .. }
         | Refusal::ImageMissing { .. }
         | Refusal::ImageCorrupt { .. }
         | Refusal::NameTaken { .. }

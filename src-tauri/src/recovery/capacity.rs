@@ -1,7 +1,7 @@
 //! Tracks a surviving host's free capacity while a failed host's instances are started on it in turn.
 
-use api::admission::{FreeCapacity, refusals, resource_needs};
-use api::{DiskSpec, Instance, InstanceSpec, Mib, StorageState};
+use api::admission::{FreeCapacity, choose_devices, refusals, resource_needs};
+use api::{DiskSpec, HostDevice, Instance, InstanceSpec, Mib, StorageState};
 use planner::Refusal;
 use planner::inventory::Requirements;
 
@@ -11,6 +11,8 @@ use super::ObservedHost;
 pub(super) struct Survivor<'a> {
     pub host: &'a ObservedHost,
     pub free: FreeCapacity,
+    /// The devices of the host, without those taken by the instances started so far.
+    devices: Vec<HostDevice>,
 }
 
 impl<'a> Survivor<'a> {
@@ -19,7 +21,8 @@ impl<'a> Survivor<'a> {
             memory: host.usage.memory_free_mib,
             disk: host.usage.disk_free_mib,
         };
-        Self { host, free }
+        let devices = (host.info.hardware.as_ref()).map_or_else(Vec::new, |support| support.devices.clone());
+        Self { host, free, devices }
     }
 
     /// Allocates what a replica of `owner`'s instance needs to start here, or returns the host's refusal.
@@ -58,14 +61,14 @@ impl<'a> Survivor<'a> {
         let mut needs = resource_needs(&spec, Mib::ZERO, &[]);
         // The image is replicated with the disks.
         needs.image = None;
-        self.allocate(&needs)
+        self.allocate(&spec, &needs)
     }
 
     /// Allocates what a new service member with this spec needs, and returns whether the host accepts it.
     pub fn start_member(&mut self, spec: &InstanceSpec) -> bool {
         let info = &self.host.info;
         let is_allowed = info.draining != Some(true) && spec.placement.pin.is_none_or(|pin| pin == info.id);
-        is_allowed && self.allocate(&resource_needs(spec, Mib::ZERO, &[])).is_ok()
+        is_allowed && self.allocate(spec, &resource_needs(spec, Mib::ZERO, &[])).is_ok()
     }
 
     /// Returns the space that the instance's replica takes here, or zero if that is unknown.
@@ -75,7 +78,7 @@ impl<'a> Survivor<'a> {
         replica.map_or(Mib::ZERO, |replica| replica.occupied_mib)
     }
 
-    fn allocate(&mut self, needs: &Requirements) -> Result<(), Refusal> {
+    fn allocate(&mut self, spec: &InstanceSpec, needs: &Requirements) -> Result<(), Refusal> {
         let host = self.host;
         let (images, storages) = (&host.images, &host.usage.storages);
         // A host whose facts are inconsistent fails the same check itself, and so starts nothing.
@@ -90,6 +93,11 @@ impl<'a> Survivor<'a> {
         .unwrap_or_else(|_| vec![Refusal::NoEngine { needed: None }]);
         if let Some(refusal) = refused.into_iter().next() {
             return Err(refusal);
+        }
+        let mut taken = choose_devices(&spec.hardware().devices, &self.devices)?;
+        taken.sort_unstable();
+        for index in taken.into_iter().rev() {
+            self.devices.remove(index);
         }
         let memory = needs.memory_mib.saturating_add(host.info.instance_overhead_mib);
         let default_disks = needs.disks.iter().filter(|disk| disk.storage.is_none());

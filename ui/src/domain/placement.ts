@@ -61,6 +61,13 @@ export function describeRefusal(refusal: Refusal, hostName: string): Message {
         key: 'refusal.too_busy',
         values: { host: hostName, expected: refusal.expected_percent, limit: refusal.limit_percent },
       };
+    case 'feature_missing':
+      return { key: `refusal.feature.${refusal.feature.kind}`, values: { host: hostName, name: 'name' in refusal.feature ? refusal.feature.name : '' } };
+    case 'insufficient_devices':
+      return {
+        key: refusal.total === 0 ? 'refusal.device_missing' : 'refusal.insufficient_devices',
+        values: { host: hostName, device: refusal.device, needed: refusal.needed, free: refusal.free, total: refusal.total },
+      };
     case 'tag_missing':
       return { key: refusal.tag === POOL_NETWORK_TAG ? 'refusal.no_lan' : 'refusal.tag_missing', values: { host: hostName, tag: refusal.tag } };
     case 'tag_forbidden':

@@ -18,6 +18,16 @@ pub enum DeviceBus {
     Unknown,
 }
 
+impl std::fmt::Display for DeviceBus {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Usb => "USB",
+            Self::Pci => "PCI",
+            Self::Unknown => "unknown",
+        })
+    }
+}
+
 /// A request for one host device. It names a model, an address, or both.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema, TS)]
 pub struct DeviceRequest {
@@ -32,6 +42,29 @@ pub struct DeviceRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub address: Option<String>,
+}
+
+impl DeviceRequest {
+    /// Returns whether the device is one that the request asks for.
+    pub fn matches(&self, device: &HostDevice) -> bool {
+        self.bus == device.bus
+            && self.model.as_ref().is_none_or(|model| *model == device.model)
+            && (self.address.as_ref()).is_none_or(|address| *address == device.address)
+    }
+}
+
+impl super::Hardware {
+    /// Returns whether the guest uses a device or a shared folder of its host. Their state is outside the
+    /// guest, so such a guest cannot be live migrated, nor can its memory be saved.
+    pub fn has_passthrough(&self) -> bool {
+        !self.devices.is_empty() || !self.shared_folders.is_empty()
+    }
+
+    /// Returns the first device address that is requested. An address means something on one host only, so it
+    /// keeps the instance there.
+    pub fn device_address(&self) -> Option<&str> {
+        self.devices.iter().find_map(|device| device.address.as_deref())
+    }
 }
 
 /// A USB or PCI device of a host.

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::UsageSeries;
+use super::{Device, HostFeature, UsageSeries};
 use crate::{HypervisorKind, ImageAvailability, Mib};
 
 /// Tag for a host that may be physically taken away, such as a laptop.
@@ -161,6 +161,12 @@ pub struct Host {
     /// Names of the images that the host can fetch on demand.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fetches: Vec<String>,
+    /// Optional features that the host provides.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub features: Vec<HostFeature>,
+    /// Devices that can be passed through, whether in use or not.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub devices: Vec<Device>,
     /// Working hypervisors.
     pub engines: Vec<HypervisorKind>,
     /// CPU usage history of the entire host, in threads (0..=threads).
@@ -199,6 +205,8 @@ impl Host {
             rack: None,
             images: Vec::new(),
             fetches: Vec::new(),
+            features: Vec::new(),
+            devices: Vec::new(),
             engines: vec![HypervisorKind::Qemu],
             usage: None,
             power: PowerCurve::default(),

@@ -5,7 +5,7 @@ use ts_rs::TS;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::UsageSeries;
+use super::{DeviceRequirement, HostFeature, UsageSeries};
 use crate::{HypervisorKind, Mib};
 
 /// A disk that an instance requires.
@@ -113,6 +113,12 @@ pub struct Requirements {
     /// Required hardware class.
     #[serde(default)]
     pub hardware: Option<String>,
+    /// Features that the host must provide.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub features: Vec<HostFeature>,
+    /// Devices that the instance has to itself while it runs, at most 64.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub devices: Vec<DeviceRequirement>,
     /// Group that the instance belongs to, for use in affinity rules.
     #[serde(default)]
     pub group: Option<String>,
@@ -143,6 +149,8 @@ impl Requirements {
             image: None,
             engine: None,
             hardware: None,
+            features: Vec::new(),
+            devices: Vec::new(),
             group: None,
             affinities: Vec::new(),
             hint: None,

@@ -5,6 +5,8 @@
 //! against it, build a [`Pool`](crate::Pool) from it.
 
 mod clock_skew;
+mod device;
+mod feature;
 mod host;
 mod instance;
 mod lookalikes;
@@ -15,6 +17,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use clock_skew::ClockSkew;
+pub use device::{Device, DeviceRequirement};
+pub use feature::HostFeature;
 pub use host::{
     Host, HostState, Overcommit, PORTABLE_TAG, PowerCurve, ReportedCapacity, ReservedResources, Storage,
 };

@@ -8,6 +8,9 @@ use uuid::Uuid;
 
 use super::{HOSTS_MAX, Host, INSTANCES_MAX, INVENTORY_FORMAT, Instance, Inventory, UsageSeries};
 
+/// Maximum number of devices that one instance requires.
+const DEVICE_REQUIREMENTS_MAX: usize = 64;
+
 /// One validation failure in an inventory.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[error("{whose}: {what}")]
@@ -176,6 +179,12 @@ fn host_faults(host: &Host) -> Vec<String> {
             faults.push(format!("duplicate storage name {}", storage.name));
         }
     }
+    let mut addresses = BTreeSet::new();
+    for device in &host.devices {
+        if !addresses.insert(&device.address) {
+            faults.push(format!("duplicate device address {}", device.address));
+        }
+    }
     faults.extend(host.usage.as_ref().and_then(usage_fault));
     faults
 }
@@ -191,6 +200,15 @@ fn instance_faults(instance: &Instance, hosts: &BTreeMap<Uuid, u32>) -> Vec<Stri
     };
     check_reference("machine", instance.machine);
     check_reference("pin", needs.pin);
+    if needs.devices.len() > DEVICE_REQUIREMENTS_MAX {
+        faults.push(format!(
+            "{} devices exceed the limit of {DEVICE_REQUIREMENTS_MAX}",
+            needs.devices.len()
+        ));
+    }
+    if (needs.devices.iter()).any(|device| device.model.is_none() && device.address.is_none()) {
+        faults.push("a device has neither a model nor an address".into());
+    }
     faults.extend(instance.usage.as_ref().and_then(usage_fault));
     faults
 }

@@ -64,6 +64,8 @@ impl fmt::Display for FilterName {
             Self::Pin => "not the pinned host",
             Self::Hardware => "wrong hardware class",
             Self::Engine => "no suitable hypervisor",
+            Self::Features => "feature unavailable",
+            Self::Devices => "no free device",
             Self::Image => "image unavailable",
             Self::Sites => "wrong site",
             Self::Tags => "tag mismatch",

@@ -368,6 +368,7 @@ pub(crate) fn refusal_shortfall(refusal: &Refusal) -> f64 {
             needed_mib, free_mib, ..
         } => missing_fraction(needed_mib.0, free_mib.0),
         Refusal::TooManyVcpus { needed, threads } => missing_fraction(*needed, *threads),
+        Refusal::InsufficientDevices { needed, free, .. } => missing_fraction(*needed, *free),
         Refusal::TooManyVcpusPromised { needed, left, .. } => missing_fraction(*needed, *left),
         Refusal::TooBusy {
             expected_percent,
@@ -383,6 +384,7 @@ pub(crate) fn refusal_shortfall(refusal: &Refusal) -> f64 {
         | Refusal::ImageMissing { .. }
         | Refusal::ImageCorrupt { .. }
         | Refusal::NoEngine { .. }
+        | Refusal::FeatureMissing { .. }
         | Refusal::TagMissing { .. }
         | Refusal::TagForbidden { .. }
         | Refusal::SiteWrong { .. }

@@ -325,6 +325,13 @@ fn resources_digest(pool: &Pool, entry: &HostEntry, is_destination: bool) -> Str
         digest.text(image);
         digest.number(u64::from(is_ready));
     }
+    for feature in &entry.features {
+        digest.text(&feature.to_string());
+    }
+    for device in &entry.devices {
+        digest.text(&device.model);
+        digest.text(&device.address);
+    }
     for hypervisor in &entry.engines {
         digest.hypervisor(*hypervisor);
     }
@@ -429,6 +436,12 @@ impl Digest {
                 ResolvedTarget::Tag(name) => self.text(symbols.tags.resolve(name)),
                 ResolvedTarget::Site(name) => self.text(symbols.sites.resolve(name)),
             }
+        }
+        for feature in &spec.features {
+            self.text(&feature.to_string());
+        }
+        for device in &spec.devices {
+            self.text(&device.to_string());
         }
         self.option(spec.pin, |digest, pin| digest.id(pin.id));
         self.number(spec.mobility as u64);

@@ -7,7 +7,7 @@ use super::load::Load;
 use super::rebuild::UntrackedUsage;
 use super::symbols::{HardwareClasses, Images, Sites, Storages, Symbol, Tags};
 use super::{HostIndex, InstanceIndex, RequestSpec, ResolvedDisk, SharedName};
-use crate::inventory::{Activity, HostState, PowerCurve};
+use crate::inventory::{Activity, Device, HostFeature, HostState, PowerCurve};
 use crate::{HypervisorKind, ImageState};
 
 /// Capacity and allocation of one storage pool on a host.
@@ -72,6 +72,10 @@ pub struct HostEntry {
     pub site: Option<Symbol<Sites>>,
     /// Available images, sorted by symbol.
     pub images: Box<[(Symbol<Images>, ImageState)]>,
+    /// Optional features.
+    pub(crate) features: Box<[HostFeature]>,
+    /// Devices that can be passed through, whether in use or not.
+    pub(crate) devices: Box<[Device]>,
     /// Working hypervisors.
     pub engines: Box<[HypervisorKind]>,
     /// Power draw by CPU utilization.

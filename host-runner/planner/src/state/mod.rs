@@ -3,6 +3,7 @@
 
 mod affinity_index;
 mod demand;
+mod devices;
 mod disks;
 mod entries;
 mod index;
@@ -601,6 +602,8 @@ fn build_host_entry(symbols: &mut SymbolTables, host: &Host) -> HostEntry {
         tags,
         site: host.site.as_deref().map(|label| symbols.sites.intern(label)),
         images: images.into(),
+        features: host.features.as_slice().into(),
+        devices: host.devices.as_slice().into(),
         engines: host.engines.as_slice().into(),
         power: host.power.clone(),
         migration_mib_per_s: host.migration_mib_per_s,

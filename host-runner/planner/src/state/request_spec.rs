@@ -5,7 +5,9 @@ use uuid::Uuid;
 use super::symbols::{Groups, HardwareClasses, Images, Sites, Storages, Symbol, Tags};
 use super::{HostIndex, Pool};
 use crate::HypervisorKind;
-use crate::inventory::{Affinity, AffinityKind, AffinityTarget, Mobility, Requirements};
+use crate::inventory::{
+    Affinity, AffinityKind, AffinityTarget, DeviceRequirement, HostFeature, Mobility, Requirements,
+};
 
 /// An instance's [`Requirements`] with names interned and host IDs resolved to indices.
 #[derive(Debug, Clone, PartialEq)]
@@ -22,6 +24,10 @@ pub struct RequestSpec {
     pub engine: Option<HypervisorKind>,
     /// Required hardware class.
     pub hardware: Option<Symbol<HardwareClasses>>,
+    /// Required host features.
+    pub features: Box<[HostFeature]>,
+    /// Required devices.
+    pub devices: Box<[DeviceRequirement]>,
     /// Group that the instance belongs to.
     pub group: Option<Symbol<Groups>>,
     /// Affinity and anti-affinity rules.
@@ -124,6 +130,8 @@ impl Pool {
                 .hardware
                 .as_deref()
                 .map(|label| symbols.hardware.intern(label)),
+            features: needs.features.as_slice().into(),
+            devices: needs.devices.as_slice().into(),
             group: needs.group.as_deref().map(|label| symbols.groups.intern(label)),
             affinities,
             hint: needs.hint.and_then(|id| self.host_indices.get(&id).copied()),

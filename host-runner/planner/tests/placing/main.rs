@@ -3,6 +3,7 @@
 mod accounting;
 mod bad_input;
 mod batches;
+mod devices;
 mod filters;
 mod fixtures;
 mod n_plus_one;

@@ -53,7 +53,7 @@ impl<'a> BatchSearch<'a> {
             // Stable sort: ties retain their order.
             unit.sort_by(|a, b| dominant_share(pool, *b).total_cmp(&dominant_share(pool, *a)));
         }
-        // Most constrained first: pinned units, then by number of hard rules, then by size.
+        // Most constrained first: pinned units, then by number of hard rules and devices, then by size.
         units.sort_by(|a, b| {
             let (a, b) = (difficulty(pool, a), difficulty(pool, b));
             (b.0, b.1).cmp(&(a.0, a.1)).then(b.2.total_cmp(&a.2))
@@ -298,12 +298,14 @@ impl<'a> BatchSearch<'a> {
     }
 }
 
-/// Returns a unit's sort key: whether it is pinned, its number of hard rules, and its size.
+/// Returns a unit's sort key: whether it is pinned, its number of hard rules and devices, and its size.
 fn difficulty(pool: &Pool, unit: &Unit) -> (bool, usize, f64) {
     let spec = || unit.iter().map(|instance| &pool.instance(*instance).asked);
     (
         spec().any(|spec| spec.pin.is_some()),
-        spec().map(|spec| spec.hard_affinities().count()).sum(),
+        spec()
+            .map(|spec| spec.hard_affinities().count() + spec.devices.len())
+            .sum(),
         unit.iter().map(|instance| dominant_share(pool, *instance)).sum(),
     )
 }

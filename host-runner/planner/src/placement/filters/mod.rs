@@ -4,7 +4,9 @@
 mod affinity;
 mod anti_affinity;
 mod cpu;
+mod devices;
 mod disks;
+mod features;
 mod hardware;
 mod hypervisor;
 mod image;
@@ -64,6 +66,10 @@ pub enum FilterName {
     /// Every host failure remains recoverable. Only checked if the policy enforces N+1 redundancy (see
     /// [`Recoverability`](crate::placement::Recoverability)).
     Recovery,
+    /// The host provides the features that the instance uses.
+    Features,
+    /// The host has a free device for each one that the instance requires.
+    Devices,
 }
 
 /// A hard constraint on hosts.
@@ -85,6 +91,8 @@ pub const FILTERS: &[Filter] = &[
     filter(FilterName::Pin, pin::check),
     filter(FilterName::Hardware, hardware::check),
     filter(FilterName::Engine, hypervisor::check),
+    filter(FilterName::Features, features::check),
+    filter(FilterName::Devices, devices::check),
     filter(FilterName::Image, image::check),
     filter(FilterName::Sites, sites::check),
     filter(FilterName::Tags, tags::check),
@@ -100,7 +108,7 @@ pub const FILTERS: &[Filter] = &[
 ];
 
 /// Returns whether the host passes all filters. Stops at the first failure, and does not allocate for
-/// instances with at most one disk.
+/// instances with at most one disk and no devices or features.
 pub fn passes_filters(candidate: &HostCandidate<'_>) -> bool {
     let candidate = candidate.without_details();
     FILTERS.iter().all(|filter| (filter.ask)(&candidate).is_ok())

@@ -95,6 +95,7 @@ impl<'a> PlacementProgram<'a> {
             program.constrain_memory(host_slot);
             program.constrain_vcpus(host_slot);
             program.constrain_disks(host_slot);
+            program.constrain_devices(host_slot);
             program.constrain_cpu(host_slot, cpu);
         }
         program.constrain_affinity();
@@ -261,6 +262,34 @@ impl<'a> PlacementProgram<'a> {
             }
         });
         self.require(constraint!(sum <= available));
+    }
+
+    fn constrain_devices(&mut self, host_slot: usize) {
+        let (start, host) = (self.start, self.host_at(host_slot));
+        let entry = start.host(host);
+        let mut selections = Vec::new();
+        for instance in &self.migratable {
+            for selection in entry.device_selections(&start.instance(*instance).asked) {
+                if !selections.contains(&selection) {
+                    selections.push(selection);
+                }
+            }
+        }
+        for selection in &selections {
+            // A host from which a device in use was unplugged may stay at its current allocation.
+            let limit = entry
+                .device_count(selection)
+                .max(start.devices_allocated(host, selection, None));
+            let available = limit.saturating_sub(self.base.devices_allocated(host, selection, None));
+            let sum = self.sum(host_slot, |instance| {
+                if self.is_running(instance) {
+                    to_f64(entry.device_claims(&start.instance(instance).asked, selection) as u64)
+                } else {
+                    0.0
+                }
+            });
+            self.require(constraint!(sum <= to_f64(available as u64)));
+        }
     }
 
     /// Adds capacity constraints for the host's total disk space, and for each storage pool that a disk

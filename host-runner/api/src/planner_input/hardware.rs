@@ -1,0 +1,82 @@
+//! Converts a spec's hardware section, and a host's support for it, to the planner's features and devices.
+
+use planner::inventory::{Device, DeviceRequirement, HostFeature};
+
+use crate::{DeviceBus, DeviceRequest, Firmware, HardwareSupport, HostDevice, InstanceSpec};
+
+/// CPU models that stand for whatever the host has, and so are available on every host.
+const HOST_DEPENDENT_CPU_MODELS: [&str; 2] = ["host", "max"];
+
+/// Returns the features that a host provides.
+pub(super) fn provided_features(support: &HardwareSupport) -> Vec<HostFeature> {
+    let cpu_models = (support.cpu_models.iter()).map(|name| HostFeature::CpuModel { name: name.clone() });
+    let folders = (support.shared_folders.iter()).map(|folder| HostFeature::SharedFolder {
+        name: folder.name.clone(),
+    });
+    std::iter::once(HostFeature::HardwareSettings)
+        .chain(support.firmware.iter().copied().filter_map(firmware_feature))
+        .chain(support.tpm.then_some(HostFeature::Tpm))
+        .chain(cpu_models)
+        .chain(folders)
+        .collect()
+}
+
+/// Returns the features that a spec requires. Support for the hardware section comes first, so that it is the
+/// reason given for an older agent.
+pub(super) fn required_features(spec: &InstanceSpec) -> Vec<HostFeature> {
+    let hardware = spec.hardware();
+    if hardware.is_default() && spec.image().is_some() {
+        return Vec::new();
+    }
+    let cpu_model = (hardware.cpu_model.clone())
+        .filter(|name| !HOST_DEPENDENT_CPU_MODELS.contains(&name.as_str()))
+        .map(|name| HostFeature::CpuModel { name });
+    let folders = (hardware.shared_folders.iter()).map(|folder| HostFeature::SharedFolder {
+        name: folder.name.clone(),
+    });
+    std::iter::once(HostFeature::HardwareSettings)
+        .chain(hardware.firmware.and_then(firmware_feature))
+        .chain(hardware.tpm.then_some(HostFeature::Tpm))
+        .chain(cpu_model)
+        .chain(folders)
+        .collect()
+}
+
+fn firmware_feature(firmware: Firmware) -> Option<HostFeature> {
+    match firmware {
+        Firmware::Uefi => Some(HostFeature::Uefi),
+        Firmware::SecureBoot => Some(HostFeature::SecureBoot),
+        Firmware::Bios | Firmware::Unknown => None,
+    }
+}
+
+/// Returns the devices that a host can pass through, whether in use or not.
+pub(super) fn provided_devices(support: &HardwareSupport) -> Vec<Device> {
+    let usable = support.devices.iter().filter(|device| device.obstacle.is_none());
+    let mut devices: Vec<Device> = usable.map(planner_device).collect();
+    // A duplicate address would make the whole inventory invalid.
+    devices.sort_by(|a, b| a.address.cmp(&b.address));
+    devices.dedup_by(|a, b| a.address == b.address);
+    devices
+}
+
+fn planner_device(device: &HostDevice) -> Device {
+    Device {
+        model: model_name(device.bus, &device.model),
+        address: device.address.clone(),
+    }
+}
+
+/// Converts a request. One that names nothing, which no agent accepts, requires a model that no host has.
+pub(crate) fn device_requirement(request: &DeviceRequest) -> DeviceRequirement {
+    let model = (request.model.as_deref()).or(request.address.is_none().then_some("unspecified"));
+    DeviceRequirement {
+        model: model.map(|model| model_name(request.bus, model)),
+        address: request.address.clone(),
+    }
+}
+
+/// Includes the bus, because USB and PCI assign their IDs independently.
+fn model_name(bus: DeviceBus, model: &str) -> String {
+    format!("{bus} {model}")
+}

@@ -1,0 +1,58 @@
+//! Optional features that a host provides and an instance requires.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use ts_rs::TS;
+use utoipa::ToSchema;
+
+/// Something that a host provides to any number of instances, or not at all.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+#[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
+pub enum HostFeature {
+    /// An agent that supports the hardware section of an instance spec.
+    HardwareSettings,
+    /// UEFI firmware.
+    Uefi,
+    /// UEFI firmware with Secure Boot.
+    SecureBoot,
+    /// An emulated TPM.
+    Tpm,
+    /// A CPU model for guests.
+    CpuModel {
+        /// Name of the model.
+        name: String,
+    },
+    /// A folder that guests may mount. Folders with the same name on different hosts are treated as
+    /// equivalent.
+    SharedFolder {
+        /// Name of the folder.
+        name: String,
+    },
+}
+
+impl HostFeature {
+    /// Returns a clause that says why a host lacks the feature, or how to add it.
+    pub(crate) fn remedy(&self) -> &'static str {
+        match self {
+            Self::HardwareSettings => "which the host's agent does not support: update the agent",
+            Self::Uefi | Self::SecureBoot => "which the host lacks: install ovmf",
+            Self::Tpm => "which the host cannot emulate: install swtpm",
+            Self::CpuModel { .. } => "which the host does not support",
+            Self::SharedFolder { .. } => "which the host lacks: add it with `host-runner folder add`",
+        }
+    }
+}
+
+impl fmt::Display for HostFeature {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::HardwareSettings => f.write_str("hardware settings"),
+            Self::Uefi => f.write_str("UEFI firmware"),
+            Self::SecureBoot => f.write_str("Secure Boot firmware"),
+            Self::Tpm => f.write_str("a TPM"),
+            Self::CpuModel { name } => write!(f, "CPU model {name}"),
+            Self::SharedFolder { name } => write!(f, "shared folder {name}"),
+        }
+    }
+}
