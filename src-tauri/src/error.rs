@@ -79,6 +79,8 @@ pub enum AppError {
     /// The pool's hosts would have no address at which to reach an ingress gateway.
     #[error("the host has no known public address; add it by its public address")]
     NoPublicAddress,
+    #[error("the agent on {host} is too old to import VMs; upgrade it")]
+    ImportUnsupported { host: String },
     #[error("no known host has a replica of this instance")]
     NoReplica,
     #[error("this computer cannot be removed from the pool")]
@@ -254,6 +256,7 @@ impl AppError {
             Self::KeyLoginFailed(_) => self
                 .with_code(ErrorCode::AuthenticationFailed)
                 .with("why", "key_not_enough"),
+            Self::ImportUnsupported { .. } => self.with_code(ErrorCode::NoSuchEndpoint),
             Self::PromptExpired => self.with_code(ErrorCode::TimedOut),
             Self::DuplicateHost { address, name } => self
                 .with_code(ErrorCode::MachineKnown)

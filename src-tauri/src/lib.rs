@@ -20,3 +20,4 @@ mod services;
 mod ssh;
 pub mod storage;
 mod user_path;
+mod vm_import;

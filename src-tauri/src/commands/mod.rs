@@ -49,6 +49,7 @@ use crate::storage::images;
 use crate::storage::pools;
 use crate::storage::template_files;
 use crate::storage::templates;
+use crate::vm_import;
 
 const REQUEST_ID_BYTES_MAX: usize = 64;
 
@@ -297,6 +298,20 @@ async fn run(app: &Arc<App>, context: &RequestContext, command: Command) -> Resu
         Command::TaskControl { host, task, action } => {
             to_json(tasks::control(app, context, host, task, action).await?)
         }
+        Command::ImportScan { host, source } => to_json(vm_import::scan(app, context, host, &source).await?),
+        Command::ImportKeyGet { host } => to_json(vm_import::key(app, context, host).await?),
+        Command::ImportFilesList { path } => to_json(vm_import::local_files::list(&path).await?),
+        Command::ImportUpload { host, folder, files } => {
+            to_json(vm_import::upload::step(app, context, host, &folder, &files).await?)
+        }
+        Command::ImportUploadDiscard { host, upload } => {
+            to_json(vm_import::upload::discard(app, context, host, upload).await?)
+        }
+        Command::ImportPlace { request } => to_json(vm_import::placement::preview(app, request).await?),
+        Command::ImportStart { host, id, request } => {
+            to_json(vm_import::start(app, context, host, id, &request).await?)
+        }
+        Command::ImportRequestGet { id } => to_json(app.history().import_request(id).await?),
         Command::HostAudit { host, before } => to_json(audit_log(app, context, host, before).await?),
         Command::AgentUninstall { request } => to_json(uninstall::uninstall_agent(app, request).await?),
         Command::PortTunnelOpen { instance, guest_port } => {
@@ -430,6 +445,7 @@ fn to_json(result: impl Serialize) -> Result<Value, AppError> {
 }
 
 /// Returns the command's wire name.
+#[expect(clippy::too_many_lines, reason = "lists every command once")]
 fn wire_name(command: &Command) -> &'static str {
     match command {
         Command::WindowOpen {} => "window_open",
@@ -470,6 +486,14 @@ fn wire_name(command: &Command) -> &'static str {
         Command::UserKeyAuthorize { .. } => "machine_key_authorize",
         Command::TasksList {} => "tasks_list",
         Command::TaskControl { .. } => "task_control",
+        Command::ImportScan { .. } => "import_scan",
+        Command::ImportKeyGet { .. } => "import_key_get",
+        Command::ImportFilesList { .. } => "import_files_list",
+        Command::ImportUpload { .. } => "import_upload",
+        Command::ImportUploadDiscard { .. } => "import_upload_discard",
+        Command::ImportPlace { .. } => "import_place",
+        Command::ImportStart { .. } => "import_start",
+        Command::ImportRequestGet { .. } => "import_request_get",
         Command::HostAudit { .. } => "machine_audit",
         Command::HostSuggest {} => "machine_suggest",
         Command::HostPowerSet { .. } => "machine_switch",
@@ -577,6 +601,7 @@ impl CommandTarget {
             | Command::ClusterNetworkLeave { host }
             | Command::PlanControl { host, .. }
             | Command::TaskControl { host, .. }
+            | Command::ImportStart { host, .. }
             | Command::AgentUninstall {
                 request: UninstallRequest { host, .. },
             }
@@ -623,10 +648,17 @@ impl CommandTarget {
             | Command::UserKeyAuthorize { host }
             | Command::HostBackups { host, .. }
             | Command::BackupsFind { host, .. }
+            | Command::ImportScan { host, .. }
+            | Command::ImportKeyGet { host }
+            | Command::ImportUpload { host, .. }
+            | Command::ImportUploadDiscard { host, .. }
             | Command::HostLog { host, .. } => target(Some(*host), None, false),
             Command::HostSuggest {}
             | Command::TokensList {}
             | Command::TasksList {}
+            | Command::ImportFilesList { .. }
+            | Command::ImportPlace { .. }
+            | Command::ImportRequestGet { .. }
             | Command::WindowOpen {}
             | Command::DefaultLoginGet {}
             | Command::PoolGet {}

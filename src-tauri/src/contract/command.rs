@@ -27,6 +27,7 @@ use super::pool_view::{
 use super::provisioning::{HostSuggestion, InstallConfirmation, InstallProposal};
 use super::recovery::HostRecovery;
 use super::tasks::{TaskAction, TaskList};
+use super::vm_import::{ImportPlacementRequest, ImportUpload, LocalVmFiles};
 
 /// A request for a new instance, from a dropped template or the creation form.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
@@ -699,6 +700,30 @@ pub enum Command {
         task: Uuid,
         action: TaskAction,
     },
+    /// Lists the VMs of an import source, which `host` reads.
+    ImportScan { host: Uuid, source: api::ImportSource },
+    /// Returns the key with which a host logs in to import sources.
+    ImportKeyGet { host: Uuid },
+    /// Lists the VM files in a folder, or beside a file, on this computer.
+    ImportFilesList { path: String },
+    /// Uploads the next part of some files to a host, for about a second. Repeat it until the upload is complete.
+    ImportUpload {
+        host: Uuid,
+        folder: String,
+        files: Vec<String>,
+    },
+    /// Deletes uploaded files. Running imports keep theirs until they end.
+    ImportUploadDiscard { host: Uuid, upload: Uuid },
+    /// Evaluates the hosts for VMs that are about to be imported.
+    ImportPlace { request: ImportPlacementRequest },
+    /// Starts or resumes importing a VM as the instance `id`.
+    ImportStart {
+        host: Uuid,
+        id: Uuid,
+        request: Box<api::StartImport>,
+    },
+    /// Returns the request that started an import from this app, without its password.
+    ImportRequestGet { id: Uuid },
     /// Returns a page of a host's audit log, which covers requests from all desktops.
     #[serde(rename = "machine_audit")]
     HostAudit {
@@ -897,6 +922,14 @@ pub struct CommandResults {
     machine_audit: AuditPage,
     tasks_list: TaskList,
     task_control: (),
+    import_scan: Vec<api::SourceVm>,
+    import_key_get: api::ImportKey,
+    import_files_list: LocalVmFiles,
+    import_upload: ImportUpload,
+    import_upload_discard: (),
+    import_place: Vec<PlacementPreview>,
+    import_start: api::Task,
+    import_request_get: Option<api::StartImport>,
     machine_switch: (),
     machine_wake: (),
     machines_link: Vec<HostOutcome>,

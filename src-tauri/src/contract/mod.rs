@@ -13,6 +13,7 @@ mod pool_view;
 mod provisioning;
 mod recovery;
 mod tasks;
+mod vm_import;
 
 pub use api::BackupRetention;
 pub use backups::{BackupAction, BackupActionResult, RestoredPool};
@@ -38,3 +39,6 @@ pub use provisioning::{
 };
 pub use recovery::{DataLoss, HostRecovery, InstanceRecovery, RecoveryFix, RecoveryGap, RecoveryOutcome};
 pub use tasks::{PlacedTask, TaskAction, TaskList};
+pub use vm_import::{
+    ImportPlacementRequest, ImportUpload, LocalVmFile, LocalVmFiles, PlannedImport, SavedImportServer,
+};

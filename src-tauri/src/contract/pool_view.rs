@@ -312,6 +312,10 @@ pub struct Settings {
     /// URL of the git repository to check for new releases. If absent, no check is made.
     #[serde(default)]
     pub source: Option<String>,
+    /// SSH servers that VMs were listed on, most recent first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[ts(as = "Option<Vec<super::SavedImportServer>>", optional)]
+    pub import_servers: Vec<super::SavedImportServer>,
 }
 
 /// Result of checking for new releases of the app.

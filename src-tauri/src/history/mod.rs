@@ -7,6 +7,7 @@ mod activity;
 pub mod activity_feed;
 mod host_cache;
 mod hosts;
+mod import_requests;
 mod locations;
 pub mod recorder;
 mod settings;

@@ -336,6 +336,13 @@ async fn settings_persist_across_restart() {
         zoom_percent: Some(125),
         ssh_aliases: false,
         source: Some("https://example.org/millpond.git".into()),
+        import_servers: vec![millpond::contract::SavedImportServer {
+            kind: api::ImportSourceKind::Proxmox,
+            address: "pve.example".into(),
+            port: 22,
+            user: "root".into(),
+            fingerprint: "SHA256:source".into(),
+        }],
     };
     let set = Command::SettingsSet {
         settings: settings.clone(),

@@ -28,9 +28,12 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
+use crate::mock_imports::MockImports;
+
 /// A mock agent that serves requests until it is dropped or [stopped](Self::stop).
 pub struct MockAgent {
     pub socket: PathBuf,
+    pub imports: MockImports,
     shared: Arc<SharedState>,
     server: Option<JoinHandle<()>>,
 }
@@ -191,6 +194,7 @@ impl MockAgent {
         };
         let mut agent = Self {
             socket: dir.join(format!("{name}.sock")),
+            imports: MockImports::default(),
             shared: Arc::new(SharedState {
                 state: Mutex::new(state),
                 sequence: watch::Sender::new(0),
@@ -228,7 +232,7 @@ impl MockAgent {
 
     fn listen(&mut self) {
         let listener = UnixListener::bind(&self.socket).expect("bind agent socket");
-        let router = router(self.shared.clone());
+        let router = router(self.shared.clone(), &self.imports);
         self.server = Some(tokio::spawn(serve(listener, router)));
     }
 
@@ -336,8 +340,9 @@ async fn serve(listener: UnixListener, router: Router) {
     }
 }
 
-fn router(shared: Arc<SharedState>) -> Router {
+fn router(shared: Arc<SharedState>, imports: &MockImports) -> Router {
     Router::new()
+        .merge(imports.router::<Arc<SharedState>>())
         .route("/v1/snapshot", get(get_snapshot))
         .route("/v1/host", patch(update_host))
         .route("/v1/host/power", post(async || StatusCode::ACCEPTED))

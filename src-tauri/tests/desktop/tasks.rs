@@ -7,7 +7,7 @@ use uuid::Uuid;
 use crate::harness::{WAIT_TIMEOUT, setup};
 use crate::mock_agent::now;
 
-fn running_task() -> Task {
+pub fn running_task() -> Task {
     Task {
         id: Uuid::now_v7(),
         kind: TaskKind::ImageDownload,
