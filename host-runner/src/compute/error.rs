@@ -11,6 +11,7 @@ use crate::compute::admission;
 use crate::hypervisor::HypervisorError;
 use crate::images::ImageError;
 use crate::state::db::InstanceDbError;
+use crate::state::mac_address::MacAddress;
 use crate::state::validation::ValidationError;
 use crate::storage::pools::StorageError;
 use crate::sys::blocking::BlockingTaskError;
@@ -105,6 +106,26 @@ pub enum InstanceError {
         /// Name of the instance that uses the port.
         holder: String,
     },
+    /// A requested MAC address belongs to another instance.
+    #[error(
+        "MAC address {mac} is in use by instance {holder}; choose another one, or let the host generate it"
+    )]
+    MacTaken {
+        mac: MacAddress,
+        /// Name of the instance that has the address.
+        holder: String,
+    },
+    /// A CD drive names an image that is a disk or a kernel.
+    #[error("image {image} is not a CD; choose an ISO image")]
+    NotACd { image: String },
+    /// A disk's source image is a CD or a kernel.
+    #[error("image {image} has no disk to copy; put a CD into a CD drive instead")]
+    NotADisk { image: String },
+    /// The action needs an image, and the instance has none.
+    #[error(
+        "cannot reinstall {name}, because it was not created from an image; roll back to a snapshot instead"
+    )]
+    NoImage { name: String },
     /// A directory exists for this id, but the database has no such instance.
     #[error("{} belongs to no instance in the database and may contain a disk; rename it, or create the instance with another id", path.display())]
     StrayDirectory {
@@ -216,7 +237,16 @@ impl InstanceError {
                     .with("min", 0)
                     .with("max", max)
             }
-            Self::NoDisk { .. } => {
+            Self::MacTaken { .. } => {
+                ApiError::new(ErrorCode::ConflictingSpec, message).with("field", "hardware.nics.mac")
+            }
+            Self::NotACd { .. } => {
+                ApiError::new(ErrorCode::MalformedRequest, message).with("field", "hardware.cd_drives.image")
+            }
+            Self::NotADisk { .. } => {
+                ApiError::new(ErrorCode::MalformedRequest, message).with("field", "hardware.disks.image")
+            }
+            Self::NoDisk { .. } | Self::NoImage { .. } => {
                 ApiError::new(ErrorCode::MalformedRequest, message).with("field", "instance")
             }
             Self::NoScreen { state } => ApiError::new(ErrorCode::WrongState, message)

@@ -15,6 +15,9 @@ use tokio::net::UnixStream;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
+use crate::compute::hardware::{
+    check_disk_images_unchanged, check_macs_free, check_pending_hardware, complete_hardware, replace_spec,
+};
 use crate::compute::reconciler::{Reconciler, check_port_change};
 use crate::compute::recycle_bin::RecycleBin;
 use crate::compute::start_checks::{
@@ -24,9 +27,10 @@ use crate::compute::start_checks::{
 use crate::hypervisor::instance_dir::{InstanceFiles, NewDiskSource, NewDisks};
 use crate::images::ImageRef;
 use crate::state::db::{
-    HardwareShape, InstanceIntent, InstanceRecord, InstanceStatus, RuntimeState, SnapshotRecord, UnixUser,
+    InstanceIntent, InstanceRecord, InstanceStatus, RuntimeState, SnapshotRecord, UnixUser,
 };
 use crate::state::mac_address::MacAddress;
+use crate::state::mac_assignment::{generate_mac, requested_mac};
 use crate::state::registry::{InstanceRecords, InstanceRegistry, UpsertAction};
 use crate::state::tasks::TaskLog;
 use crate::state::validation;
@@ -117,12 +121,18 @@ impl InstanceManager {
             let previous = origin.as_ref().and_then(|origin| origin.spec.first_boot.as_ref());
             cloud_init::validate(settings, previous)?;
         }
+        let origin_spec = origin.as_ref().map(|origin| &origin.spec);
+        complete_hardware(&mut body.spec, origin_spec);
         validation::check_create(&body)?;
+        self.check_new_cds(&body.spec, origin_spec).await?;
         let image = match &origin {
             Some(origin) => self.admission.image_of(origin).await,
             None => ImageRef::from(&body.spec.image),
         };
-        let inputs = self.admission.inputs_with_image(&body.spec, image).await?;
+        let mut inputs = self.admission.inputs_with_image(&body.spec, image).await?;
+        if origin.is_none() {
+            inputs.disk_images = self.admission.disk_images(&body.spec).await?;
+        }
         let upserted = self
             .registry
             .upsert(
@@ -210,6 +220,7 @@ impl InstanceManager {
         inputs.check_not_draining(&body.spec.name)?;
         inputs.check_pools_available(&body.spec)?;
         self.check_name_unused(id, &body.spec.name, records)?;
+        check_macs_free(id, &body.spec, records)?;
         if body.start {
             check_can_start(id, &body.spec, records, inputs)?;
         } else {
@@ -260,8 +271,10 @@ impl InstanceManager {
             },
             created_at: clock::now(),
             created_by: Some(caller),
-            macs: (body.spec.networks.iter())
-                .map(|_| self.new_mac(records))
+            macs: (0..body.spec.networks.len())
+                .map(|index| {
+                    requested_mac(body.spec.hardware(), index).unwrap_or_else(|| self.new_mac(records))
+                })
                 .collect(),
             hardware: BTreeMap::new(),
             snapshots: Vec::new(),
@@ -279,11 +292,7 @@ impl InstanceManager {
                 .chain(quarantined);
             all.any(|other| other == mac)
         };
-        loop {
-            if let Some(mac) = MacAddress::random(rand::random()).filter(|mac| !is_used(mac)) {
-                return mac;
-            }
-        }
+        generate_mac(is_used)
     }
 
     /// Decides how a create request applies to an existing instance. An older generation is stale, the same
@@ -332,6 +341,8 @@ impl InstanceManager {
                     return Err(InstanceError::ImmutableField { field, generation });
                 }
             }
+            check_disk_images_unchanged(current, &body.spec)?;
+            check_macs_free(current.id, &body.spec, records)?;
             if !preserves_disks(&current.spec, &body.spec) {
                 return Err(InstanceError::DiskShrink { generation });
             }
@@ -362,13 +373,12 @@ impl InstanceManager {
         }
         let mut record = current.clone();
         record.generation = generation;
-        record.spec = body.spec.clone();
-        if HardwareShape::from_spec(&record.spec) != HardwareShape::from_spec(&current.spec) {
-            record.intent.resume_from = None;
+        replace_spec(&mut record, body.spec.clone(), || self.new_mac(records));
+        if record.spec.hardware_config() != current.spec.hardware_config() {
+            // The newer request wins.
+            record.intent.pending_hardware = None;
         }
-        while record.macs.len() < record.spec.networks.len() {
-            record.macs.push(self.new_mac(records));
-        }
+        check_pending_hardware(&record)?;
         if record.spec.disks != current.spec.disks && record.intent.disks_before.is_none() {
             record.intent.disks_before = Some(current.spec.disks.clone());
         }
@@ -456,7 +466,14 @@ impl InstanceManager {
     /// Requests a stop followed by a power-on.
     pub async fn restart(&self, id: Uuid, options: StopInstance) -> Result<Instance, InstanceError> {
         validation::check_stop(options)?;
-        self.update_intent(id, |current, _| {
+        let mut pending = None;
+        if let Some(record) = self.registry.get(id).await
+            && let Some(spec) = record.pending_spec()
+        {
+            let image = self.admission.image_of(&record).await;
+            pending = Some((self.admission.inputs_with_image(&spec, image).await?, spec));
+        }
+        self.update_intent(id, |current, records| {
             let is_running = current.intent.wanted_running && current.may_be_running();
             if current.intent.deleting || !is_running {
                 return Err(wrong_state(current, "restart"));
@@ -465,6 +482,10 @@ impl InstanceManager {
                 return Err(InstanceError::Migrating);
             }
             check_can_shut_down(current, options, "restart")?;
+            // Do not shut down a guest that could not start again.
+            if let Some((inputs, spec)) = &pending {
+                check_can_start(id, spec, records, inputs)?;
+            }
             let mut record = current.clone();
             record.intent.power_on();
             record.intent.stop = options;
@@ -532,7 +553,7 @@ impl InstanceManager {
                         .macs
                         .iter()
                         .map(|mac| if is_used(mac) { self.new_mac(records) } else { *mac });
-                    Ok(UpsertAction::Insert(InstanceRecord {
+                    let mut record = InstanceRecord {
                         id,
                         generation: body.generation,
                         spec: body.spec.clone(),
@@ -555,7 +576,9 @@ impl InstanceManager {
                         hardware: manifest.hardware.clone(),
                         snapshots: discard_internal_snapshots(&manifest.snapshots),
                         runtime: RuntimeState::default(),
-                    }))
+                    };
+                    record.forget_replaced_macs();
+                    Ok(UpsertAction::Insert(record))
                 },
                 |_| run_blocking(RecycleBin::restore),
                 |_| self.recycle_bin.undo_restore(id),

@@ -4,6 +4,7 @@
 pub mod admission;
 pub mod error;
 pub(crate) mod fencing;
+pub(crate) mod hardware;
 pub mod manager;
 pub mod metrics;
 pub mod reconciler;

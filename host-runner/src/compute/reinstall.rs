@@ -39,7 +39,8 @@ impl InstanceManager {
                 .and_then(|manifest| manifest.into_reinstalled_record(new_id))
                 .ok_or(InstanceError::NotFound { id })?,
         };
-        let inputs = self.admission.inputs_for_record(&original).await?;
+        let mut inputs = self.admission.inputs_for_record(&original).await?;
+        inputs.disk_images = self.admission.disk_images(&original.spec).await?;
         let upsert = self.registry.upsert(
             |records| {
                 if let Some(existing) = records.get(&new_id) {
@@ -72,6 +73,12 @@ impl InstanceManager {
         new_id: Uuid,
     ) -> Result<InstanceRecord, InstanceError> {
         let id = latest.id;
+        let disk_images = self.admission.disk_images(&latest.spec).await?;
+        if latest.spec.image().is_none() && disk_images.is_empty() {
+            return Err(InstanceError::NoImage {
+                name: latest.spec.name,
+            });
+        }
         let inputs = self.admission.inputs_for_record(&latest).await?;
         let request_deletion = self.update_intent(id, |current, records| {
             latest.clone_from(current);

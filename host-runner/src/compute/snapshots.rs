@@ -115,6 +115,7 @@ impl InstanceManager {
         let mut spec = source.spec;
         spec.name = body.name;
         spec.placement.leave_service();
+        spec.hardware_mut().clear_identity();
         for port in &mut spec.ports {
             port.host = None;
         }

@@ -96,7 +96,7 @@ impl HostProbe {
             health: None,
             addresses: local_addresses().into_iter().map(|local| local.address).collect(),
             wakes_on: wake_on_lan_macs(),
-            hardware: None,
+            hardware: Some(Box::new(super::hardware_support::inspect())),
             capabilities,
             agent_version: env!("CARGO_PKG_VERSION").to_owned(),
             api_version: API_VERSION.to_owned(),

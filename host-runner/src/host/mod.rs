@@ -10,6 +10,7 @@ mod cluster_config;
 mod doctor;
 mod error;
 mod facts;
+mod hardware_support;
 mod info_cache;
 mod inspection;
 mod kvm_module;

@@ -114,6 +114,17 @@ impl NewDisks {
         }
     }
 
+    /// Initializes the disks at the given indexes from these image files instead.
+    #[must_use]
+    pub fn with_images(mut self, images: &BTreeMap<usize, PathBuf>) -> Self {
+        for (index, disk) in self.disks.iter_mut().enumerate() {
+            if let Some(image) = images.get(&index) {
+                disk.source = NewDiskSource::Image(image.clone());
+            }
+        }
+        self
+    }
+
     /// Returns the storage pool of the first disk that is on one.
     pub fn first_storage_pool(&self) -> Option<&str> {
         self.disks.iter().find_map(|disk| disk.storage.as_deref())

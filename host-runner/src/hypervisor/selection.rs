@@ -52,9 +52,18 @@ impl LaunchBlocker {
         if started_by != BootMethod::DirectKernel && !hypervisor.has_firmware {
             return Some(Self::no_kernel());
         }
+        if spec.needs_qemu_hardware() && hypervisor.kind != HypervisorKind::Qemu {
+            const REMEDY: &str = "remove the instance's hardware settings";
+            return Some(Self {
+                reason: format!("{} has fixed hardware", hypervisor.name),
+                remedy: REMEDY,
+                remedy_without_fallback: REMEDY,
+                caused_by_cpu: false,
+            });
+        }
         if started_by == BootMethod::Uefi && !has_uefi() {
             return Some(Self {
-                reason: "the image boots only with UEFI, and this host has no UEFI firmware".to_owned(),
+                reason: "the guest boots with UEFI, and this host has no UEFI firmware".to_owned(),
                 remedy: UEFI_INSTALL_HINT,
                 remedy_without_fallback: UEFI_INSTALL_HINT,
                 caused_by_cpu: false,

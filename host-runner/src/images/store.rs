@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use api::{Image, ImageOrigin, ImageState, Mib, Timestamp};
+use api::{Firmware, Image, ImageOrigin, ImageState, Mib, Timestamp};
 use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};
 
@@ -30,7 +30,9 @@ const IMAGES_MAX: usize = 1_000;
 /// Under emulation, Tiny Linux reaches its prompt fastest with `-machine q35,hpet=off`, the default CPU model
 /// and no NIC option ROMs (`-device virtio-net-pci,romfile=`): 2.1 s against 2.6 s with the defaults on a
 /// 2-core host. `-cpu max` adds 0.2 s, and a second vCPU 0.1 s.
-#[derive(Debug, Clone, PartialEq, Eq)]
+///
+/// The default value is for an instance without an image.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct BootFiles {
     /// Kernel for direct boot; `None` if the guest uses the boot loader on its disk.
     pub kernel: Option<KernelFiles>,
@@ -66,6 +68,15 @@ impl BootFiles {
         let kernel = kernel.flat_map(|kernel| std::iter::once(&kernel.path).chain(&kernel.initrd));
         let disk = self.disk.iter().map(|disk| &disk.path);
         kernel.chain(disk).chain(&self.cd).map(PathBuf::as_path)
+    }
+
+    /// Overrides the firmware that was detected for the image, if `firmware` is given.
+    #[must_use]
+    pub fn with_firmware(self, firmware: Option<Firmware>) -> Self {
+        Self {
+            needs_uefi: firmware.map_or(self.needs_uefi, |firmware| firmware != Firmware::Bios),
+            ..self
+        }
     }
 
     pub fn boot_method(&self) -> BootMethod {
@@ -252,6 +263,9 @@ impl ImageStore {
     }
 
     async fn lookup(&self, image: ImageRef) -> Result<(BootFiles, VerificationState), ImageError> {
+        if image.is_absent() {
+            return Ok((BootFiles::default(), VerificationState::Complete));
+        }
         let store = self.clone();
         tokio::task::spawn_blocking(move || store.lookup_blocking(image))
             .await

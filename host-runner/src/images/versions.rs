@@ -38,6 +38,11 @@ impl ImageRef {
         &self.name
     }
 
+    /// Returns whether this is the reference of an instance that has no image.
+    pub fn is_absent(&self) -> bool {
+        self.name.is_empty()
+    }
+
     /// Returns whether the reference is bound to one version.
     pub fn is_bound(&self) -> bool {
         self.digest.is_some()

@@ -80,6 +80,7 @@ pub async fn adopt_replica(
             while record.macs.len() < record.spec.networks.len() {
                 record.macs.push(instances.new_mac(records));
             }
+            record.forget_replaced_macs();
             Ok(UpsertAction::Insert(record))
         },
         adopt_files,
@@ -193,6 +194,7 @@ pub fn record_from_replica(metadata: &ReplicaMetadata, start: bool) -> Option<In
         lineage: std::mem::take(&mut record.intent.lineage),
         replication: record.intent.replication.take(),
         snapshot_job: record.intent.snapshot_job.take(),
+        pending_hardware: record.intent.pending_hardware.take(),
         ..InstanceIntent::stopped()
     };
     if start {

@@ -34,6 +34,9 @@ pub enum ReplicationError {
         /// The host's display name.
         host: String,
     },
+    /// The destination's agent predates the hardware section.
+    #[error("the other host's agent does not support this instance's hardware settings; upgrade that agent")]
+    HardwareUnsupported,
     /// The replication interval is out of range.
     #[error("the replication interval must be 1 to {REPLICATION_MINUTES_MAX} minutes, not {minutes}")]
     InvalidInterval {
@@ -223,6 +226,7 @@ impl ReplicationError {
                 ApiError::new(ErrorCode::Unreachable, format!("{message}: {}", error.to_api()))
             }
             Self::SameHost
+            | Self::HardwareUnsupported
             | Self::InstanceIsLocal { .. }
             | Self::StopTimeout
             | Self::CheckpointFailed { .. }

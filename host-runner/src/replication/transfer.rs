@@ -177,11 +177,13 @@ impl ReplicationManager {
         let (files, from) = (self.instances.files.clone(), self.host_info.current().id);
         let images = Arc::clone(&self.instances.admission.images);
         let task = spawn_blocking_thread(move || {
-            let image = images.export_bundle(&record);
-            let image = image.inspect_err(|error| {
-                tracing::warn!(instance = %record.id, %error, "cannot include the instance's image in the checkpoint");
+            let image = record.spec.image().and_then(|_| {
+                let bundle = images.export_bundle(&record).inspect_err(|error| {
+                    tracing::warn!(instance = %record.id, %error, "cannot include the instance's image in the checkpoint");
+                });
+                bundle.ok()
             });
-            PinnedCheckpoint::collect(&files, &record, snapshot_id, from, image.ok().as_ref())
+            PinnedCheckpoint::collect(&files, &record, snapshot_id, from, image.as_ref())
         });
         Ok(task.await??)
     }
@@ -256,6 +258,12 @@ impl ReplicationManager {
         checkpoint: &PinnedCheckpoint,
     ) -> Result<(), ReplicationError> {
         let (context, started_at) = (RequestContext::generate(), Instant::now());
+        // An older agent would store the replica, and later start it with other hardware or not at all.
+        if self.get_record(id).await?.spec.needs_hardware_support()
+            && client.snapshot(&context).await?.host.hardware.is_none()
+        {
+            return Err(ReplicationError::HardwareUnsupported);
+        }
         let (mut offers, mut retries) = (0, 0);
         while offers < OFFERS_MAX {
             let response = match client.offer_replica(&context, id, &checkpoint.offer).await {

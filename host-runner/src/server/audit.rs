@@ -131,7 +131,8 @@ async fn subject_name(api: &ApiState, name_or_id: &str) -> Option<String> {
 /// sends automatically.
 fn audit_action(method: &Method, route: &str) -> Option<AuditAction> {
     let action = match (method.as_str(), route.strip_prefix("/v1/")?) {
-        ("PUT", "instances/{id}") => AuditAction::InstanceSet,
+        ("PUT", "instances/{id}" | "instances/{id}/hardware")
+        | ("DELETE", "instances/{id}/pending-hardware") => AuditAction::InstanceSet,
         ("DELETE", "instances/{id}") => AuditAction::InstanceDelete,
         ("POST", "instances/{id}/start") => AuditAction::InstanceStart,
         ("POST", "instances/{id}/stop") => AuditAction::InstanceStop,

@@ -20,6 +20,7 @@ mod events;
 mod extract;
 mod ha;
 mod handlers;
+mod hardware;
 mod hosted_backups;
 mod listener;
 mod live_migration;
@@ -194,6 +195,8 @@ fn endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(handlers::instances))
         .routes(routes!(handlers::instance, handlers::create, handlers::delete))
         .routes(routes!(handlers::console_login))
+        .routes(routes!(hardware::set))
+        .routes(routes!(hardware::discard_pending))
         .routes(routes!(snapshots::take, snapshots::delete))
         .routes(routes!(snapshots::revert))
         .routes(routes!(snapshots::clone_instance))
@@ -246,6 +249,8 @@ fn peer_endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(handlers::start))
         .routes(routes!(handlers::stop))
         .routes(routes!(handlers::restart))
+        .routes(routes!(hardware::set))
+        .routes(routes!(hardware::discard_pending))
         .routes(routes!(snapshots::take, snapshots::delete))
         .routes(routes!(snapshots::revert))
         .routes(routes!(snapshots::clone_instance))

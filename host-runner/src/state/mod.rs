@@ -3,7 +3,9 @@
 pub mod db;
 pub mod device_name;
 pub mod events;
+mod hardware_validation;
 pub mod mac_address;
+pub mod mac_assignment;
 pub mod manifest;
 pub mod registry;
 pub mod tasks;

@@ -10,6 +10,7 @@ use api::{
     SnapshotPolicy, StopInstance, StopMode, TakeSnapshot,
 };
 
+use crate::state::hardware_validation::{self, HardwareViolation};
 use crate::state::user_data::{self, UserDataError};
 
 /// Maximum length of a hostname label (RFC 1123).
@@ -61,6 +62,9 @@ pub enum ValidationError {
     /// The cloud-init user data is invalid.
     #[error("first_boot.user_data, {0}")]
     UserData(#[from] UserDataError),
+    /// The hardware section is inconsistent.
+    #[error(transparent)]
+    Hardware(#[from] HardwareViolation),
     /// A schedule is invalid.
     #[error("{field} {0}", field = .0.field())]
     Schedule(ScheduleError),
@@ -103,7 +107,7 @@ impl ValidationError {
             Self::WrongNetwork => {
                 ApiError::new(ErrorCode::MalformedRequest, message).with("field", "networks.lan")
             }
-            Self::UnknownValue { field, .. } => {
+            Self::UnknownValue { field, .. } | Self::Hardware(HardwareViolation { field, .. }) => {
                 ApiError::new(ErrorCode::MalformedRequest, message).with("field", *field)
             }
             Self::UserData(UserDataError { line, .. }) => ApiError::new(ErrorCode::MalformedRequest, message)
@@ -330,11 +334,12 @@ pub fn check_create(body: &CreateInstance) -> Result<(), ValidationError> {
     let spec = &body.spec;
     check_no_unknown_values(spec)?;
     check_label("name", &spec.name)?;
-    check_label("image", &spec.image)?;
+    check_image_names(spec)?;
     check_range("vcpus", spec.vcpus, SPEC_BOUNDS.vcpus)?;
     check_range("memory_mib", spec.memory_mib.0, SPEC_BOUNDS.memory_mib)?;
     check_disks(&spec.disks)?;
     check_networks(spec)?;
+    hardware_validation::check(spec)?;
     check_ports(spec)?;
     check_range(
         "autostart.priority",
@@ -349,6 +354,19 @@ pub fn check_create(body: &CreateInstance) -> Result<(), ValidationError> {
     spec.first_boot.iter().try_for_each(check_first_boot)?;
     spec.note.iter().try_for_each(|text| check_note(text))?;
     check_placement(&spec.placement)
+}
+
+fn check_image_names(spec: &InstanceSpec) -> Result<(), ValidationError> {
+    // Without a hardware section, an empty name is more likely an unset variable in a script.
+    if spec.image().is_some() || spec.hardware.is_none() {
+        check_label("image", &spec.image)?;
+    }
+    let hardware = spec.hardware();
+    let mut disk_images = hardware.disks.iter().filter_map(|disk| disk.image.as_deref());
+    disk_images.try_for_each(|name| check_label("hardware.disks.image", name))?;
+    hardware
+        .cd_images()
+        .try_for_each(|name| check_label("hardware.cd_drives.image", name))
 }
 
 /// Checks that a note is a single line of text, in any script.
@@ -458,10 +476,18 @@ pub fn check_memory_for_image(spec: &InstanceSpec, memory_min: Mib) -> Result<()
     check_at_least("memory_mib", spec.memory_mib, memory_min, SPEC_BOUNDS.memory_mib)
 }
 
-/// Checks that the first disk is large enough for the image's disk, from which it is initialized.
+/// Checks that the first disk is large enough for the image's disk, unless it is initialized from another.
 pub fn check_disk_for_image(spec: &InstanceSpec, disk_min: Mib) -> Result<(), ValidationError> {
-    let first = spec.disks.first().map_or(Mib::ZERO, |disk| disk.size_mib);
-    check_at_least("disks.size_mib", first, disk_min, SPEC_BOUNDS.disk_mib)
+    match spec.hardware().disk(0).image {
+        Some(_) => Ok(()),
+        None => check_disk_size(spec, 0, disk_min),
+    }
+}
+
+/// Checks that the disk at `index` exists and has at least the given size.
+pub fn check_disk_size(spec: &InstanceSpec, index: usize, disk_min: Mib) -> Result<(), ValidationError> {
+    let size = spec.disks.get(index).map_or(Mib::ZERO, |disk| disk.size_mib);
+    check_at_least("disks.size_mib", size, disk_min, SPEC_BOUNDS.disk_mib)
 }
 
 fn check_at_least(field: &'static str, value: Mib, min: Mib, bounds: Bounds) -> Result<(), ValidationError> {

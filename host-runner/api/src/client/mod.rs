@@ -37,6 +37,7 @@ pub(crate) mod error;
 mod error_text;
 mod events;
 mod failover;
+mod hardware;
 mod host_admin;
 mod http;
 mod metrics;

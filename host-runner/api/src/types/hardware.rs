@@ -96,6 +96,41 @@ impl Hardware {
         *self == *DEFAULT_HARDWARE
     }
 
+    /// Returns whether the machine type is i440fx rather than q35.
+    pub fn is_i440fx(&self) -> bool {
+        (self.machine_type.as_deref()).is_some_and(|name| name == "i440fx" || name.starts_with("pc-i440fx-"))
+    }
+
+    /// Returns the names of the images in the CD drives.
+    pub fn cd_images(&self) -> impl Iterator<Item = &str> {
+        self.cd_drives
+            .iter()
+            .flatten()
+            .filter_map(|drive| drive.image.as_deref())
+    }
+
+    /// Brings equivalent sections into one form, so that they compare equal.
+    pub fn normalize(&mut self) {
+        while self
+            .disks
+            .pop_if(|disk| *disk == DiskHardware::default())
+            .is_some()
+        {}
+        while self.nics.pop_if(|nic| *nic == NicHardware::default()).is_some() {}
+        for mac in self.nics.iter_mut().filter_map(|nic| nic.mac.as_mut()) {
+            mac.make_ascii_lowercase();
+        }
+    }
+
+    /// Removes the MAC addresses and the SMBIOS UUID, which a copy of the instance must not share with it.
+    pub fn clear_identity(&mut self) {
+        self.smbios_uuid = None;
+        for nic in &mut self.nics {
+            nic.mac = None;
+        }
+        self.normalize();
+    }
+
     /// Returns the settings of the disk at `index`.
     pub fn disk(&self, index: usize) -> DiskHardware {
         self.disks.get(index).cloned().unwrap_or_default()
@@ -381,9 +416,27 @@ impl InstanceSpec {
             vcpus: config.vcpus,
             memory_mib: config.memory_mib,
             networks: config.networks,
-            hardware: Some(Box::new(config.hardware)).filter(|hardware| !hardware.is_default()),
+            // Only the section makes a spec without an image valid.
+            hardware: Some(Box::new(config.hardware))
+                .filter(|hardware| !hardware.is_default() || self.image().is_none()),
             ..self.clone()
         }
+    }
+
+    /// Returns whether the instance needs hardware that only QEMU provides.
+    pub fn needs_qemu_hardware(&self) -> bool {
+        !self.hardware().is_default() || self.image().is_none()
+    }
+
+    /// Returns whether the instance needs an agent that reports [`HardwareSupport`]. Older ones accept only
+    /// default hardware, with a NIC on the pool network and at most one on the LAN.
+    pub fn needs_hardware_support(&self) -> bool {
+        let has_classic_nics = match self.networks.as_slice() {
+            [first] => first.lan.is_none(),
+            [first, second] => first.lan.is_none() && second.lan.is_some(),
+            _ => false,
+        };
+        self.needs_qemu_hardware() || !has_classic_nics
     }
 
     /// Returns the network of each NIC, in order.

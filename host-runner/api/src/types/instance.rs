@@ -406,9 +406,7 @@ impl InstanceSpec {
     pub fn hypervisor_needed(&self) -> HypervisorRequest {
         match self.engine {
             HypervisorRequest::Auto if self.limits_network() => HypervisorRequest::Microvm,
-            HypervisorRequest::Auto if !self.hardware().is_default() || self.image().is_none() => {
-                HypervisorRequest::Qemu
-            }
+            HypervisorRequest::Auto if self.needs_qemu_hardware() => HypervisorRequest::Qemu,
             requested => requested,
         }
     }

@@ -85,7 +85,11 @@ impl CreationJob<'_> {
                 .await;
             bound.map_err(|error| error.to_api())?;
         }
-        let disks = NewDisks::from_image(&spec.disks, boot.as_ref());
+        let mut disks = NewDisks::from_image(&spec.disks, boot.as_ref());
+        if !files.is_staged(id) {
+            let images = self.context.start_checks.disk_images(spec).await;
+            disks = disks.with_images(&images.map_err(|error| error.to_api())?);
+        }
         if !disks.are_instant() {
             self.start_task();
             reclaim_space(

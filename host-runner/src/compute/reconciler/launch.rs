@@ -7,6 +7,7 @@ use api::{
 };
 
 use super::disk_steps::{self, run_disk_io};
+use super::hardware::CdMedia;
 use super::network_fallback::{self, NetworkFallback};
 use super::{ReconcilerContext, ports};
 use crate::hypervisor::cgroups::{CgroupLimits, CgroupTracker, GuestCgroup};
@@ -63,7 +64,8 @@ impl GuestLauncher<'_> {
             .images
             .resolve(image.map_err(|error| error.to_api())?)
             .await;
-        let mut boot = boot.map_err(|error| error.to_api())?;
+        let boot = boot.map_err(|error| error.to_api())?;
+        let mut boot = boot.with_firmware(record.spec.hardware().firmware);
         if record.spec.hypervisor_needed() == HypervisorRequest::Microvm && boot.may_have_kernel_on_disk() {
             boot.kernel = Some(extract_kernel(context, record).await?);
         }
@@ -165,7 +167,7 @@ impl GuestLauncher<'_> {
             vcpus: record.spec.vcpus,
             memory: record.spec.memory_mib,
             requested: record.spec.hardware().clone(),
-            cd_media: boot.cd.iter().cloned().map(Some).collect(),
+            cd_media: CdMedia::resolve(context, record).await.files,
             boot,
             disks: guest_disks(context, record).await.map_err(LaunchFailure::Setup)?,
             cloud_init_disk: cloud_init_disk(context, record)

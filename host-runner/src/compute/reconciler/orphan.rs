@@ -13,6 +13,7 @@ use super::ReconcilerContext;
 use super::disk_steps::run_disk_io;
 use crate::state::db::{DiskDisposition, InstanceIntent, InstanceRecord, InstanceStatus, RuntimeState};
 use crate::state::mac_address::MacAddress;
+use crate::state::mac_assignment::generate_mac;
 use crate::state::manifest::InstanceManifest;
 use crate::state::registry::InstanceRecords;
 use crate::sys::clock::now;
@@ -116,10 +117,10 @@ fn orphan_record(record: &InstanceRecord, records: &InstanceRecords) -> Instance
     });
     let mut spec = record.spec.clone();
     spec.name = names.into_iter().find(is_free).unwrap_or(stem);
-    let random_mac = |_: &MacAddress| {
-        let mut random = std::iter::repeat_with(|| MacAddress::random(rand::random()));
-        random.find_map(|random_mac| random_mac).unwrap_or_default()
-    };
+    if let Some(hardware) = &mut spec.hardware {
+        hardware.clear_identity();
+    }
+    let random_mac = |_: &MacAddress| generate_mac(|mac| record.macs.contains(mac));
     let mut snapshots = record.snapshots.clone();
     snapshots.retain(|snapshot| !snapshot.is_internal);
     let id = match record.intent.disk_disposition.as_deref() {

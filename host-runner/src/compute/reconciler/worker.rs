@@ -13,6 +13,7 @@ use uuid::Uuid;
 use super::creation::CreationJob;
 use super::disk_steps::{self, Compaction, DiskStep, DiskStepError};
 use super::failure::{GuestFailureCause, guest_failure, message_with_remedy};
+use super::hardware::{self, LiveHardware};
 use super::launch::GuestLauncher;
 use super::network_fallback;
 use super::orphan::orphan_instance;
@@ -63,6 +64,7 @@ pub struct InstanceWorker {
     resets: ResetStreak,
     cgroup: CgroupTracker,
     port_forwarder: PortForwarder,
+    live_hardware: LiveHardware,
     /// Why the instance cannot start yet.
     start_blocker: Option<ApiError>,
     /// Whether this worker has launched or attached to a guest, and so would have observed its exit.
@@ -113,6 +115,7 @@ impl InstanceWorker {
             resets: ResetStreak::default(),
             cgroup: CgroupTracker::default(),
             port_forwarder: PortForwarder::default(),
+            live_hardware: LiveHardware::default(),
             start_blocker: None,
             has_observed_guest: false,
             powered_on_at: None,
@@ -175,14 +178,8 @@ impl InstanceWorker {
             DiskOutcome::Blocked(error) => Some(error),
             DiskOutcome::Idle => None,
         };
-        if observed.guest == ObservedGuest::Alive(GuestStatus::Running)
-            && let Some(guest) = &mut self.guest
-            && self
-                .port_forwarder
-                .step(&self.context, &record, guest.as_mut())
-                .await
-        {
-            return PassOutcome::Requeue(Duration::ZERO);
+        if let Some(delay) = self.reconcile_settings(&record, observed.guest).await {
+            return PassOutcome::Requeue(delay);
         }
         let mut decision = decide(&record.intent, &observed, self.clock_origin.elapsed());
         self.start_blocker = None;
@@ -246,6 +243,36 @@ impl InstanceWorker {
                 PassOutcome::Requeue(RETRY_DELAY)
             }
         }
+    }
+
+    /// Applies changed hardware and port forwards. Returns when to start a new pass if this one must end,
+    /// because the record has changed.
+    async fn reconcile_settings(
+        &mut self,
+        record: &InstanceRecord,
+        observed: ObservedGuest,
+    ) -> Option<Duration> {
+        if observed == ObservedGuest::Absent && hardware::is_pending_due(record) {
+            return Some(match hardware::apply_pending(&self.context, record).await {
+                Ok(()) => Duration::ZERO,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot apply the pending hardware changes");
+                    RETRY_DELAY
+                }
+            });
+        }
+        let guest = self
+            .guest
+            .as_mut()
+            .filter(|_| observed == ObservedGuest::Alive(GuestStatus::Running))?;
+        self.live_hardware
+            .sync(&self.context, record, guest.as_mut())
+            .await;
+        let has_changed = self
+            .port_forwarder
+            .step(&self.context, record, guest.as_mut())
+            .await;
+        has_changed.then_some(Duration::ZERO)
     }
 
     /// Reads the I/O counters of a running guest. One that is unresponsive would only delay the next pass.
@@ -425,6 +452,7 @@ impl InstanceWorker {
         self.stop = StopProgress::default();
         self.powered_on_at = None;
         self.port_forwarder = PortForwarder::default();
+        self.live_hardware = LiveHardware::default();
         match self.guest.take() {
             None => false,
             Some(mut guest) => {
@@ -562,7 +590,7 @@ impl InstanceWorker {
             (error.code, message)
         } else {
             let error = self.guest_problem(state).map(|error| error.to_api());
-            let error = error.or_else(|| self.network_warning(state, record))?;
+            let error = error.or_else(|| self.settings_warning(state, record))?;
             (error.code, error.message)
         };
         Some(Failure {
@@ -575,12 +603,13 @@ impl InstanceWorker {
         })
     }
 
-    fn network_warning(&self, state: RunState, record: &InstanceRecord) -> Option<ApiError> {
+    fn settings_warning(&self, state: RunState, record: &InstanceRecord) -> Option<ApiError> {
         if !matches!(state, RunState::Running | RunState::Paused) {
             return None;
         }
-        let port_problem = self.port_forwarder.problem().cloned();
-        port_problem.or_else(|| network_fallback::warning(&self.context, record))
+        (self.port_forwarder.problem().cloned())
+            .or_else(|| network_fallback::warning(&self.context, record))
+            .or_else(|| self.live_hardware.problem().cloned())
     }
 
     fn guest_problem(&self, state: RunState) -> Option<HypervisorError> {
@@ -696,6 +725,7 @@ impl InstanceWorker {
         let Some(guest) = &mut self.guest else {
             return Ok(());
         };
+        self.live_hardware.before_run(record, guest.as_mut()).await?;
         // Record the time first: a crash in between then leaves a slightly early timestamp rather than none.
         let started_at = clock::now();
         self.context
@@ -729,6 +759,7 @@ impl InstanceWorker {
             cleared.map_err(|error| error.to_api())?;
         }
         if let Some(guest) = &mut self.guest {
+            self.live_hardware.before_run(record, guest.as_mut()).await?;
             guest.resume().await.map_err(|error| error.to_api())?;
         }
         tracing::info!(has_migrated, "resumed the guest");

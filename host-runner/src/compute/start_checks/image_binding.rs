@@ -43,6 +43,9 @@ impl From<&InstanceManifest> for ImageRef {
 
 /// Binds an instance to the image version that `boot` belongs to.
 pub fn bind(record: &mut InstanceRecord, boot: &BootFiles) {
+    if record.spec.image().is_none() {
+        return;
+    }
     record
         .hardware
         .insert(HARDWARE_KEY.to_owned(), json!({ "digest": boot.digest }));
@@ -54,7 +57,7 @@ impl AdmissionController {
     pub async fn image_of(&self, record: &InstanceRecord) -> ImageRef {
         let image = ImageRef::from(record);
         // An unbound instance that is being created is still waiting for its download.
-        if image.is_bound() || record.status.state == RunState::Creating {
+        if image.is_bound() || record.spec.image().is_none() || record.status.state == RunState::Creating {
             return image;
         }
         let (images, files, record) = (Arc::clone(&self.images), self.files.clone(), record.clone());

@@ -7,6 +7,7 @@
 mod image_binding;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use api::{CatalogueImage, HostInfo, HypervisorKind, HypervisorRequest, Image, InstanceSpec, Mib, Storage};
@@ -51,6 +52,8 @@ pub struct AdmissionInputs {
     /// The image's boot files, or `None` if the image is unusable. Admission then gives the same refusal as
     /// the planner.
     pub boot: Option<BootFiles>,
+    /// The source images of individual disks, by disk index. Set only for disks that are about to be created.
+    pub disk_images: BTreeMap<usize, PathBuf>,
     /// The catalogue entry, if the image still has to be downloaded.
     pending_image: Option<CatalogueImage>,
     unavailable_hypervisor: Option<UnavailableHypervisor>,
@@ -112,6 +115,7 @@ impl AdmissionController {
         image: ImageRef,
     ) -> Result<AdmissionInputs, InstanceError> {
         let boot = self.images.describe(image.clone()).await.ok();
+        let boot = boot.map(|boot| boot.with_firmware(spec.hardware().firmware));
         let mut images = self.images.list().await?;
         if image.is_bound()
             && let Ok(version) = self.images.entry(image).await
@@ -149,6 +153,7 @@ impl AdmissionController {
             images,
             usage: self.measure_usage().await?,
             boot,
+            disk_images: BTreeMap::new(),
             pending_image,
             downloadable_images: catalogue
                 .into_iter()
@@ -158,6 +163,19 @@ impl AdmissionController {
             unavailable_hypervisor,
             disks_are_written: false,
         })
+    }
+
+    /// Returns the verified source images that the spec names for individual disks, by disk index.
+    pub async fn disk_images(&self, spec: &InstanceSpec) -> Result<BTreeMap<usize, PathBuf>, InstanceError> {
+        let mut files = BTreeMap::new();
+        for (index, disk) in spec.hardware().disks.iter().enumerate() {
+            let Some(image) = &disk.image else { continue };
+            let base = self.images.resolve(image).await?.disk;
+            let base = base.ok_or_else(|| InstanceError::NotADisk { image: image.clone() })?;
+            validation::check_disk_size(spec, index, base.size)?;
+            files.insert(index, base.path);
+        }
+        Ok(files)
     }
 
     /// Runs the start checks for an instance that should be running but is not, and allocates its resources
@@ -364,10 +382,11 @@ impl AdmissionInputs {
 
     /// Returns the disks to create for a new instance.
     pub fn new_disks(&self, spec: &InstanceSpec) -> NewDisks {
-        match &self.pending_image {
+        let disks = match &self.pending_image {
             Some(_) => NewDisks::with_sources(&spec.disks, [NewDiskSource::PendingImage]),
             None => NewDisks::from_image(&spec.disks, self.boot.as_ref()),
-        }
+        };
+        disks.with_images(&self.disk_images)
     }
 
     /// Returns the hypervisor whose overhead applies. Unless the spec chooses one, an image without a kernel
@@ -515,6 +534,7 @@ mod tests {
         let inputs = AdmissionInputs {
             facts: Arc::new(facts),
             images: vec![tiny_linux()],
+            disk_images: BTreeMap::new(),
             usage: ResourceUsage {
                 disk: DiskSpace {
                     total: Mib(10_000),

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use api::{
-    ApiError, CloneInstance, CreateInstance, ErrorCode, HostSnapshot, Instance, InstanceSpec, PoolToken,
-    PortForwardSpec,
+    ApiError, CloneInstance, CreateInstance, ErrorCode, HardwareConfig, HostSnapshot, Instance, InstanceSpec,
+    PoolToken, PortForwardSpec,
 };
 use axum::body::Bytes;
 use axum::http::Method;
@@ -30,6 +30,8 @@ const CLUSTER_PORTS: RangeInclusive<u16> = 7766..=ETCD_PEER_PORT;
 pub enum Action<'a> {
     /// Creates or updates the instance with this spec.
     Put(&'a InstanceSpec),
+    /// Replaces the hardware in the instance's spec.
+    SetHardware(Box<HardwareConfig>),
     /// Creates an instance with this ID from the instance's spec.
     CloneAs(Uuid),
     /// Adds no ports and no network interfaces.
@@ -56,6 +58,7 @@ impl<'a> Action<'a> {
             (&Method::POST, ["snapshots", _, "clone"]) => {
                 Ok(Self::CloneAs(parse_json::<CloneInstance>(body)?.id))
             }
+            (&Method::PUT, ["hardware"]) => Ok(Self::SetHardware(Box::new(parse_json(body)?))),
             (&Method::GET | &Method::HEAD | &Method::DELETE, _)
             | (&Method::POST, ["start" | "stop" | "restart"] | ["snapshots", _, "revert"])
             | (&Method::PUT, ["copy" | "move"] | ["snapshots", _]) => Ok(Self::Other),
@@ -84,6 +87,10 @@ pub fn check(
     let instance = |id| find_instance(snapshots, id).map(|(_, instance)| instance);
     let (id, spec) = match (action, instance(id)) {
         (Action::Put(spec), _) => (id, InstanceSpec::clone(spec)),
+        (Action::SetHardware(config), Some(current)) => (
+            id,
+            current.spec.with_hardware_config(HardwareConfig::clone(config)),
+        ),
         (Action::CloneAs(clone), Some(source)) => {
             // The source's host cannot check the new ID against instances on other hosts.
             if let Some(existing) = instance(*clone) {

@@ -9,10 +9,10 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use api::{
     Ancestor, ApiError, BootProgress, Checkpoint, DiskSnapshot, DiskSpec, FailoverRecord, Failure,
-    FirstBootProgress, HardwareConfig, HypervisorChoice, Instance, InstanceMigration, InstanceReplication,
-    InstanceSpec, InstanceUsage, LanNetwork, Lineage, Mib, MigrationPhase, OwnershipClaim, PortForward,
-    PortForwardSpec, ReplicaLocation, ReplicationConfig, RunState, SnapshotPolicy, SnapshotScheduleStatus,
-    StopInstance, Timestamp, VirtualIpPort,
+    FirstBootProgress, Hardware, HardwareConfig, HypervisorChoice, Instance, InstanceMigration,
+    InstanceReplication, InstanceSpec, InstanceUsage, LanNetwork, Lineage, Mib, MigrationPhase,
+    OwnershipClaim, PortForward, PortForwardSpec, ReplicaLocation, ReplicationConfig, RunState,
+    SnapshotPolicy, SnapshotScheduleStatus, StopInstance, Timestamp, VirtualIpPort,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -415,12 +415,24 @@ pub struct HardwareShape {
     /// The LAN of each network interface, or `None` for the pool's network.
     #[serde(rename = "cards")]
     nics: Vec<Option<LanNetwork>>,
+    /// The hardware section, without what can change while the guest runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    hardware: Option<Box<Hardware>>,
 }
 
 impl HardwareShape {
     /// Extracts the shape from a spec.
     pub fn from_spec(spec: &InstanceSpec) -> Self {
+        let mut hardware = spec.hardware().clone();
+        for drive in hardware.cd_drives.iter_mut().flatten() {
+            drive.image = None;
+        }
+        for nic in &mut hardware.nics {
+            nic.disconnected = false;
+        }
+        hardware.normalize();
         Self {
+            hardware: Some(Box::new(hardware)).filter(|hardware| !hardware.is_default()),
             vcpus: spec.vcpus,
             memory_mib: spec.memory_mib,
             nics: spec.networks.iter().map(|network| network.lan).collect(),
@@ -576,6 +588,12 @@ impl InstanceRecord {
     /// Returns whether a guest was launched and is not yet known to have exited.
     pub fn may_be_running(&self) -> bool {
         self.launch.as_ref().is_some_and(|launch| !launch.ended)
+    }
+
+    /// Returns the spec with its pending hardware changes, if there are any.
+    pub fn pending_spec(&self) -> Option<InstanceSpec> {
+        let config = self.intent.pending_hardware.as_deref()?;
+        Some(self.spec.with_hardware_config(config.clone()))
     }
 
     /// Returns the address on the pool's network. Until its first start, a reinstalled instance has the

@@ -1,0 +1,238 @@
+//! Requests that change an instance's virtual hardware.
+//!
+//! The spec always describes the guest that is running, because migration, memory snapshots and the network
+//! rely on it. Changes that the guest cannot take over wait in the intent until it has exited.
+
+use api::{CdDrive, CreateInstance, Hardware, HardwareConfig, HypervisorKind, Instance, InstanceSpec};
+use uuid::Uuid;
+
+use crate::compute::manager::{InstanceError, InstanceManager, wrong_state};
+use crate::compute::start_checks::check_fits_host;
+use crate::images::ImageError;
+use crate::state::db::{HardwareShape, InstanceRecord};
+use crate::state::mac_address::MacAddress;
+use crate::state::mac_assignment::{requested_mac, requested_macs};
+use crate::state::registry::InstanceRecords;
+use crate::state::validation;
+
+impl InstanceManager {
+    /// Sets an instance's hardware, replacing any pending change.
+    pub async fn set_hardware(
+        &self,
+        id: Uuid,
+        mut config: HardwareConfig,
+    ) -> Result<Instance, InstanceError> {
+        config.hardware.normalize();
+        let before = self.registry.get(id).await;
+        let before = before.ok_or(InstanceError::NotFound { id })?;
+        let spec = before.spec.with_hardware_config(config.clone());
+        check_spec(&spec)?;
+        self.check_new_cds(&spec, Some(&before.spec)).await?;
+        let image = self.admission.image_of(&before).await;
+        let inputs = self.admission.inputs_with_image(&spec, image).await?;
+        let has_image_cd = inputs.boot.as_ref().is_some_and(|boot| boot.cd.is_some());
+        self.update_intent(id, |current, records| {
+            check_can_change(current)?;
+            // The rest of the spec may have changed in the meantime.
+            let requested = current.spec.with_hardware_config(config.clone());
+            check_spec(&requested)?;
+            check_disk_images_unchanged(current, &requested)?;
+            check_macs_free(id, &requested, records)?;
+            let is_running = current.may_be_running() || current.intent.wanted_running;
+            let effective = if is_running {
+                with_live_changes(current, &config, has_image_cd)
+            } else {
+                requested.clone()
+            };
+            if !is_running || effective != requested {
+                check_fits_host(id, &requested, records, &inputs)?;
+            }
+            let mut record = current.clone();
+            record.intent.pending_hardware = (effective != requested).then(|| Box::new(config));
+            if effective != current.spec {
+                record.generation = record.generation.saturating_add(1);
+                replace_spec(&mut record, effective, || self.new_mac(records));
+            }
+            Ok((record != *current).then_some(record))
+        })
+        .await
+    }
+
+    /// Discards an instance's pending hardware changes.
+    pub async fn discard_pending_hardware(&self, id: Uuid) -> Result<Instance, InstanceError> {
+        self.update_intent(id, |current, _| {
+            check_can_change(current)?;
+            let mut record = current.clone();
+            Ok(record.intent.pending_hardware.take().map(|_| record))
+        })
+        .await
+    }
+
+    /// Checks that each CD that `spec` adds to `previous` is on this host or on its way here.
+    pub(crate) async fn check_new_cds(
+        &self,
+        spec: &InstanceSpec,
+        previous: Option<&InstanceSpec>,
+    ) -> Result<(), InstanceError> {
+        let downloads = &self.admission.downloads;
+        for name in spec.hardware().cd_images() {
+            let is_inserted = |spec: &InstanceSpec| spec.hardware().cd_images().any(|other| other == name);
+            if spec.image == name || previous.is_some_and(is_inserted) {
+                continue;
+            }
+            match self.admission.images.describe(name).await {
+                Ok(image) if image.cd.is_some() => {}
+                Ok(_) => {
+                    return Err(InstanceError::NotACd {
+                        image: name.to_owned(),
+                    });
+                }
+                Err(ImageError::NotFound { .. })
+                    if downloads.list().iter().any(|download| download.image == name) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_spec(spec: &InstanceSpec) -> Result<(), InstanceError> {
+    Ok(validation::check_create(&CreateInstance {
+        generation: 1,
+        spec: spec.clone(),
+        start: false,
+    })?)
+}
+
+fn check_can_change(current: &InstanceRecord) -> Result<(), InstanceError> {
+    if current.intent.deleting {
+        return Err(wrong_state(current, "change"));
+    }
+    // The destination has prepared a guest with the present hardware.
+    if current.active_migration().is_some() {
+        return Err(InstanceError::Migrating);
+    }
+    Ok(())
+}
+
+/// Gives the record a new spec, with the MAC addresses that follow from it. Saved memory that no longer fits
+/// the hardware is not resumed.
+pub(crate) fn replace_spec(
+    record: &mut InstanceRecord,
+    spec: InstanceSpec,
+    new_mac: impl FnMut() -> MacAddress,
+) {
+    if HardwareShape::from_spec(&spec) != HardwareShape::from_spec(&record.spec) {
+        record.intent.resume_from = None;
+    }
+    record.replace_spec(spec, new_mac);
+}
+
+/// Fills in the hardware section of an update that has none, and normalizes it.
+///
+/// A client that predates the section sends specs without it, which must not take a guest's firmware or TPM
+/// away. Such a client can remove NICs, so their settings go with them.
+pub(crate) fn complete_hardware(spec: &mut InstanceSpec, current: Option<&InstanceSpec>) {
+    if spec.hardware.is_none()
+        && let Some(current) = current
+    {
+        let (mut inherited, nics) = (current.hardware().clone(), spec.networks.len());
+        inherited.nics.truncate(nics);
+        (inherited.boot_order)
+            .retain(|device| device.kind != api::BootDeviceKind::Nic || usize::from(device.index) < nics);
+        spec.hardware = Some(Box::new(inherited));
+    }
+    if let Some(hardware) = &mut spec.hardware {
+        hardware.normalize();
+    }
+    // Only the section makes a spec without an image valid.
+    let has_image = spec.image().is_some();
+    spec.hardware
+        .take_if(|hardware| has_image && hardware.is_default());
+}
+
+/// Checks that an update of the spec leaves its pending hardware valid.
+pub(crate) fn check_pending_hardware(record: &InstanceRecord) -> Result<(), InstanceError> {
+    record.pending_spec().map_or(Ok(()), |spec| check_spec(&spec))
+}
+
+/// Checks that an update names no other source image for a disk. It would have no effect.
+pub(crate) fn check_disk_images_unchanged(
+    current: &InstanceRecord,
+    spec: &InstanceSpec,
+) -> Result<(), InstanceError> {
+    let mut disks = spec.hardware().disks.iter().enumerate();
+    if disks
+        .all(|(index, disk)| disk.image.is_none() || disk.image == current.spec.hardware().disk(index).image)
+    {
+        return Ok(());
+    }
+    Err(InstanceError::ImmutableField {
+        field: "hardware.disks.image",
+        generation: current.generation,
+    })
+}
+
+/// Checks that no other instance on this host has a MAC address that `spec` requests.
+pub(crate) fn check_macs_free(
+    id: Uuid,
+    spec: &InstanceSpec,
+    records: &InstanceRecords,
+) -> Result<(), InstanceError> {
+    for mac in requested_macs(spec.hardware()) {
+        let mut others = records
+            .values()
+            .filter(|other| other.id != id && !other.intent.deleting);
+        if let Some(holder) = others.find(|other| other.claims_mac(mac)) {
+            return Err(InstanceError::MacTaken {
+                mac,
+                holder: holder.spec.name.clone(),
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Returns the current spec with those parts of `requested` that the running guest can take over: CDs and
+/// link states. If devices are removed, the remaining ones change positions, so nothing is applied to them.
+fn with_live_changes(
+    current: &InstanceRecord,
+    requested: &HardwareConfig,
+    has_image_cd: bool,
+) -> InstanceSpec {
+    let spec = &current.spec;
+    if !(current.launch.as_ref()).is_some_and(|launch| launch.hypervisor.kind == HypervisorKind::Qemu) {
+        return spec.clone();
+    }
+    let (mut live, wanted) = (spec.hardware_config(), &requested.hardware);
+    let image_drive = has_image_cd.then(|| CdDrive {
+        image: Some(spec.image.clone()),
+    });
+    let drives = |hardware: &Hardware| {
+        (hardware.cd_drives.clone()).unwrap_or_else(|| Vec::from_iter(image_drive.clone()))
+    };
+    let (present, wanted_drives) = (drives(&live.hardware), drives(wanted));
+    if wanted_drives.len() == present.len() {
+        live.hardware.cd_drives.clone_from(&wanted.cd_drives);
+    } else if let Some(first) = wanted_drives
+        .get(..present.len())
+        .filter(|first| **first != *present)
+    {
+        live.hardware.cd_drives = Some(first.to_vec());
+    }
+    if requested.networks.len() >= spec.networks.len() {
+        live.hardware
+            .nics
+            .resize(spec.networks.len(), api::NicHardware::default());
+        for (index, nic) in live.hardware.nics.iter_mut().enumerate() {
+            let wanted_nic = wanted.nic(index);
+            nic.disconnected = wanted_nic.disconnected;
+            // Requesting the address that the NIC already has changes nothing.
+            if requested_mac(wanted, index).is_some_and(|mac| current.macs.get(index) == Some(&mac)) {
+                nic.mac = wanted_nic.mac;
+            }
+        }
+    }
+    live.hardware.normalize();
+    spec.with_hardware_config(live)
+}

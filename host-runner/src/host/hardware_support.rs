@@ -1,0 +1,18 @@
+//! Collects the virtual hardware that this host can provide.
+
+use api::{Firmware, HardwareSupport};
+
+use crate::hypervisor::qemu;
+
+/// Inspects the installed firmware and programs.
+pub fn inspect() -> HardwareSupport {
+    HardwareSupport {
+        firmware: std::iter::once(Firmware::Bios)
+            .chain(qemu::has_uefi().then_some(Firmware::Uefi))
+            .collect(),
+        tpm: false,
+        cpu_models: Vec::new(),
+        devices: Vec::new(),
+        shared_folders: Vec::new(),
+    }
+}
