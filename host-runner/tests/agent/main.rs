@@ -26,6 +26,7 @@ mod events;
 mod filters;
 mod full_disk;
 mod handwritten_requests;
+mod hardware;
 mod health;
 mod host;
 mod hypervisor_fallback;

@@ -2,6 +2,7 @@
 //! and the source of `docs/cli.md`. A renamed command, option or value keeps its released spelling as a hidden
 //! alias.
 
+mod hardware;
 mod instance;
 mod metrics;
 mod plan;
@@ -28,6 +29,7 @@ use crate::compute::fencing::guard::GuardArgs;
 use crate::compute::fencing::watchdog::{WatchdogArgs, WatchdogKind};
 use crate::sys::paths::{AgentPaths, PathError, UserEnvironment};
 
+pub use hardware::{HardwareCommand, HardwareInstanceArgs, HardwareSetting};
 pub use instance::{
     InstanceCommand, InstanceCreateArgs, InstanceListArgs, InstanceNamesArgs, InstanceStopArgs,
     PortForwardArg, TargetArgs,
@@ -159,6 +161,11 @@ pub enum Command {
     Instance {
         #[command(subcommand)]
         command: InstanceCommand,
+    },
+    /// Show and change an instance's virtual hardware
+    Hardware {
+        #[command(subcommand)]
+        command: HardwareCommand,
     },
     /// Show the recorded CPU, memory, disk and network usage of a host or an instance
     Metrics(MetricsArgs),

@@ -28,6 +28,8 @@ pub enum RequestError {
     File(#[from] TextFileError),
     #[error("invalid service definition")]
     InvalidService(#[source] Box<input::json::JsonError>),
+    #[error("invalid hardware setting")]
+    InvalidHardware(#[source] api::strict::Malformed),
     #[error("invalid stack template")]
     InvalidTemplate(#[source] catalogue::stacks::TemplateParseError),
     #[error(

@@ -5,6 +5,7 @@ mod connect;
 mod doctor;
 mod formatting;
 mod guests;
+mod hardware;
 mod image;
 mod instance;
 mod lookup;
@@ -90,6 +91,7 @@ pub async fn run(cli: Cli) -> ExitCode {
         Command::Watchdog(watchdog_args) => run_watchdog(&cli.common, &watchdog_args).await,
         Command::Doctor(options) => doctor::run(&cli.common, &options).await,
         Command::Instance { command } => Box::pin(instance::run(&cli.common, command)).await,
+        Command::Hardware { command } => Box::pin(hardware::run(&cli.common, command)).await,
         Command::Metrics(args) => Box::pin(metrics::run(&cli.common, args)).await,
         Command::Service { command } => Box::pin(service::run(&cli.common, command)).await,
         Command::SnapshotSchedule { command } => Box::pin(snapshot_schedule::run(&cli.common, command)).await,

@@ -1,0 +1,79 @@
+//! Arguments of `host-runner hardware`.
+
+use std::str::FromStr;
+
+use clap::{Args, Subcommand};
+
+use super::TargetArgs;
+
+/// Subcommands of `hardware`.
+#[derive(Debug, Subcommand)]
+pub enum HardwareCommand {
+    /// Show an instance's hardware settings and pending changes
+    Show(HardwareInstanceArgs),
+    /// Change an instance's hardware
+    ///
+    /// A running guest gets other CDs and NIC link states immediately. Other changes are pending until the
+    /// instance is stopped or restarted.
+    Set(HardwareSetArgs),
+    /// Discard an instance's pending changes
+    Discard(HardwareInstanceArgs),
+}
+
+/// Options of `hardware show` and `hardware discard`.
+#[derive(Debug, Args)]
+pub struct HardwareInstanceArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    /// Instance name or ID
+    #[arg(value_name = "NAME")]
+    pub name: String,
+}
+
+/// Options of `hardware set`.
+#[derive(Debug, Args)]
+pub struct HardwareSetArgs {
+    #[command(flatten)]
+    pub instance: HardwareInstanceArgs,
+
+    /// Settings such as `firmware=uefi`, `disks.0.bus=sata` or `cd_drives.0.image=debian-13-dvd`
+    ///
+    /// The names are those of the API: `vcpus`, `memory_mib`, `networks` and the fields of a spec's `hardware`.
+    /// A value may be a JSON list or object. An empty value restores the default or removes the item.
+    #[arg(value_name = "KEY=VALUE", required = true)]
+    pub settings: Vec<HardwareSetting>,
+}
+
+/// A `KEY=VALUE` argument.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HardwareSetting {
+    /// The key's dot-separated parts.
+    pub path: Vec<String>,
+    /// `None` removes the setting.
+    pub value: Option<serde_json::Value>,
+}
+
+impl FromStr for HardwareSetting {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        const PATH_PARTS_MAX: usize = 4;
+        let (key, value) = text
+            .split_once('=')
+            .ok_or("expected KEY=VALUE, such as firmware=uefi")?;
+        let path: Vec<String> = key.split('.').map(|part| part.replace('-', "_")).collect();
+        if path.len() > PATH_PARTS_MAX || path.iter().any(String::is_empty) {
+            return Err("expected a key such as firmware or disks.0.bus".to_owned());
+        }
+        let value = match value.chars().next() {
+            None => None,
+            Some('[' | '{') => {
+                Some(serde_json::from_str(value).map_err(|err| format!("invalid JSON: {err}"))?)
+            }
+            // The API accepts numbers and booleans as strings.
+            Some(_) => Some(value.into()),
+        };
+        Ok(Self { path, value })
+    }
+}
