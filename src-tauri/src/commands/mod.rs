@@ -31,6 +31,7 @@ use crate::hosts::releases;
 use crate::hosts::{self, DialCredentials};
 use crate::instances;
 use crate::instances::batch;
+use crate::instances::hardware;
 use crate::instances::migration;
 use crate::instances::recycle_bin;
 use crate::instances::scheduling;
@@ -327,6 +328,14 @@ async fn run(app: &Arc<App>, context: &RequestContext, command: Command) -> Resu
             instance,
             policy,
         } => to_json(snapshot_schedule::set(app, context, host, instance, policy).await?),
+        Command::HardwareSet {
+            host,
+            instance,
+            config,
+        } => to_json(hardware::set(app, context, host, instance, &config).await?),
+        Command::HardwareDiscard { host, instance } => {
+            to_json(hardware::discard_pending(app, context, host, instance).await?)
+        }
         Command::FileUpload { instance, path } => to_json(uploads::start(app, instance, &path).await?),
         Command::FileUploadCancel { id } => to_json(uploads::cancel(app, id)),
         Command::RecycleBinList {} => to_json(recycle_bin::list(app, context).await),
@@ -533,6 +542,8 @@ fn wire_name(command: &Command) -> &'static str {
         Command::PortTunnelOpen { .. } => "port_open",
         Command::InstanceSnapshot { .. } => "instance_snapshot",
         Command::SnapshotScheduleSet { .. } => "snapshot_schedule_set",
+        Command::HardwareSet { .. } => "hardware_set",
+        Command::HardwareDiscard { .. } => "hardware_discard",
         Command::FileUpload { .. } => "file_send",
         Command::FileUploadCancel { .. } => "file_send_cancel",
         Command::RecycleBinList {} => "deleted_list",
@@ -578,6 +589,8 @@ impl CommandTarget {
             Command::InstanceAct { host, instance, .. }
             | Command::InstanceSnapshot { host, instance, .. }
             | Command::SnapshotScheduleSet { host, instance, .. }
+            | Command::HardwareSet { host, instance, .. }
+            | Command::HardwareDiscard { host, instance }
             | Command::InstanceMigrate { host, instance, .. } => {
                 target(Some(*host), instance_name(app, *instance), true)
             }

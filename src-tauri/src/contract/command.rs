@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 
 use api::{
     ApiError, AuditPage, Autostart, BackupInfo, BackupLocation, ConsoleLogin, CreateToken, CreatedToken,
-    DeletedInstance, DownloadImage, HypervisorRequest, ImageDownload, IngressPort, Instance, InstanceSpec,
-    LogLine, MetricsRange, Mib, NetworkSpec, PoolToken, PortForwardSpec, PowerAction, Role, ScalingSchedule,
-    ServiceBudget, ServiceScale, ServiceSpec, SetPoolAutomation, SnapshotPolicy, StackPlan, StackTemplate,
+    DeletedInstance, DownloadImage, HardwareConfig, HypervisorRequest, ImageDownload, IngressPort, Instance,
+    InstanceSpec, LogLine, MetricsRange, Mib, NetworkSpec, PoolToken, PortForwardSpec, PowerAction, Role,
+    ScalingSchedule, ServiceBudget, ServiceScale, ServiceSpec, SetPoolAutomation, SnapshotPolicy, StackPlan,
+    StackTemplate,
 };
 use planner::placement::PlacementPreview;
 use serde::{Deserialize, Serialize};
@@ -778,6 +779,20 @@ pub enum Command {
         #[serde(rename = "change")]
         update: InstanceUpdate,
     },
+    /// Replaces an instance's hardware, including any pending changes. CD media and NIC links change at once;
+    /// on a running instance the rest stays pending until it restarts. Returns the instance.
+    HardwareSet {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        instance: Uuid,
+        config: Box<HardwareConfig>,
+    },
+    /// Discards an instance's pending hardware changes. Returns the instance.
+    HardwareDiscard {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        instance: Uuid,
+    },
     /// Downloads an image to a host: the latest build of a catalogue image, or a file at a URL.
     ImageDownload {
         #[serde(rename = "machine")]
@@ -896,6 +911,8 @@ pub struct CommandResults {
     /// `null` after a delete.
     instance_act: Option<Instance>,
     instance_change: Instance,
+    hardware_set: Instance,
+    hardware_discard: Instance,
     image_download: ImageDownload,
     image_send: (),
     image_download_cancel: (),

@@ -3,6 +3,7 @@
 
 pub(crate) mod batch;
 pub(crate) mod generalize;
+pub(crate) mod hardware;
 pub(crate) mod migration;
 pub(crate) mod pending_creates;
 pub(crate) mod recycle_bin;

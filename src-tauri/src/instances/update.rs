@@ -25,9 +25,9 @@ pub(crate) async fn apply(
     let client = app.hosts().client(host)?;
     let agent_error = |err| app.agent_error(host, err);
     // Fetch the instance from the agent, because the pool view may be stale.
-    let current = client.instance(context, instance).await.map_err(agent_error)?;
+    let mut current = client.instance(context, instance).await.map_err(agent_error)?;
     let is_restart_requested = change.restart.unwrap_or(false);
-    let spec = updated_spec(&current.spec, change);
+    let spec = updated_spec(&current.spec, change.clone());
     if spec == current.spec {
         return Ok(current);
     }
@@ -35,13 +35,13 @@ pub(crate) async fn apply(
         && (is_restart_requested || requires_restart(&current.spec, &spec, current.takes_disks));
     if needs_restart {
         app.recorder().track_request(instance, context.request_id());
-        stop_and_wait(&client, context, instance)
-            .await
-            .map_err(agent_error)?;
+        // Stopping applies pending hardware changes, which the update must not revert.
+        let stopped = stop_and_wait(&client, context, instance).await;
+        current = stopped.map_err(agent_error)?.unwrap_or(current);
     }
     let request = CreateInstance {
         generation: current.generation.saturating_add(1),
-        spec,
+        spec: updated_spec(&current.spec, change),
         start: needs_restart,
     };
     let result = client.create(context, instance, &request).await;
@@ -106,7 +106,7 @@ fn requires_restart(current: &InstanceSpec, spec: &InstanceSpec, supports_disk_h
         autostart: current.autostart,
         disks: current.disks.clone(),
         note: current.note.clone(),
-       
+
         placement: current.placement.clone(),
         ports: current.ports.clone(),
         ..spec.clone()
@@ -114,8 +114,12 @@ fn requires_restart(current: &InstanceSpec, spec: &InstanceSpec, supports_disk_h
     needs_offline_disk_change || without_live_changes != *current
 }
 
-/// Shuts down a guest and waits until it has stopped.
-async fn stop_and_wait(client: &Client, context: &RequestContext, instance: Uuid) -> Result<(), ClientError> {
+/// Shuts down a guest and waits until it has stopped. Returns the stopped instance, or `None` on a timeout.
+async fn stop_and_wait(
+    client: &Client,
+    context: &RequestContext,
+    instance: Uuid,
+) -> Result<Option<Instance>, ClientError> {
     let request = StopInstance::graceful();
     client.stop(context, instance, &request).await?;
     let timeout = Duration::from_millis(request.deadline_ms.into()) + STOP_TIMEOUT_MARGIN;
@@ -123,7 +127,7 @@ async fn stop_and_wait(client: &Client, context: &RequestContext, instance: Uuid
         loop {
             let current = client.instance(context, instance).await?;
             if matches!(current.state, RunState::Stopped | RunState::Failed) {
-                return Ok(());
+                return Ok(Some(current));
             }
             tokio::time::sleep(Duration::from_millis(300)).await;
         }
@@ -131,7 +135,7 @@ async fn stop_and_wait(client: &Client, context: &RequestContext, instance: Uuid
     // After a timeout, the agent rejects the update itself and reports the reason.
     tokio::time::timeout(timeout, wait_for_stop)
         .await
-        .unwrap_or(Ok(()))
+        .unwrap_or(Ok(None))
 }
 
 #[cfg(test)]

@@ -17,8 +17,11 @@ pub(crate) async fn create(
     context: &RequestContext,
     host: Uuid,
     service: Uuid,
-    spec: ServiceSpec,
+    mut spec: ServiceSpec,
 ) -> Result<(), AppError> {
+    if let Some(hardware) = &mut spec.member.hardware {
+        hardware.clear_identity();
+    }
     let client = app.hosts().client(host)?;
     let request = SetService { generation: 1, spec };
     let result = client.set_service(context, service, &request).await;

@@ -16,7 +16,7 @@ use crate::contract::{SavedFile, Template};
 use crate::error::AppError;
 use crate::instances::scheduling;
 
-const FORMAT_VERSION: u32 = 2;
+const FORMAT_VERSION: u32 = 3;
 /// User data is at most 64 KiB, and JSON escaping can expand each byte to six.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Maximum number of title characters in a file name. At four bytes each, the name fits on any file system.
@@ -24,8 +24,8 @@ const SLUG_CHARS_MAX: usize = 40;
 /// Highest number appended to make a file name unique.
 const NAME_SUFFIX_MAX: u32 = 99;
 
-/// Contents of a template file. Version 2 adds the image's origin; a template without one is written as
-/// version 1, which older releases can read.
+/// Contents of a template file. Version 2 adds the image's origin, and version 3 the hardware section and
+/// other NICs than one on the pool network and one on the LAN.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct TemplateFile {
@@ -61,7 +61,7 @@ pub(crate) async fn export(app: &App, id: &str) -> Result<SavedFile, AppError> {
         with_origin.and_then(|image| image.origin.clone())
     });
     let text = serde_json::to_string_pretty(&TemplateFile {
-        millpond_template: if image_origin.is_some() { FORMAT_VERSION } else { 1 },
+        millpond_template: lowest_version(&template.spec, image_origin.as_ref()),
         image_origin,
         title,
         name_prefix: template.name_prefix,
@@ -74,6 +74,18 @@ pub(crate) async fn export(app: &App, id: &str) -> Result<SavedFile, AppError> {
     Ok(SavedFile {
         path: path.display().to_string(),
     })
+}
+
+/// Returns the lowest format version that can hold a template, so that older releases can read what they
+/// understand and refuse what they would misread.
+fn lowest_version(spec: &InstanceSpec, image_origin: Option<&ImageOrigin>) -> u32 {
+    if spec.needs_hardware_support() {
+        3
+    } else if image_origin.is_some() {
+        2
+    } else {
+        1
+    }
 }
 
 /// Reads a template from a file. The result is not saved and has no id.
@@ -149,6 +161,9 @@ fn parse(bytes: Vec<u8>) -> io::Result<Template> {
     }
     let mut spec = file.spec;
     spec.name.clear();
+    if let Some(hardware) = &mut spec.hardware {
+        hardware.clear_identity();
+    }
     spec.first_boot = spec.first_boot.map(|cloud_init| CloudInitSettings {
         user: String::new(),
         ssh_keys: Vec::new(),
@@ -216,6 +231,31 @@ mod tests {
     }
 
     #[test]
+    fn hardware_is_imported_without_its_identifiers() {
+        let hardware = r#""hardware": {"tpm": true, "smbios_uuid": "0198c0de-0000-7000-8000-000000000001",
+            "nics": [{"model": "e1000", "mac": "bc:24:11:a3:da:b1"}]}, "engine""#;
+        let text = SAMPLE_FILE
+            .replace("\"engine\"", hardware)
+            .replace(": 1,\n", ": 3,\n");
+        let spec = parse(text.into()).expect("a template").spec;
+        let (hardware, nic) = (spec.hardware(), spec.hardware().nic(0));
+        assert!(hardware.tpm && nic.model == Some(api::NicModel::E1000));
+        assert_eq!((hardware.smbios_uuid, nic.mac), (None, None));
+    }
+
+    #[test]
+    fn only_custom_hardware_or_nics_need_version_3() {
+        let mut spec = parse(SAMPLE_FILE.into()).expect("a template").spec;
+        assert_eq!(lowest_version(&spec, None), 1);
+        spec.networks.resize(3, api::NetworkSpec::default());
+        assert_eq!(lowest_version(&spec, None), 3);
+        spec.networks.truncate(1);
+        assert_eq!(lowest_version(&spec, None), 1);
+        spec.hardware_mut().tpm = true;
+        assert_eq!(lowest_version(&spec, None), 3);
+    }
+
+    #[test]
     fn image_origin_requires_https_address_and_digest() {
         let with_origin = |address: &str, digest: &str| {
             let origin =
@@ -262,7 +302,7 @@ mod tests {
     fn invalid_file_is_rejected_with_reason() {
         assert_eq!(parse_error(r#"{"machines": []}"#), "not a Millpond template file");
         assert!(
-            parse_error(&SAMPLE_FILE.replace("_template\": 1", "_template\": 3"))
+            parse_error(&SAMPLE_FILE.replace("_template\": 1", "_template\": 4"))
                 .contains("a newer version of Millpond")
         );
         let wrong_type = parse_error(&SAMPLE_FILE.replace("\"vcpus\": 2", "\"vcpus\": \"many\""));

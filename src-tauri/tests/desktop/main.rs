@@ -8,6 +8,7 @@
 
 mod batch;
 mod commands;
+mod hardware;
 mod harness;
 mod history;
 mod hosts;

@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use api::{
     ApiError, BackupConfig, BackupStatus, BootProgress, CONSOLE_PROTOCOL, ClusterConfig, CreateInstance,
-    ErrorCode, EventBody, EventCursor, HardwareVirtualization, HostInfo, HostSnapshot, HostUsage,
-    HypervisorKind, Image, ImageState, IngressConfig, IngressStatus, Instance, InstanceUsage, JoinPool, Mib,
-    NetworkMode, NotificationTarget, REQUEST_ID_HEADER, RecoveryKey, RunState, SnapshotPolicy,
+    ErrorCode, EventBody, EventCursor, HardwareConfig, HardwareVirtualization, HostInfo, HostSnapshot,
+    HostUsage, HypervisorKind, Image, ImageState, IngressConfig, IngressStatus, Instance, InstanceUsage,
+    JoinPool, Mib, NetworkMode, NotificationTarget, REQUEST_ID_HEADER, RecoveryKey, RunState, SnapshotPolicy,
     SnapshotScheduleStatus, StopInstance, Task, Timestamp, UpdateHost,
 };
 use axum::body::Body;
@@ -18,7 +18,7 @@ use axum::extract::{Path as UrlPath, Request, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::sse::Event as Line;
 use axum::response::{IntoResponse, Response, Sse};
-use axum::routing::{get, patch, post, put};
+use axum::routing::{delete, get, patch, post, put};
 use axum::{Json, Router};
 use futures::{Stream, StreamExt as _};
 use hyper_util::rt::TokioIo;
@@ -364,7 +364,15 @@ fn router(shared: Arc<SharedState>, imports: &MockImports) -> Router {
         .route("/v1/events", get(get_events))
         .route("/v1/metrics", get(get_metrics))
         .route("/v1/instances/{id}/metrics", get(get_metrics))
-        .route("/v1/instances/{id}", put(create_instance).delete(delete_instance))
+        .route(
+            "/v1/instances/{id}",
+            get(get_instance).put(create_instance).delete(delete_instance),
+        )
+        .route("/v1/instances/{id}/hardware", put(set_hardware))
+        .route(
+            "/v1/instances/{id}/pending-hardware",
+            delete(discard_pending_hardware),
+        )
         .route("/v1/instances/{id}/start", post(start_instance))
         .route("/v1/instances/{id}/stop", post(stop_instance))
         .route("/v1/instances/{id}/restart", post(stop_instance))
@@ -636,7 +644,9 @@ async fn create_instance(
         if let Some(error) = state.create_errors.pop_front() {
             return error_response(StatusCode::CONFLICT, error);
         }
+        // A higher generation replaces the instance.
         let existing = state.instances.get(&id).cloned();
+        let existing = existing.filter(|existing| existing.generation >= request.generation);
         if existing
             .as_ref()
             .is_some_and(|existing| existing.spec != request.spec)
@@ -721,6 +731,28 @@ pub fn new_instance(id: Uuid, request: CreateInstance) -> Instance {
     }
 }
 
+async fn get_instance(State(shared): State<Arc<SharedState>>, UrlPath(id): UrlPath<Uuid>) -> Response {
+    let state = shared.state.lock().expect("lock agent state");
+    let instance = state.instances.get(&id);
+    instance.map_or_else(|| not_found(id), |instance| Json(instance).into_response())
+}
+
+/// Keeps the whole change as pending until the instance stops.
+async fn set_hardware(
+    State(shared): State<Arc<SharedState>>,
+    UrlPath(id): UrlPath<Uuid>,
+    Json(config): Json<HardwareConfig>,
+) -> Response {
+    shared.change_instance(id, |instance| instance.pending_hardware = Some(Box::new(config)))
+}
+
+async fn discard_pending_hardware(
+    State(shared): State<Arc<SharedState>>,
+    UrlPath(id): UrlPath<Uuid>,
+) -> Response {
+    shared.change_instance(id, |instance| instance.pending_hardware = None)
+}
+
 async fn delete_instance(State(shared): State<Arc<SharedState>>, UrlPath(id): UrlPath<Uuid>) -> Response {
     let removed = {
         let mut state = shared.state.lock().expect("lock agent state");
@@ -770,6 +802,9 @@ async fn disable_snapshot_schedule(
 impl SharedState {
     fn set_run_state(&self, id: Uuid, run_state: RunState) -> Response {
         self.change_instance(id, |instance| {
+            if let Some(config) = instance.pending_hardware.take() {
+                instance.spec = instance.spec.with_hardware_config(*config);
+            }
             instance.state = run_state;
             instance.progress = None;
             instance.started_at = None;

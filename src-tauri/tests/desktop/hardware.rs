@@ -1,0 +1,101 @@
+//! Tests of the commands that change virtual hardware, and of templates that have a hardware section.
+
+use api::{ErrorCode, Firmware, HardwareConfig, Instance, Mib, NicHardware};
+use millpond::contract::{Command, InstanceUpdate, SavedFile, Template};
+use uuid::Uuid;
+
+use crate::harness::{Fixture, create_command, setup, tiny_request_with};
+
+/// Creates an instance and gives it more memory and UEFI. Returns its host, and the instance with that change
+/// pending.
+async fn create_with_pending_change(fixture: &Fixture) -> (Uuid, Instance) {
+    let desktop = &fixture.desktop;
+    let host = desktop.local_host().await.id;
+    let created: Instance = desktop
+        .call(create_command(Some(host)))
+        .await
+        .expect("create instance");
+    let mut config = HardwareConfig {
+        memory_mib: Mib(512),
+        ..created.spec.hardware_config()
+    };
+    config.hardware.firmware = Some(Firmware::Uefi);
+    let set = Command::HardwareSet {
+        host,
+        instance: created.id,
+        config: Box::new(config.clone()),
+    };
+    let changed: Instance = desktop.call(set).await.expect("set hardware");
+    assert_eq!(changed.pending_hardware.as_deref(), Some(&config));
+    (host, changed)
+}
+
+#[tokio::test]
+async fn pending_change_is_stored_and_discarded_on_the_agent() {
+    let fixture = setup().await;
+    let (host, changed) = create_with_pending_change(&fixture).await;
+    let discard = |instance| Command::HardwareDiscard { host, instance };
+    let restored: Instance = fixture
+        .desktop
+        .call(discard(changed.id))
+        .await
+        .expect("discard changes");
+    assert_eq!(restored.pending_hardware, None);
+    assert_eq!(
+        fixture.desktop.call_err(discard(Uuid::from_u128(404))).await,
+        ErrorCode::InstanceNotFound
+    );
+}
+
+#[tokio::test]
+async fn update_that_restarts_keeps_the_pending_hardware() {
+    let fixture = setup().await;
+    let (host, changed) = create_with_pending_change(&fixture).await;
+    let rename = Command::InstanceUpdate {
+        host,
+        instance: changed.id,
+        update: InstanceUpdate {
+            name: Some("renamed".to_owned()),
+            ..InstanceUpdate::default()
+        },
+    };
+    let Instance { spec, .. } = fixture.desktop.call(rename).await.expect("rename instance");
+    assert_eq!(
+        (spec.name.as_str(), spec.memory_mib, spec.hardware().firmware),
+        ("renamed", Mib(512), Some(Firmware::Uefi))
+    );
+}
+
+#[tokio::test]
+async fn template_keeps_hardware_but_not_its_identifiers() {
+    let fixture = setup().await;
+    let desktop = &fixture.desktop;
+    let request = tiny_request_with(|spec| {
+        let hardware = spec.hardware_mut();
+        hardware.tpm = true;
+        hardware.smbios_uuid = Some(Uuid::from_u128(7));
+        hardware.nics.push(NicHardware {
+            mac: Some("bc:24:11:a3:da:b1".to_owned()),
+            ..NicHardware::default()
+        });
+    });
+    let title = "Hardware".to_owned();
+    let saved: Template = desktop
+        .call(Command::TemplateSave { title, request })
+        .await
+        .expect("save template");
+    let hardware = saved.spec.hardware();
+    assert_eq!(
+        (hardware.tpm, hardware.smbios_uuid, hardware.nic(0).mac),
+        (true, None, None)
+    );
+
+    let export = Command::TemplateExport { id: saved.id };
+    let SavedFile { path } = desktop.call(export).await.expect("export template");
+    let text = std::fs::read_to_string(&path).expect("read exported file");
+    let read = Command::TemplateRead { path: path.clone() };
+    let imported: Template = desktop.call(read).await.expect("import template");
+    std::fs::remove_file(path).expect("remove exported file");
+    assert!(text.contains(r#""millpond_template": 3"#), "{text}");
+    assert_eq!(imported.spec, saved.spec);
+}
