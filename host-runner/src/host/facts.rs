@@ -47,6 +47,10 @@ impl HostProbe {
         }
     }
 
+    pub(super) fn state_dir(&self) -> &Path {
+        &self.settings.state_dir
+    }
+
     /// Collects all facts. The first call on a new host generates and persists the host id.
     ///
     /// # Errors
@@ -62,6 +66,7 @@ impl HostProbe {
             (inspection.limits.memory_ceiling()).map_or(memory_total, |limit| limit.min(memory_total));
         let memory_offered_mib = allocatable_memory(memory_total, self.settings.memory_cap);
         let hardware_virtualization = inspection.hardware_virtualization();
+        let hardware = super::hardware_support::inspect(hardware_virtualization.available).await;
         Ok(HostInfo {
             id,
             hostname: hostname()?,
@@ -96,7 +101,7 @@ impl HostProbe {
             health: None,
             addresses: local_addresses().into_iter().map(|local| local.address).collect(),
             wakes_on: wake_on_lan_macs(),
-            hardware: Some(Box::new(super::hardware_support::inspect())),
+            hardware: Some(Box::new(hardware)),
             capabilities,
             agent_version: env!("CARGO_PKG_VERSION").to_owned(),
             api_version: API_VERSION.to_owned(),

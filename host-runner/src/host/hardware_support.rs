@@ -5,13 +5,13 @@ use api::{Firmware, HardwareSupport};
 use crate::hypervisor::qemu;
 
 /// Inspects the installed firmware and programs.
-pub fn inspect() -> HardwareSupport {
+pub async fn inspect(accelerated: bool) -> HardwareSupport {
     HardwareSupport {
         firmware: std::iter::once(Firmware::Bios)
             .chain(qemu::has_uefi().then_some(Firmware::Uefi))
             .collect(),
         tpm: false,
-        cpu_models: Vec::new(),
+        cpu_models: qemu::cpu_models(accelerated).await,
         devices: Vec::new(),
         shared_folders: Vec::new(),
     }

@@ -11,7 +11,9 @@ use api::{
     IngressStatus, Notifications, PoolMember, ServiceState, VirtualIpStatus,
 };
 use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
 
+use super::peer_cpu_models::PeerCpuModels;
 use super::{HostError, HostProbe, cluster_config};
 use crate::images::ImageStore;
 use crate::state::events::EventLog;
@@ -29,6 +31,7 @@ pub struct HostInfoCache {
     images: Arc<ImageStore>,
     events: Arc<EventLog>,
     latest: RwLock<Arc<HostInfo>>,
+    peer_cpu_models: PeerCpuModels,
     /// Serializes updates to the cluster configuration.
     config_lock: Mutex<()>,
 }
@@ -53,6 +56,7 @@ impl HostInfoCache {
     ) -> Result<Self, HostError> {
         let initial = probe.facts(&images).await?;
         Ok(Self {
+            peer_cpu_models: PeerCpuModels::load(probe.state_dir()),
             probe,
             images,
             events,
@@ -76,6 +80,26 @@ impl HostInfoCache {
     /// Returns this host's copy of the cluster configuration.
     pub fn cluster_config(&self) -> Result<ClusterConfig, HostError> {
         self.probe.cluster_config(&self.current())
+    }
+
+    /// Returns the CPU models to announce to the other hosts. An emulated CPU must not restrict their guests,
+    /// which cannot be live-migrated to it anyway.
+    pub fn announced_cpu_models(&self) -> Vec<String> {
+        let facts = self.current();
+        let hardware = (facts.hardware.as_ref()).filter(|_| facts.hardware_virtualization.available);
+        hardware.map_or_else(Vec::new, |hardware| hardware.cpu_models.clone())
+    }
+
+    /// Records the CPU models that another host has announced.
+    pub fn set_peer_cpu_models(&self, host: Uuid, models: Vec<String>) {
+        self.peer_cpu_models.record(host, models);
+    }
+
+    /// Returns the CPU models of each other host of the pool that has announced any.
+    pub fn peer_cpu_models(&self) -> Vec<Vec<String>> {
+        let config = self.cluster_config().ok();
+        let is_member = |host| config.as_ref().is_none_or(|config| config.member(host).is_some());
+        self.peer_cpu_models.of_members(is_member)
     }
 
     /// Merges a received cluster configuration, persists the result and returns it.

@@ -15,6 +15,7 @@ mod info_cache;
 mod inspection;
 mod kvm_module;
 mod limits;
+mod peer_cpu_models;
 mod proc;
 mod sampler;
 mod systemd;

@@ -165,6 +165,8 @@ pub struct LaunchConfig {
     pub requested: Hardware,
     /// The medium in each CD drive, including the image's own CD; `None` for an empty drive.
     pub cd_media: Vec<Option<PathBuf>>,
+    /// The CPU models of each other host of the pool that is known to have hardware virtualization.
+    pub peer_cpu_models: Vec<Vec<String>>,
     /// The record from [`Hypervisor::resolve_hardware`]; null until one exists.
     pub hardware: Value,
     /// Port forwards.
@@ -408,6 +410,7 @@ pub(crate) mod tests {
             restores_state: false,
             requested: Hardware::default(),
             cd_media: Vec::new(),
+            peer_cpu_models: Vec::new(),
             memory_file: None,
             membership: ServiceMembership::None,
         }

@@ -10,14 +10,15 @@ use std::time::Duration;
 
 use api::client::{ClientError, RequestContext};
 use api::{
-    ErrorCode, Instance, InstanceMigration, MigrationChannel, MigrationPhase, MigrationReadiness,
-    PrepareMigration, RunState,
+    ErrorCode, HypervisorKind, Instance, InstanceMigration, MigrationChannel, MigrationPhase,
+    MigrationReadiness, PrepareMigration, RunState,
 };
 use tokio::net::UnixStream;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::adoption::{adopt_replica, inherit_replication, invalid_manifest, record_from_replica};
+use super::cpu_compatibility::MigrationCpus;
 use super::shared_storage::CurrentDisks;
 use super::{RETRY_INTERVAL, ReplicationError, ReplicationManager};
 use crate::hypervisor::qemu::MigrationDestination;
@@ -66,11 +67,8 @@ impl ReplicationManager {
         if request.accelerated != accelerated {
             return incompatible("only one of the two hosts has hardware virtualization".to_owned());
         }
-        if accelerated && request.cpu_model != host_info.cpu_model {
-            return incompatible(format!(
-                "the hosts have different CPU models: {} and {}",
-                request.cpu_model, host_info.cpu_model
-            ));
+        if accelerated && let Some(obstacle) = self.cpu_obstacle(id, &request) {
+            return incompatible(obstacle);
         }
         if request.is_question {
             return Ok(MigrationReadiness {
@@ -111,6 +109,26 @@ impl ReplicationManager {
                 Err(error)
             }
         }
+    }
+
+    /// Returns why this host's CPU cannot continue the guest, if it cannot.
+    fn cpu_obstacle(&self, id: Uuid, request: &PrepareMigration) -> Option<String> {
+        let host = self.host_info.current();
+        let runs_on_qemu = |record: &InstanceRecord| {
+            (record.launch.as_ref()).is_some_and(|launch| launch.hypervisor.kind == HypervisorKind::Qemu)
+        };
+        let guest_model = (self.replicas.get(id))
+            .filter(|metadata| metadata.offer.sealed == request.sealed)
+            .and_then(|metadata| record_from_replica(&metadata, true))
+            .filter(runs_on_qemu)
+            .and_then(|record| record.pinned_cpu_model());
+        let cpus = MigrationCpus {
+            source: &request.cpu_model,
+            destination: &host.cpu_model,
+            guest_model: guest_model.as_deref(),
+            destination_models: (host.hardware.as_ref()).map_or(&[], |hardware| &hardware.cpu_models),
+        };
+        cpus.obstacle()
     }
 
     /// Returns the source's launch record if this host is already loading the memory snapshot `memory`.

@@ -94,6 +94,9 @@ impl ReplicationManager {
             return unsupported(&obstacle);
         }
         let client = self.client(migration.destination)?;
+        if record.has_tuned_hardware() && client.host(&RequestContext::generate()).await?.hardware.is_none() {
+            return unsupported("the destination's agent is too old for the guest's virtual hardware");
+        }
         let request = self.build_prepare_request(record, layers).await?;
         let readiness = client
             .prepare_incoming_migration(&RequestContext::generate(), id, &request)

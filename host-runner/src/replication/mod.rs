@@ -24,6 +24,7 @@
 mod adoption;
 mod alerts;
 mod claims;
+mod cpu_compatibility;
 mod error;
 mod gc;
 mod images;

@@ -357,14 +357,22 @@ async fn hypervisor_startup_failure_includes_log_tail() {
     );
 }
 
-#[tokio::test]
-async fn stop_before_launch_cancels_the_launch() {
+/// Starts an agent and then replaces its QEMU with `script`, which the next launch has to probe.
+async fn start_and_replace_qemu(script: &str) -> TestAgent {
     let agent = TestAgent::start(AgentOptions {
-        qemu_script: Some(
-            "#!/bin/sh\ncase \"$*\" in *-qmp*) : > \"$0.asked\"; until [ -e \"$0.go\" ]; do sleep 0.01; done;; esac\nexec /usr/bin/qemu-system-x86_64 \"$@\"\n",
-        ),
+        qemu_script: Some("#!/bin/sh\nexec /usr/bin/qemu-system-x86_64 \"$@\"\n"),
         ..AgentOptions::with_tiny_image()
     })
+    .await;
+    std::fs::write(agent.state_dir().with_file_name("bin/qemu-system-x86_64"), script).unwrap();
+    agent
+}
+
+#[tokio::test]
+async fn stop_before_launch_cancels_the_launch() {
+    let agent = start_and_replace_qemu(
+        "#!/bin/sh\ncase \"$*\" in *-qmp*) : > \"$0.asked\"; until [ -e \"$0.go\" ]; do sleep 0.01; done;; esac\nexec /usr/bin/qemu-system-x86_64 \"$@\"\n",
+    )
     .await;
     let id = agent.create_stopped("hasty").await;
     agent.start_instance(id).await;
@@ -387,14 +395,11 @@ async fn stop_before_launch_cancels_the_launch() {
     assert_eq!(agent.instance(id).await.state, RunState::Stopped);
 }
 
-/// Before the first launch, the agent starts a QEMU to probe its capabilities. That process would wait for
+/// The agent starts each new QEMU binary once to probe its capabilities. That process would wait for
 /// QMP commands forever.
 #[tokio::test]
 async fn agent_crash_during_qemu_probe_leaves_no_process() {
-    let mut agent = TestAgent::start(AgentOptions {
-        qemu_script: Some("#!/bin/sh\ncase \"$*\" in *-qmp*) echo $$ > \"$0.pid\"; exec sleep 600;; esac\nexec /usr/bin/qemu-system-x86_64 \"$@\"\n"),
-        ..AgentOptions::with_tiny_image()
-    })
+    let mut agent = start_and_replace_qemu("#!/bin/sh\ncase \"$*\" in *-qmp*) echo $$ > \"$0.pid\"; exec sleep 600;; esac\nexec /usr/bin/qemu-system-x86_64 \"$@\"\n")
     .await;
     let id = agent.create_stopped("curious").await;
     agent.start_instance(id).await;

@@ -78,6 +78,10 @@ pub struct PeerAnnouncement {
     /// The host's copy of the pool's services.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub services: Vec<Service>,
+    /// The CPU models that the host can run with hardware virtualization.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub cpu_models: Vec<String>,
     /// Opaque value that changes whenever any other field does.
     pub revision: String,
 }

@@ -246,12 +246,14 @@ impl ClusterNetwork {
             reachable.collect::<Vec<_>>()
         });
         let (instances, services) = (instances.await, self.services.list());
+        let cpu_models = self.host_info.announced_cpu_models();
         Ok(PeerAnnouncement {
-            revision: revision(&(host, &pool, &instances, &services)).unwrap_or_default(),
+            revision: revision(&(host, &pool, &instances, &services, &cpu_models)).unwrap_or_default(),
             machine: host,
             pool,
             instances,
             services,
+            cpu_models,
         })
     }
 
@@ -393,6 +395,8 @@ impl ClusterNetwork {
             Ok(config) if config.id == announcement.pool.id && announcement.machine == sender => config,
             _ => return,
         };
+        self.host_info
+            .set_peer_cpu_models(sender, announcement.cpu_models);
         let subnet = HostSubnet::for_host(&config, sender);
         let mut instances = announcement.instances;
         let mut addresses = BTreeSet::new();

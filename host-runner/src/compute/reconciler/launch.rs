@@ -168,6 +168,7 @@ impl GuestLauncher<'_> {
             memory: record.spec.memory_mib,
             requested: record.spec.hardware().clone(),
             cd_media: CdMedia::resolve(context, record).await.files,
+            peer_cpu_models: context.start_checks.facts.peer_cpu_models(),
             boot,
             disks: guest_disks(context, record).await.map_err(LaunchFailure::Setup)?,
             cloud_init_disk: cloud_init_disk(context, record)

@@ -50,7 +50,7 @@ impl Qmp {
         let name = block_nodes::backing_name(&active.name);
         let result = async {
             self.add_backing_chain(&name, backing).await?;
-            self.set_backing(disk, &active.name, &name).await
+            self.set_backing(&active.name, &name).await
         };
         let result = result.await;
         if matches!(
@@ -80,12 +80,9 @@ impl Qmp {
     }
 
     /// Reopens the node `active` on top of the node `backing`. QEMU drains the guest's requests meanwhile.
-    async fn set_backing(&mut self, disk: &str, active: &str, backing: &str) -> Result<(), HypervisorError> {
-        let fdsets = self.query_fdsets().await?;
-        let fdset = fdsets.iter().find(|fdset| fdset.node_name() == Some(active));
+    async fn set_backing(&mut self, active: &str, backing: &str) -> Result<(), HypervisorError> {
         // An option that is left out would be reset to its default, so repeat those of `blockdev-add`.
-        let mut options = block_nodes::overlay_node(active, require_node(OPERATION, disk, fdset)?.id);
-        options["backing"] = backing.into();
+        let options = block_nodes::overlay_options(active, Some(backing));
         let version = self.version().await?;
         let command = if (version.major, version.minor) < (6, 1) {
             json!({ "execute": "x-blockdev-reopen", "arguments": options })

@@ -7,12 +7,16 @@
 //! The backing chain is specified explicitly, so QEMU never follows a backing file name from an image header.
 //! The active layer is passed as an fd set: when QEMU reopens it read-only during a snapshot, its path
 //! already refers to the new overlay.
+//!
+//! Only active layers may use direct I/O. Backing files go through the page cache, where the guests of one
+//! image share them.
 
 use std::cmp::Reverse;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::disk_tuning::IoMode;
 use crate::hypervisor::GuestDisk;
 use crate::storage::disks::{DiskFile, LayerFormat};
 
@@ -20,8 +24,8 @@ const BACKING_SUFFIX: &str = ".backing";
 
 /// Returns a disk's root node and, if the disk has a limit, its throttle group. The active layer is in fd set
 /// `fdset`.
-pub fn disk_node(name: &str, disk: &GuestDisk, fdset: i64) -> (Value, Option<Value>) {
-    let mut node = active_layer_node(&disk.chain, fdset).unwrap_or(Value::Null);
+pub fn disk_node(name: &str, disk: &GuestDisk, fdset: i64, mode: IoMode) -> (Value, Option<Value>) {
+    let mut node = active_layer_node(&disk.chain, fdset, mode).unwrap_or(Value::Null);
     if disk.limit.is_none() {
         node["node-name"] = name.into();
         return (node, None);
@@ -42,10 +46,10 @@ pub fn disk_node(name: &str, disk: &GuestDisk, fdset: i64) -> (Value, Option<Val
 }
 
 /// Returns the writable active layer with its backing chain.
-fn active_layer_node(files: &[DiskFile], fdset: i64) -> Option<Value> {
+fn active_layer_node(files: &[DiskFile], fdset: i64, mode: IoMode) -> Option<Value> {
     let (top, backing) = files.split_first()?;
     let mut node = json!({
-        "driver": top.format.as_str(), "discard": "unmap", "detect-zeroes": "unmap", "file": fdset_node(fdset),
+        "driver": top.format.as_str(), "discard": "unmap", "detect-zeroes": "unmap", "file": fdset_node(fdset, mode),
     });
     if top.format == LayerFormat::Qcow2 {
         node["backing"] = backing_node(backing);
@@ -69,11 +73,24 @@ fn backing_node(files: &[DiskFile]) -> Value {
 
 /// Returns the node for a new overlay of a running guest. `blockdev-snapshot` attaches its backing node
 /// later.
-pub fn overlay_node(name: &str, fdset: i64) -> Value {
+pub fn overlay_node(name: &str, fdset: i64, mode: IoMode) -> Value {
+    let mut node = overlay_options(name, None);
+    node["file"] = fdset_node(fdset, mode);
+    node["file"]["node-name"] = file_node_name(name).into();
+    node
+}
+
+/// Returns the options of an overlay on top of the node `backing`. They refer to the overlay's file by node
+/// name, so that `blockdev-reopen` leaves the file's options as they are.
+pub fn overlay_options(name: &str, backing: Option<&str>) -> Value {
     json!({
-        "driver": "qcow2", "node-name": name, "discard": "unmap", "detect-zeroes": "unmap", "backing": null,
-        "file": fdset_node(fdset),
+        "driver": "qcow2", "node-name": name, "discard": "unmap", "detect-zeroes": "unmap",
+        "backing": backing, "file": file_node_name(name),
     })
+}
+
+fn file_node_name(layer: &str) -> String {
+    format!("{layer}.file")
 }
 
 /// Returns a read-only backing chain whose files are in the given fd sets, uppermost first.
@@ -81,7 +98,8 @@ pub fn backing_node_from_fdsets(files: &[(LayerFormat, i64)]) -> Value {
     let Some(((format, fdset), backing)) = files.split_first() else {
         return Value::Null;
     };
-    let mut node = json!({ "driver": format.as_str(), "read-only": true, "file": fdset_node(*fdset) });
+    let mut node =
+        json!({ "driver": format.as_str(), "read-only": true, "file": fdset_node(*fdset, IoMode::Buffered) });
     node["file"]["read-only"] = true.into();
     if *format == LayerFormat::Qcow2 {
         node["backing"] = backing_node_from_fdsets(backing);
@@ -93,8 +111,16 @@ pub fn backing_node_from_fdsets(files: &[(LayerFormat, i64)]) -> Value {
 ///
 /// Image locking is off: after a reopen, QEMU's locks stay on the original descriptor and would keep QEMU
 /// itself from resuming the guest after a pause. The instance's lock already excludes other guests.
-fn fdset_node(fdset: i64) -> Value {
-    json!({ "driver": "file", "filename": format!("/dev/fdset/{fdset}"), "discard": "unmap", "locking": "off" })
+fn fdset_node(fdset: i64, mode: IoMode) -> Value {
+    let mut node = json!({
+        "driver": "file", "filename": format!("/dev/fdset/{fdset}"), "discard": "unmap", "locking": "off",
+    });
+    // Set on the format node, the cache mode would be inherited by the backing files.
+    if let IoMode::Direct(engine) = mode {
+        node["cache"] = json!({ "direct": true });
+        node["aio"] = json!(engine);
+    }
+    node
 }
 
 /// Returns the node name of a disk's layer with the given sequence number.

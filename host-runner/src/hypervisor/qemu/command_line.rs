@@ -1,19 +1,22 @@
-//! Builds the QEMU command line. No I/O.
+//! Builds the QEMU command line, to which each family of devices adds its part. No I/O.
 //!
 //! Socket paths are relative to QEMU's working directory, so a comma in a host path cannot be parsed as an
 //! option separator.
 
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use api::Mib;
 
 use super::arguments::CommandLine;
+use super::cpu_model::HOST_MODEL;
+use super::disk_tuning::IoMode;
 use super::hardware::PinnedHardware;
+use super::machine_type::Chipset;
+use super::pci_slots::PciDevice;
 use super::probe::RunAs;
-use super::{block_nodes, nics};
-use crate::hypervisor::{CLOCK_PARAMETERS, CLOUD_INIT_DISK, LaunchConfig};
-use crate::state::device_name::device_name;
+use super::{boot_order, cpu, display, drives, guest_os, hotplug, nics};
+use crate::hypervisor::{CLOCK_PARAMETERS, LaunchConfig};
 
 /// The main QMP socket.
 pub const QMP_SOCKET: &str = "qmp.sock";
@@ -26,22 +29,8 @@ pub const VNC_SOCKET: &str = "screen.sock";
 
 /// Host end of the QEMU guest agent's channel.
 pub const GUEST_AGENT_SOCKET: &str = "agent.sock";
-/// IDs of the virtio-serial controller (persisted in the instance database) and of the guest agent's chardev.
-const SERIAL_ID: &str = "serial";
+/// ID of the guest agent's chardev.
 pub const GUEST_AGENT_ID: &str = "agent";
-
-/// Name of the VGA adapter. Like the USB controller's, it is persisted in the instance database.
-const VGA_ID: &str = "screen";
-/// ID of the clipboard chardev.
-const CLIPBOARD_ID: &str = "clipboard";
-/// PCIe root ports for disk hot-plug, which the root bus does not support. They are functions of a single
-/// device.
-const ROOT_PORTS_ID: &str = "ports";
-pub const ROOT_PORT_COUNT: u8 = 4;
-/// Node name and boot index of the CD-ROM, which boots after all disks.
-const CD_ID: &str = "cd";
-const CD_BOOT_INDEX: u32 = 100;
-const USB_ID: &str = "usb";
 
 /// Size of the TCG translation cache. QEMU's default is up to 1 GiB, but a larger cache does not speed up
 /// boot.
@@ -69,10 +58,26 @@ pub enum Accelerator {
 }
 
 impl Accelerator {
-    /// Returns the CPU model for a new guest.
+    pub fn new(has_hardware_virtualization: bool) -> Self {
+        if has_hardware_virtualization {
+            Self::Kvm
+        } else {
+            Self::Tcg
+        }
+    }
+
+    /// Returns the value of `-accel`.
+    pub fn argument(self) -> String {
+        match self {
+            Self::Kvm => "kvm".to_owned(),
+            Self::Tcg => format!("tcg,thread=multi,tb-size={TRANSLATION_CACHE_MIB}"),
+        }
+    }
+
+    /// Returns the CPU of a guest that has no named model.
     pub fn default_cpu(self) -> &'static str {
         match self {
-            Self::Kvm => "host",
+            Self::Kvm => HOST_MODEL,
             // x86-64-v2, which current distributions require. Further features only slow TCG down.
             Self::Tcg => "qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt",
         }
@@ -98,47 +103,27 @@ pub struct PflashImages {
     pub variables: PathBuf,
 }
 
-/// Returns whether the guest gets a display. An OS that boots through firmware may not use the serial
-/// console.
-fn has_display(config: &LaunchConfig) -> bool {
-    config.boot.kernel.is_none()
+/// The options that depend on the host's QEMU and storage rather than on the instance.
+#[derive(Debug, Clone, Default)]
+pub struct HostOptions {
+    /// Whether QEMU has the clipboard chardev.
+    pub supports_clipboard: bool,
+    /// Whether VirtIO disks get an I/O thread.
+    pub has_iothread: bool,
+    /// The mode of each disk's active layer.
+    pub io_modes: Vec<IoMode>,
 }
 
-/// Returns whether the guest may run a guest agent, which takes a full OS with VirtIO drivers.
-fn may_have_agent(config: &LaunchConfig) -> bool {
-    has_display(config) && !config.boot.needs_emulated_devices
-}
-
-/// Returns the guest's PCI devices, by the names persisted in the instance database.
-pub fn pci_devices(config: &LaunchConfig) -> Vec<String> {
-    let display = has_display(config).then_some([VGA_ID, USB_ID]);
-    let serial = may_have_agent(config).then_some(SERIAL_ID);
-    // Emulated disks attach to the chipset's controller and need no PCI slot.
-    let disks = if config.boot.needs_emulated_devices {
-        0
-    } else {
-        config.disks.len()
-    };
-    let numbered = |kind, count| (0..count).map(move |index| device_name(kind, index));
-    // Slots are assigned in this order, which matches the layout of earlier versions.
-    numbered("net", config.nics.len())
-        .chain(["rng", "balloon"].map(str::to_owned))
-        .chain(numbered("disk", disks))
-        .chain(config.cloud_init_disk.iter().map(|_| CLOUD_INIT_DISK.to_owned()))
-        .chain(display.into_iter().flatten().map(str::to_owned))
-        .chain(serial.map(str::to_owned))
-        .chain(supports_hotplug(config).then(|| ROOT_PORTS_ID.to_owned()))
+/// Returns the guest's PCI devices. Slots are assigned in this order, which matches the layout of earlier
+/// versions.
+pub fn pci_devices(config: &LaunchConfig) -> Vec<PciDevice> {
+    nics::pci_devices(config)
+        .into_iter()
+        .chain(["rng", "balloon"].map(PciDevice::new))
+        .chain(drives::pci_devices(config))
+        .chain(display::pci_devices(config))
+        .chain(hotplug::pci_device(config))
         .collect()
-}
-
-/// Returns whether disks can be hot-plugged, which takes a full OS that detects them.
-pub fn supports_hotplug(config: &LaunchConfig) -> bool {
-    may_have_agent(config)
-}
-
-/// Returns the device ID of a root port.
-pub fn root_port_id(number: u8) -> String {
-    format!("port-{number}")
 }
 
 /// Builds QEMU's arguments for a guest, except for `-add-fd`. If `user` is given, QEMU drops privileges to it
@@ -149,7 +134,7 @@ pub fn arguments(
     accelerator: Accelerator,
     user: Option<(RunAs, &str)>,
     pflash: Option<&PflashImages>,
-    has_clipboard: bool,
+    host: &HostOptions,
 ) -> Vec<OsString> {
     let mut line = CommandLine {
         arguments: Vec::new(),
@@ -157,8 +142,7 @@ pub fn arguments(
     };
     // No default devices and no user configuration files.
     line.flag("-nodefaults").flag("-no-user-config");
-    line.option("-name", format!("guest={}", config.name));
-    line.option("-uuid", config.id.to_string());
+    add_identity(&mut line, config);
     let mut machine = format!("{},usb=off,vmport=off,hpet=off", hardware.machine);
     if let Some(pflash) = pflash {
         for (name, path, writable) in [
@@ -174,14 +158,12 @@ pub fn arguments(
         machine.push_str(",pflash0=code,pflash1=variables");
     }
     line.option("-machine", machine);
-    let accel = match accelerator {
-        Accelerator::Kvm => "kvm".to_owned(),
-        Accelerator::Tcg => format!("tcg,thread=multi,tb-size={TRANSLATION_CACHE_MIB}"),
-    };
-    line.option("-accel", accel).option("-cpu", hardware.cpu.as_str());
-    line.option("-smp", config.vcpus.to_string());
+    line.option("-accel", accelerator.argument());
+    cpu::add_cpus(&mut line, config, accelerator);
     line.option("-m", format!("size={}M", config.memory.0));
-    line.option("-display", "none").option("-rtc", "base=utc");
+    line.option("-display", "none");
+    cpu::add_clock(&mut line, config, accelerator);
+    add_firmware_settings(&mut line, config);
     // Start paused until the agent has connected to the console. Keep QEMU running after a guest power-off,
     // so that an agent that was down at the time can still distinguish it from a crash.
     line.flag("-S").option("-action", "shutdown=pause");
@@ -204,48 +186,36 @@ pub fn arguments(
         "balloon",
         "virtio-balloon-pci,free-page-reporting=on,deflate-on-oom=on",
     );
-    for ((index, disk), fdset) in config.disks.iter().enumerate().zip(0..) {
-        let name = device_name("disk", index);
-        let (node, limit) = block_nodes::disk_node(&name, disk, fdset);
-        if let Some(group) = limit {
-            line.option("-object", group.to_string());
-        }
-        // JSON syntax, so that a comma in a path needs no escaping.
-        line.option("-blockdev", node.to_string());
-        let model = if config.boot.needs_emulated_devices {
-            format!("ide-hd,bus=ide.{index}")
-        } else {
-            "virtio-blk-pci".to_owned()
-        };
-        // Disks boot first: a blank disk falls through to the CD, and an installed OS takes precedence over
-        // it.
-        let bootindex = config.boot.cd.as_ref().map(|_| format!(",bootindex={index}"));
-        line.device(
-            &name,
-            &format!("{model},drive={name}{}", bootindex.unwrap_or_default()),
-        );
-    }
-    if let Some(path) = &config.boot.cd {
-        add_cdrom(&mut line, path);
-    }
-    if let Some(disk) = &config.cloud_init_disk {
-        add_cloud_init_disk(&mut line, &disk.path);
-    }
-    if has_display(config) {
-        add_display(&mut line);
-    }
-    if may_have_agent(config) {
-        add_guest_agent(&mut line);
-        // A clipboard device blocks migration. Guests set up by cloud-init have no desktop and must support
-        // live migration.
-        if has_clipboard && config.cloud_init_disk.is_none() {
-            add_clipboard(&mut line);
-        }
-    }
-    if supports_hotplug(config) {
-        add_root_ports(&mut line);
-    }
+    drives::add_drives(&mut line, config, host.has_iothread, &host.io_modes);
+    display::add_devices(&mut line, config, host.supports_clipboard);
+    hotplug::add_root_ports(&mut line, config);
     line.arguments
+}
+
+/// Adds the name and UUID, one of which is the instance ID that the agent recognizes the process by.
+fn add_identity(line: &mut CommandLine, config: &LaunchConfig) {
+    // QEMU has a single UUID, which the guest also reads from SMBIOS.
+    let (name, uuid) = match config.requested.smbios_uuid {
+        Some(uuid) => (config.id.to_string(), uuid),
+        None => (format!("guest={}", config.name), config.id),
+    };
+    line.option("-name", name).option("-uuid", uuid.to_string());
+}
+
+fn add_firmware_settings(line: &mut CommandLine, config: &LaunchConfig) {
+    if boot_order::has_explicit_order(config) {
+        line.option("-boot", "strict=on");
+    }
+    // Windows goes to sleep when idle, and would then neither serve requests nor see the power button.
+    if guest_os::is_windows(config) {
+        let device = match Chipset::requested(&config.requested) {
+            Chipset::Q35 => "ICH9-LPC",
+            Chipset::I440fx => "PIIX4_PM",
+        };
+        for state in ["s3", "s4"] {
+            line.option("-global", format!("{device}.disable_{state}=1"));
+        }
+    }
 }
 
 /// Adds the QMP sockets.
@@ -291,97 +261,50 @@ fn add_kernel(line: &mut CommandLine, config: &LaunchConfig, accelerator: Accele
     line.option("-append", command_line.trim_start());
 }
 
-/// Adds the installation medium on the chipset's last SATA port.
-fn add_cdrom(line: &mut CommandLine, path: &Path) {
-    let node = serde_json::json!({
-        "driver": "raw", "node-name": CD_ID, "read-only": true,
-        "file": { "driver": "file", "filename": path.to_string_lossy(), "read-only": true },
-    });
-    line.option("-blockdev", node.to_string());
-    line.option(
-        "-device",
-        format!("ide-cd,drive={CD_ID},bus=ide.5,bootindex={CD_BOOT_INDEX}"),
-    );
-}
-
-/// Adds the cloud-init seed disk, read-only so that even a compromised guest cannot modify it.
-fn add_cloud_init_disk(line: &mut CommandLine, path: &Path) {
-    let node = serde_json::json!({
-        "driver": "raw", "node-name": CLOUD_INIT_DISK, "read-only": true,
-        "file": { "driver": "file", "filename": path.to_string_lossy(), "read-only": true },
-    });
-    line.option("-blockdev", node.to_string());
-    line.device(
-        CLOUD_INIT_DISK,
-        &format!("virtio-blk-pci,drive={CLOUD_INIT_DISK}"),
-    );
-}
-
-/// Adds a VNC display that is always shared, so no viewer can lock out the others. Input is the built-in
-/// keyboard and a USB tablet, because a relative mouse would drift from the viewer's pointer.
-fn add_display(line: &mut CommandLine) {
-    line.option("-vnc", format!("unix:{VNC_SOCKET},share=force-shared"));
-    line.device(VGA_ID, "VGA");
-    line.device(USB_ID, &format!("qemu-xhci,id={USB_ID}"));
-    line.option("-device", format!("usb-tablet,bus={USB_ID}.0"));
-}
-
-/// Adds the virtio-serial port under the name that the QEMU guest agent expects.
-fn add_guest_agent(line: &mut CommandLine) {
-    line.device(SERIAL_ID, &format!("virtio-serial-pci,id={SERIAL_ID}"));
-    line.option(
-        "-chardev",
-        format!("socket,id={GUEST_AGENT_ID},path={GUEST_AGENT_SOCKET},server=on,wait=off"),
-    );
-    let port =
-        format!("virtserialport,bus={SERIAL_ID}.0,chardev={GUEST_AGENT_ID},name=org.qemu.guest_agent.0");
-    line.option("-device", port);
-}
-
-fn add_root_ports(line: &mut CommandLine) {
-    let Some(slot) = line.hardware.slots.get(ROOT_PORTS_ID).copied() else {
-        return;
-    };
-    for number in 0..ROOT_PORT_COUNT {
-        let (name, chassis) = (root_port_id(number), number + 1);
-        let address = format!("multifunction=on,addr={slot:#x}.{number}");
-        line.option(
-            "-device",
-            format!("pcie-root-port,id={name},chassis={chassis},{address}"),
-        );
-    }
-}
-
-/// Adds clipboard sharing between the guest's `spice-vdagent` and VNC viewers. Copied data leaves the guest
-/// when a viewer requests it.
-fn add_clipboard(line: &mut CommandLine) {
-    line.option(
-        "-chardev",
-        format!("qemu-vdagent,id={CLIPBOARD_ID},name=vdagent,clipboard=on,mouse=off"),
-    );
-    let port = format!("virtserialport,bus={SERIAL_ID}.0,chardev={CLIPBOARD_ID},name=com.redhat.spice.0");
-    line.option("-device", port);
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::hypervisor::TapDevice;
     use crate::hypervisor::cloud_init::SeedDisk;
+    use crate::hypervisor::qemu::hardware::AvailableHardware;
     use crate::hypervisor::tests::{launch_config, raw_disk};
     use crate::storage::disks::LayerFormat;
-    use api::PortForward;
+    use api::{BootDevice, BootDeviceKind, CpuTopology, GuestOs, PortForward};
     use uuid::Uuid;
+
+    /// Returns the hardware of the next start, on a host with QEMU 7.2.
+    fn pin(config: &LaunchConfig, accelerator: Accelerator) -> PinnedHardware {
+        let available = AvailableHardware {
+            accelerator,
+            machine_types: &["pc-q35-7.2", "pc-i440fx-7.2"].map(str::to_owned),
+            cpu_models: &["EPYC-v3".to_owned()],
+            peer_cpu_models: &[],
+        };
+        let previous = serde_json::from_value(config.hardware.clone()).unwrap();
+        let resolved = PinnedHardware::resolve(previous, &config.requested, available, &pci_devices(config));
+        resolved.unwrap().0
+    }
 
     fn build_line(
         config: &LaunchConfig,
         accelerator: Accelerator,
         user: Option<(RunAs, &str)>,
     ) -> Vec<OsString> {
-        let machine_types = ["pc-q35-7.2".to_owned()];
-        let (hardware, _) =
-            PinnedHardware::resolve(None, &machine_types, accelerator, &pci_devices(config)).unwrap();
-        arguments(config, &hardware, accelerator, user, None, false)
+        let host = HostOptions {
+            supports_clipboard: true,
+            ..HostOptions::default()
+        };
+        arguments(config, &pin(config, accelerator), accelerator, user, None, &host)
+    }
+
+    /// Returns the configuration of a guest that boots from an installer CD.
+    fn installer_config() -> LaunchConfig {
+        let mut config = launch_config();
+        config.boot.kernel = None;
+        config.boot.cd = Some("/images/cd".into());
+        config.cd_media = vec![config.boot.cd.clone()];
+        config.disks = vec![raw_disk("/state/disk.raw")];
+        config
     }
 
     fn values(config: &LaunchConfig, accelerator: Accelerator, flag: &str) -> Vec<String> {
@@ -422,7 +345,7 @@ mod tests {
         }
         let devices = values(&config, Accelerator::Tcg, "-device");
         assert!(
-            devices.contains(&"virtio-blk-pci,drive=disk,addr=0x4".to_owned()),
+            devices.contains(&"virtio-blk-pci,drive=disk,num-queues=2,addr=0x4".to_owned()),
             "{devices:?}"
         );
     }
@@ -440,24 +363,80 @@ mod tests {
         assert!(devices.contains(&"VGA,addr=0x4".to_owned()), "{devices:?}");
     }
 
+    /// The expected devices are those of release 23fcec83, plus an ID for the CD drive, which the guest cannot
+    /// see.
     #[test]
-    fn cdrom_boots_after_disk() {
-        let mut config = launch_config();
-        config.boot.kernel = None;
-        config.boot.cd = Some("/images/cd".into());
-        config.disks = vec![raw_disk("/state/disk.raw")];
-        let devices = values(&config, Accelerator::Tcg, "-device");
-        for device in [
-            "virtio-blk-pci,drive=disk,bootindex=0,addr=0x4",
-            "ide-cd,drive=cd,bus=ide.5,bootindex=100",
-        ] {
-            assert!(
-                devices.iter().any(|candidate| candidate == device),
-                "{device}: {devices:?}"
-            );
+    fn installer_of_an_earlier_release_keeps_its_devices() {
+        let mut config = installer_config();
+        config.hardware = serde_json::json!({
+            "machine": "pc-q35-7.2", "cpu": "host",
+            "slots": { "net": 1, "rng": 2, "balloon": 3, "disk": 4, "screen": 5, "usb": 6, "serial": 7, "ports": 8 },
+        });
+        assert_eq!(
+            values(&config, Accelerator::Kvm, "-device"),
+            [
+                "virtio-net-pci,netdev=net,romfile=,mac=52:00:00:00:00:01,addr=0x1",
+                "virtio-rng-pci,rng=rng,addr=0x2",
+                "virtio-balloon-pci,free-page-reporting=on,deflate-on-oom=on,addr=0x3",
+                "virtio-blk-pci,drive=disk,bootindex=0,addr=0x4",
+                "ide-cd,drive=cd,bus=ide.5,bootindex=100,id=cd",
+                "VGA,addr=0x5",
+                "qemu-xhci,id=usb,addr=0x6",
+                "usb-tablet,bus=usb.0",
+                "virtio-serial-pci,id=serial,addr=0x7",
+                "virtserialport,bus=serial.0,chardev=agent,name=org.qemu.guest_agent.0",
+                "virtserialport,bus=serial.0,chardev=clipboard,name=com.redhat.spice.0",
+                "pcie-root-port,id=port-0,chassis=1,multifunction=on,addr=0x8.0",
+                "pcie-root-port,id=port-1,chassis=2,multifunction=on,addr=0x8.1",
+                "pcie-root-port,id=port-2,chassis=3,multifunction=on,addr=0x8.2",
+                "pcie-root-port,id=port-3,chassis=4,multifunction=on,addr=0x8.3",
+            ]
+        );
+        for (flag, value) in [("-cpu", "host"), ("-smp", "2"), ("-rtc", "base=utc")] {
+            assert_eq!(values(&config, Accelerator::Kvm, flag), [value]);
         }
-        let nodes = values(&config, Accelerator::Tcg, "-blockdev");
+        let nodes = values(&config, Accelerator::Kvm, "-blockdev");
         assert!(nodes[1].contains("\"read-only\":true"), "{nodes:?}");
+    }
+
+    #[test]
+    fn explicit_boot_order_excludes_other_devices() {
+        let mut config = installer_config();
+        config.requested.boot_order = vec![BootDevice {
+            kind: BootDeviceKind::Cd,
+            index: 0,
+        }];
+        let mut devices = values(&config, Accelerator::Tcg, "-device");
+        devices.retain(|device| device.contains("bootindex"));
+        assert_eq!(devices, ["ide-cd,drive=cd,bus=ide.5,bootindex=0,id=cd"]);
+        assert_eq!(values(&config, Accelerator::Tcg, "-boot"), ["strict=on"]);
+    }
+
+    #[test]
+    fn windows_gets_local_time_and_only_under_kvm_enlightenments() {
+        let mut config = installer_config();
+        config.requested.os = Some(GuestOs::Windows);
+        let cpu = |accelerator| values(&config, accelerator, "-cpu").remove(0);
+        assert!(cpu(Accelerator::Kvm).starts_with("EPYC-v3,enforce,kvm-pv-unhalt,hv-relaxed,"));
+        assert_eq!(cpu(Accelerator::Tcg), Accelerator::Tcg.default_cpu());
+        assert_eq!(
+            values(&config, Accelerator::Tcg, "-rtc"),
+            ["base=localtime,driftfix=slew"]
+        );
+    }
+
+    #[test]
+    fn cores_follow_from_the_topology() {
+        let mut config = launch_config();
+        config.vcpus = 12;
+        config.requested.cpu_topology = Some(CpuTopology {
+            sockets: 2,
+            threads_per_core: 2,
+        });
+        assert_eq!(
+            values(&config, Accelerator::Tcg, "-smp"),
+            ["12,sockets=2,cores=3,threads=2"]
+        );
     }
 
     #[test]
@@ -475,37 +454,58 @@ mod tests {
     }
 
     #[test]
-    fn full_os_gets_root_ports_and_optional_clipboard() {
-        let mut config = launch_config();
-        config.boot.kernel = None;
-        let machine_types = ["pc-q35-7.2".to_owned()];
-        let (hardware, _) =
-            PinnedHardware::resolve(None, &machine_types, Accelerator::Tcg, &pci_devices(&config)).unwrap();
-        for has_clipboard in [true, false] {
-            let line = arguments(&config, &hardware, Accelerator::Tcg, None, None, has_clipboard);
-            let chardevs = option_values(&line, "-chardev");
-            let clipboard = chardevs
+    fn root_ports_need_q35_and_virtio_disks() {
+        let root_ports = |change: fn(&mut LaunchConfig)| {
+            let mut config = installer_config();
+            change(&mut config);
+            let devices = values(&config, Accelerator::Tcg, "-device");
+            devices
                 .iter()
-                .any(|chardev| chardev.starts_with("qemu-vdagent,"));
-            assert_eq!(clipboard, has_clipboard);
-            let devices = option_values(&line, "-device");
-            let ports = devices
+                .filter(|device| device.starts_with("pcie-root-port,"))
+                .count()
+        };
+        assert_eq!(root_ports(|_| {}), 4);
+        assert_eq!(
+            root_ports(|config| config.requested.machine_type = Some("i440fx".into())),
+            0
+        );
+        assert_eq!(root_ports(|config| config.requested.os = Some(GuestOs::Other)), 0);
+    }
+
+    #[test]
+    fn servers_get_no_clipboard() {
+        let has_clipboard = |change: fn(&mut LaunchConfig)| {
+            let mut config = installer_config();
+            change(&mut config);
+            let chardevs = values(&config, Accelerator::Tcg, "-chardev");
+            chardevs
                 .iter()
-                .filter(|device| device.starts_with("pcie-root-port,"));
-            assert_eq!(ports.count(), usize::from(ROOT_PORT_COUNT));
-        }
+                .any(|chardev| chardev.starts_with("qemu-vdagent,"))
+        };
+        assert!(has_clipboard(|_| {}));
+        assert!(!has_clipboard(|config| config.boot.cd = None));
+        assert!(!has_clipboard(|config| config.requested.tpm = true));
+        assert!(!has_clipboard(
+            |config| config.requested.os = Some(GuestOs::Windows)
+        ));
     }
 
     #[test]
     fn uefi_code_is_read_only_and_variables_writable() {
-        let (config, machine_types) = (launch_config(), ["pc-q35-7.2".to_owned()]);
-        let (hardware, _) =
-            PinnedHardware::resolve(None, &machine_types, Accelerator::Tcg, &pci_devices(&config)).unwrap();
+        let config = launch_config();
+        let hardware = pin(&config, Accelerator::Tcg);
         let pflash = PflashImages {
             code: "/firmware,x".into(),
             variables: "/state/variables".into(),
         };
-        let line = arguments(&config, &hardware, Accelerator::Tcg, None, Some(&pflash), true);
+        let line = arguments(
+            &config,
+            &hardware,
+            Accelerator::Tcg,
+            None,
+            Some(&pflash),
+            &HostOptions::default(),
+        );
         assert!(option_values(&line, "-machine")[0].ends_with(",pflash0=code,pflash1=variables"));
         let nodes = option_values(&line, "-blockdev");
         let nodes: Vec<serde_json::Value> = nodes

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::Path;
 
+use super::disk_tuning::{DiskTuning, IoMode};
 use crate::hypervisor::GuestDisk;
 use crate::state::device_name::device_name;
 use crate::sys::fs::{FileError, file_error};
@@ -18,19 +19,35 @@ pub fn open_rw_and_ro(path: &Path) -> Result<[OwnedFd; 2], FileError> {
     Ok([open(true)?, open(false)?])
 }
 
-/// Opens the active layer of each disk. Returns the `-add-fd` arguments and the descriptors QEMU must
-/// inherit. A disk's fd set ID is its index.
-pub fn open_active_layers(disks: &[GuestDisk]) -> Result<(Vec<OsString>, Vec<OwnedFd>), FileError> {
-    let (mut arguments, mut descriptors) = (Vec::new(), Vec::new());
+/// The open active layers of a guest that is about to start.
+#[derive(Debug, Default)]
+pub struct ActiveLayers {
+    /// The `-add-fd` arguments. A disk's fd set ID is its index.
+    pub arguments: Vec<OsString>,
+    /// The descriptors that QEMU must inherit.
+    pub descriptors: Vec<OwnedFd>,
+    /// The I/O mode of each layer.
+    pub modes: Vec<IoMode>,
+}
+
+/// Opens the active layer of each disk.
+pub fn open_active_layers(disks: &[GuestDisk], tuning: DiskTuning) -> Result<ActiveLayers, FileError> {
+    let mut layers = ActiveLayers::default();
     for (fdset, disk) in disks.iter().enumerate() {
-        let Some(top) = disk.chain.first() else { continue };
-        let name = device_name("disk", fdset);
-        for descriptor in open_rw_and_ro(&top.path)? {
+        let Some(top) = disk.chain.first() else {
+            layers.modes.push(IoMode::default());
+            continue;
+        };
+        let (name, descriptors) = (device_name("disk", fdset), open_rw_and_ro(&top.path)?);
+        layers.modes.push(tuning.apply(&descriptors, top.format));
+        for descriptor in descriptors {
             let number = descriptor.as_raw_fd();
-            arguments.push("-add-fd".into());
-            arguments.push(format!("fd={number},set={fdset},opaque={name}").into());
-            descriptors.push(descriptor);
+            layers.arguments.push("-add-fd".into());
+            layers
+                .arguments
+                .push(format!("fd={number},set={fdset},opaque={name}").into());
+            layers.descriptors.push(descriptor);
         }
     }
-    Ok((arguments, descriptors))
+    Ok(layers)
 }

@@ -4,31 +4,83 @@
 //! changes rename the guest's NICs, make Windows demand reactivation and break live migration. The agent
 //! therefore requests a versioned machine type and explicit slots, and persists both.
 
-use std::collections::BTreeMap;
-
+use api::{Hardware, HypervisorKind};
 use serde::{Deserialize, Serialize};
 
 use super::command_line::Accelerator;
+use super::cpu_model::{self, HOST_MODEL};
+use super::machine_type::{self, Chipset};
+use super::pci_slots::{self, PciDevice, PciSlots};
+use crate::hypervisor::HypervisorError;
 
-/// Machine type for new guests, if available. Debian 12 and all later releases have it, so guests can migrate
-/// between them.
-const PREFERRED_MACHINE_TYPE: &str = "pc-q35-7.2";
-/// Prefix of the versioned q35 machine types.
-const Q35_PREFIX: &str = "pc-q35-";
-/// Alias for QEMU's newest q35 machine type.
-const Q35_ALIAS: &str = "q35";
-/// Usable PCI slots: 0 is the host bridge and 31 the chipset.
-const PCI_SLOTS: std::ops::RangeInclusive<u8> = 1..=30;
+/// Why this host cannot provide the requested hardware.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum HardwareError {
+    #[error("the installed QEMU has no {} machine type", .0.name())]
+    NoMachineType(Chipset),
+    #[error("the host does not support the CPU model {0}")]
+    UnsupportedCpuModel(String),
+    #[error("PCI slot {slot} is taken by the chipset or by another device")]
+    PciSlotTaken { slot: u8 },
+    #[error("it has more devices than PCI slots")]
+    PciBusFull,
+    #[error("it has more disks and CD drives than {bus} ports")]
+    TooManyDrives { bus: &'static str },
+    #[error("the q35 machine type has no IDE controller")]
+    NoIdeController,
+}
+
+impl From<HardwareError> for HypervisorError {
+    fn from(error: HardwareError) -> Self {
+        let remedy = match error {
+            HardwareError::NoMachineType(_) => {
+                "install the distribution's QEMU package: `sudo apt-get install qemu-system-x86`"
+            }
+            HardwareError::UnsupportedCpuModel(_) => {
+                "choose another CPU model, clear it to use the pool's default, or use another host"
+            }
+            HardwareError::PciSlotTaken { .. } => "change or clear the NIC's PCI address",
+            HardwareError::PciBusFull | HardwareError::TooManyDrives { .. } => {
+                "remove a device, or move disks to the SCSI bus"
+            }
+            HardwareError::NoIdeController => "use the i440fx machine type, or move the disk to the SATA bus",
+        };
+        Self::Unavailable {
+            hypervisor: HypervisorKind::Qemu,
+            reason: error.to_string(),
+            remedy: remedy.to_owned(),
+        }
+    }
+}
+
+/// What this host and its pool have to choose from.
+#[derive(Debug, Clone, Copy)]
+pub struct AvailableHardware<'a> {
+    pub accelerator: Accelerator,
+    pub machine_types: &'a [String],
+    pub cpu_models: &'a [String],
+    /// The CPU models of each other host of the pool.
+    pub peer_cpu_models: &'a [Vec<String>],
+}
 
 /// A guest's virtual hardware, as persisted in the instance database.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinnedHardware {
     /// Versioned machine type.
     pub machine: String,
-    /// CPU model, including extra feature flags.
+    /// The version that the spec asks for, if any. `machine` differs from it if it was not available.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    requested_machine: Option<String>,
+    /// CPU model in the syntax of `-cpu`, including extra feature flags.
     pub cpu: String,
+    /// Name of the CPU model. `None` for the accelerator's own default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpu_model: Option<String>,
+    /// Whether the spec names the CPU model.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_cpu_requested: bool,
     /// PCI slot of each device, by device name.
-    pub slots: BTreeMap<String, u8>,
+    pub slots: PciSlots,
     /// Whether the guest gets the performance features that it can detect, such as multiqueue. Guests that
     /// first started under an earlier release do not, so that their hardware stays the same.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -36,219 +88,248 @@ pub struct PinnedHardware {
 }
 
 impl PinnedHardware {
-    /// Returns the hardware for the next start, based on `previous` if given, and a description of any
-    /// change.
-    ///
-    /// Returns `None` if `machine_types`, the types this QEMU supports, has no q35 type.
+    /// Returns the hardware for the next start, based on `previous` if given. Also describes how it differs
+    /// from `previous`, or at the first start from `requested`.
     pub fn resolve(
         previous: Option<Self>,
-        machine_types: &[String],
-        accelerator: Accelerator,
-        devices: &[String],
-    ) -> Option<(Self, Option<String>)> {
-        let (mut hardware, change) = match previous {
-            None => (Self::new(machine_types, accelerator)?, None),
-            Some(previous) => previous.adapt_to_host(machine_types, accelerator)?,
-        };
-        for device in devices {
-            hardware.assign_slot(device);
-        }
-        Some((hardware, change))
-    }
-
-    fn new(machine_types: &[String], accelerator: Accelerator) -> Option<Self> {
-        let has = |name: &str| machine_types.iter().any(|machine| machine == name);
-        let newest = || {
-            machine_types
-                .iter()
-                .filter_map(|machine| Some((q35_version(machine)?, machine)))
-                .max()
-        };
-        let machine = if has(PREFERRED_MACHINE_TYPE) {
-            PREFERRED_MACHINE_TYPE
-        } else if let Some((_, newest)) = newest() {
-            newest
-        } else if has(Q35_ALIAS) {
-            // The distribution uses its own version scheme.
-            Q35_ALIAS
-        } else {
-            return None;
-        };
-        Some(Self {
-            machine: machine.to_owned(),
-            cpu: accelerator.default_cpu().to_owned(),
-            slots: BTreeMap::new(),
+        requested: &Hardware,
+        available: AvailableHardware<'_>,
+        devices: &[PciDevice],
+    ) -> Result<(Self, Option<String>), HardwareError> {
+        let mut hardware = previous.unwrap_or_else(|| Self {
             is_tuned: true,
-        })
-    }
-
-    fn adapt_to_host(
-        mut self,
-        machine_types: &[String],
-        accelerator: Accelerator,
-    ) -> Option<(Self, Option<String>)> {
-        let mut changes = Vec::new();
-        if !machine_types.contains(&self.machine) {
-            let nearest = match nearest_machine_type(&self.machine, machine_types) {
-                Some(nearest) => nearest.to_owned(),
-                None => Self::new(machine_types, accelerator)?.machine,
-            };
-            changes.push(format!(
-                "this QEMU does not support machine type {}; switching to {nearest}",
-                self.machine
-            ));
-            self.machine = nearest;
-        }
-        if !accelerator.supports_cpu(&self.cpu) {
-            let cpu = accelerator.default_cpu();
-            changes.push(format!("the CPU model changes from {} to {cpu}", self.cpu));
-            cpu.clone_into(&mut self.cpu);
-        }
-        Some((
-            self,
-            Some(changes.join("; ")).filter(|changes| !changes.is_empty()),
+            ..Self::default()
+        });
+        let changes = [
+            hardware.pin_machine_type(requested, available.machine_types)?,
+            hardware.pin_cpu(requested.cpu_model.as_deref(), available)?,
+        ];
+        pci_slots::assign(&mut hardware.slots, Chipset::requested(requested), devices)?;
+        let changes = changes.into_iter().flatten();
+        Ok((
+            hardware,
+            changes.reduce(|first, second| format!("{first}; {second}")),
         ))
     }
 
-    /// Assigns the lowest free slot to a device that has none.
-    fn assign_slot(&mut self, device: &str) {
-        if self.slots.contains_key(device) {
-            return;
-        }
-        // If the bus is full, QEMU reports the error.
-        if let Some(free) = PCI_SLOTS
-            .into_iter()
-            .find(|slot| !self.slots.values().any(|taken| taken == slot))
-        {
-            self.slots.insert(device.to_owned(), free);
-        }
+    fn pin_machine_type(
+        &mut self,
+        requested: &Hardware,
+        available: &[String],
+    ) -> Result<Option<String>, HardwareError> {
+        let chipset = Chipset::requested(requested);
+        let version = (requested.machine_type.clone()).filter(|machine| machine_type::is_versioned(machine));
+        let previous = Some(self.machine.as_str()).filter(|machine| !machine.is_empty());
+        let target = match &version {
+            Some(machine) if version != self.requested_machine => Some(machine.as_str()),
+            _ => previous.filter(|machine| Chipset::from_machine_type(machine) == chipset),
+        };
+        let machine = match target {
+            Some(target) => machine_type::nearest(target, available),
+            None => chipset.default_machine_type(available),
+        };
+        let machine = machine.ok_or(HardwareError::NoMachineType(chipset))?;
+        let change = match (target, previous) {
+            (Some(target), _) if target != machine => Some(format!(
+                "this QEMU does not support machine type {target}; switching to {machine}"
+            )),
+            (_, Some(previous)) if previous != machine => {
+                Some(format!("the machine type changes from {previous} to {machine}"))
+            }
+            _ => None,
+        };
+        self.machine.clone_from(machine);
+        self.requested_machine = version;
+        Ok(change)
     }
-}
 
-/// Parses the version numbers of a q35 machine type.
-fn q35_version(machine: &str) -> Option<Vec<u32>> {
-    let numbers = machine.strip_prefix(Q35_PREFIX)?.split('.');
-    numbers.map(|number| number.parse().ok()).collect()
-}
+    fn pin_cpu(
+        &mut self,
+        requested: Option<&str>,
+        available: AvailableHardware<'_>,
+    ) -> Result<Option<String>, HardwareError> {
+        let accelerator = available.accelerator;
+        let is_usable = |model: &str| available.cpu_models.iter().any(|usable| usable == model);
+        let is_first_start = self.cpu.is_empty();
+        let is_pinned_usable = match &self.cpu_model {
+            Some(model) => is_usable(model),
+            None => !is_first_start && accelerator.supports_cpu(&self.cpu),
+        };
+        let model = match requested {
+            Some(HOST_MODEL) => None,
+            Some(model) if is_usable(model) => Some(model),
+            Some(model) => return Err(HardwareError::UnsupportedCpuModel(model.to_owned())),
+            None if is_pinned_usable && !self.is_cpu_requested => return Ok(None),
+            None if self.is_tuned && accelerator == Accelerator::Kvm => {
+                cpu_model::pool_model(available.cpu_models, available.peer_cpu_models)
+            }
+            None => None,
+        };
+        let before = if is_first_start {
+            requested.map(str::to_owned)
+        } else {
+            Some(self.cpu_name().to_owned())
+        };
+        self.cpu = model.map_or_else(|| accelerator.default_cpu().to_owned(), cpu_model::qemu_syntax);
+        self.cpu_model = model.map(str::to_owned);
+        self.is_cpu_requested = requested.is_some();
+        let after = self.cpu_name();
+        let before = before.filter(|before| before != after);
+        Ok(before.map(|before| format!("the CPU model changes from {before} to {after}")))
+    }
 
-/// Returns the closest substitute for a missing machine type: the next newer one, or else the newest older
-/// one.
-fn nearest_machine_type<'a>(target: &str, machine_types: &'a [String]) -> Option<&'a str> {
-    let target = q35_version(target)?;
-    let mut available: Vec<_> = machine_types
-        .iter()
-        .filter_map(|machine| Some((q35_version(machine)?, machine.as_str())))
-        .collect();
-    available.sort_unstable();
-    let newer = available.iter().find(|(version, _)| *version > target);
-    newer.or(available.last()).map(|(_, machine)| *machine)
+    fn cpu_name(&self) -> &str {
+        self.cpu_model.as_deref().unwrap_or(&self.cpu)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn devices() -> Vec<String> {
-        strings(&["net", "rng", "disk"])
+    type Resolved = Result<(PinnedHardware, Option<String>), HardwareError>;
+
+    /// A host, described by lists of names.
+    #[derive(Clone, Copy)]
+    struct Host {
+        accelerator: Accelerator,
+        machine_types: &'static str,
+        cpu_models: &'static str,
+        peers: &'static [&'static str],
     }
 
-    fn strings(names: &[&str]) -> Vec<String> {
-        names.iter().map(|name| (*name).to_owned()).collect()
+    const ROME: Host = Host {
+        accelerator: Accelerator::Kvm,
+        machine_types: "q35 pc-q35-6.2 pc-q35-7.2 pc-i440fx-7.2",
+        cpu_models: "host EPYC-v3 EPYC-Rome-v2 x86-64-v3",
+        peers: &[],
+    };
+    const HASWELL: Host = Host {
+        cpu_models: "host Haswell-v4 x86-64-v3",
+        ..ROME
+    };
+    const EMULATED: Host = Host {
+        accelerator: Accelerator::Tcg,
+        cpu_models: "x86-64-v3",
+        ..ROME
+    };
+
+    impl Host {
+        fn start(self, previous: Option<&PinnedHardware>, requested: &Hardware) -> Resolved {
+            let strings = |names: &str| names.split(' ').map(str::to_owned).collect::<Vec<_>>();
+            let peers: Vec<_> = self.peers.iter().copied().map(strings).collect();
+            let available = AvailableHardware {
+                accelerator: self.accelerator,
+                machine_types: &strings(self.machine_types),
+                cpu_models: &strings(self.cpu_models),
+                peer_cpu_models: &peers,
+            };
+            PinnedHardware::resolve(previous.cloned(), requested, available, &[PciDevice::new("net")])
+        }
+
+        /// Asserts that a start changes nothing, which a live migration requires.
+        fn assert_keeps(self, pinned: &PinnedHardware, requested: &Hardware) {
+            assert_eq!(self.start(Some(pinned), requested), Ok((pinned.clone(), None)));
+        }
     }
 
-    fn first_start(machine_types: &[&str]) -> PinnedHardware {
-        let (hardware, change) =
-            PinnedHardware::resolve(None, &strings(machine_types), Accelerator::Tcg, &devices()).unwrap();
-        assert_eq!(change, None);
-        hardware
+    fn with_machine(machine: &str) -> Hardware {
+        Hardware {
+            machine_type: Some(machine.to_owned()),
+            ..Hardware::default()
+        }
     }
 
-    #[test]
-    fn new_guest_prefers_machine_type_of_debian_12() {
-        assert_eq!(
-            first_start(&["pc-q35-7.2", "pc-q35-10.0", "q35", "none"]).machine,
-            "pc-q35-7.2"
-        );
-        assert_eq!(
-            first_start(&["q35", "pc-q35-9.2", "pc-q35-10.0", "pc-i440fx-11.0"]).machine,
-            "pc-q35-10.0"
-        );
-        assert_eq!(
-            first_start(&["pc-q35-4.0.1", "pc-q35-4.0"]).machine,
-            "pc-q35-4.0.1"
-        );
-        assert_eq!(first_start(&["q35", "pc-q35-rhel9.6.0"]).machine, "q35");
-        assert_eq!(
-            PinnedHardware::resolve(None, &strings(&["none"]), Accelerator::Tcg, &devices()),
-            None
-        );
-    }
-
-    #[test]
-    fn later_starts_keep_pinned_hardware() {
-        let previous = first_start(&["pc-q35-7.2"]);
-        let newer = strings(&["pc-q35-7.2", "pc-q35-12.0"]);
-        let again = PinnedHardware::resolve(Some(previous.clone()), &newer, Accelerator::Tcg, &devices());
-        assert_eq!(again, Some((previous, None)));
-    }
-
-    #[test]
-    fn missing_machine_type_falls_back_to_nearest() {
-        let previous = first_start(&["pc-q35-9.2"]);
-        for (machine_types, nearest) in [
-            (["pc-q35-10.0", "pc-q35-10.1", "pc-q35-7.2"], "pc-q35-10.0"),
-            (["pc-q35-6.2", "pc-q35-7.2", "pc-i440fx-9.2"], "pc-q35-7.2"),
-        ] {
-            let resolved = PinnedHardware::resolve(
-                Some(previous.clone()),
-                &strings(&machine_types),
-                Accelerator::Tcg,
-                &devices(),
-            );
-            let (hardware, change) = resolved.unwrap();
-            assert_eq!(hardware.machine, nearest);
-            assert!(
-                change
-                    .unwrap()
-                    .contains("does not support machine type pc-q35-9.2")
-            );
-            assert_eq!(hardware.slots, previous.slots);
+    fn with_cpu(model: &str) -> Hardware {
+        Hardware {
+            cpu_model: Some(model.to_owned()),
+            ..Hardware::default()
         }
     }
 
     #[test]
-    fn new_device_does_not_change_existing_slots() {
-        let previous = first_start(&["q35"]);
+    fn pinned_hardware_outlasts_changes_of_the_host_and_the_pool() {
+        let (pinned, change) = ROME.start(None, &Hardware::default()).unwrap();
         assert_eq!(
-            previous.slots,
-            BTreeMap::from([("net", 1), ("rng", 2), ("disk", 3)].map(|(name, slot)| (name.to_owned(), slot)))
+            (pinned.machine.as_str(), pinned.cpu.as_str()),
+            ("pc-q35-7.2", "EPYC-Rome-v2")
         );
-        let devices = strings(&["disk-2", "net", "rng", "disk"]);
-        let (hardware, _) = PinnedHardware::resolve(
-            Some(previous.clone()),
-            &strings(&["q35"]),
-            Accelerator::Tcg,
-            &devices,
-        )
-        .unwrap();
-        assert_eq!(hardware.slots["disk-2"], 4);
-        assert!(
-            previous
-                .slots
-                .iter()
-                .all(|(name, slot)| hardware.slots[name] == *slot)
+        assert_eq!(change, None);
+        let later = Host {
+            machine_types: "pc-q35-7.2 pc-q35-12.0",
+            peers: &[HASWELL.cpu_models],
+            ..ROME
+        };
+        later.assert_keeps(&pinned, &Hardware::default());
+        later.assert_keeps(&pinned, &with_machine("q35"));
+        let (new, _) = later.start(None, &Hardware::default()).unwrap();
+        assert_eq!(new.cpu_name(), "x86-64-v3");
+        HASWELL.assert_keeps(&new, &Hardware::default());
+    }
+
+    #[test]
+    fn guest_of_an_earlier_release_keeps_the_host_cpu() {
+        let record = serde_json::json!({ "machine": "pc-q35-7.2", "cpu": "host", "slots": { "net": 1 } });
+        let pinned: PinnedHardware = serde_json::from_value(record.clone()).unwrap();
+        ROME.assert_keeps(&pinned, &Hardware::default());
+        let (emulated, change) = EMULATED.start(Some(&pinned), &Hardware::default()).unwrap();
+        assert_eq!(emulated.cpu, Accelerator::Tcg.default_cpu());
+        assert!(change.unwrap().starts_with("the CPU model changes from host"));
+        let (back, _) = ROME.start(Some(&emulated), &Hardware::default()).unwrap();
+        assert_eq!(serde_json::json!(back), record);
+    }
+
+    #[test]
+    fn missing_default_cpu_model_is_replaced_but_a_requested_one_is_an_error() {
+        let (pinned, _) = ROME.start(None, &Hardware::default()).unwrap();
+        let (_, change) = HASWELL.start(Some(&pinned), &Hardware::default()).unwrap();
+        assert_eq!(
+            change.unwrap(),
+            "the CPU model changes from EPYC-Rome-v2 to Haswell-v4"
+        );
+        assert_eq!(
+            HASWELL.start(Some(&pinned), &with_cpu("EPYC-Rome-v2")),
+            Err(HardwareError::UnsupportedCpuModel("EPYC-Rome-v2".into()))
         );
     }
 
     #[test]
-    fn unsupported_cpu_model_is_replaced_and_reported() {
-        let machine_types = strings(&["q35"]);
-        let (previous, _) =
-            PinnedHardware::resolve(None, &machine_types, Accelerator::Kvm, &devices()).unwrap();
-        assert_eq!(previous.cpu, "host");
-        let (emulated, change) =
-            PinnedHardware::resolve(Some(previous), &machine_types, Accelerator::Tcg, &devices()).unwrap();
-        assert_eq!(emulated.cpu, Accelerator::Tcg.default_cpu());
-        assert!(change.unwrap().starts_with("the CPU model changes from host"));
+    fn cleared_cpu_model_returns_to_the_default() {
+        let (pinned, change) = ROME.start(None, &with_cpu("host")).unwrap();
+        assert_eq!((pinned.cpu.as_str(), change), ("host", None));
+        let (cleared, _) = ROME.start(Some(&pinned), &Hardware::default()).unwrap();
+        assert_eq!(cleared.cpu, "EPYC-Rome-v2");
+    }
+
+    #[test]
+    fn substitutes_are_reported_once() {
+        let requested = Hardware {
+            cpu_model: Some("host".into()),
+            ..with_machine("pc-q35-9.2")
+        };
+        let (pinned, change) = EMULATED.start(None, &requested).unwrap();
+        let change = change.unwrap();
+        assert!(change.contains("pc-q35-9.2; switching to pc-q35-7.2"), "{change}");
+        assert!(change.contains("changes from host to qemu64"), "{change}");
+        let upgraded = Host {
+            machine_types: "pc-q35-7.2 pc-q35-9.2",
+            ..EMULATED
+        };
+        upgraded.assert_keeps(&pinned, &requested);
+    }
+
+    #[test]
+    fn changed_machine_type_is_pinned_again() {
+        let (mut pinned, _) = ROME.start(None, &Hardware::default()).unwrap();
+        for (requested, machine, slot) in [
+            (with_machine("pc-q35-6.2"), "pc-q35-6.2", 1),
+            (with_machine("i440fx"), "pc-i440fx-7.2", 2),
+            (Hardware::default(), "pc-q35-7.2", 2),
+        ] {
+            let (next, change) = ROME.start(Some(&pinned), &requested).unwrap();
+            assert_eq!((next.machine.as_str(), next.slots["net"]), (machine, slot));
+            assert!(change.unwrap().starts_with("the machine type changes"));
+            pinned = next;
+        }
     }
 }

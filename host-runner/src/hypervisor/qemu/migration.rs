@@ -30,6 +30,7 @@ use uuid::Uuid;
 
 use super::block_nodes::active_layer;
 use super::command_line::MIGRATION_QMP_SOCKET;
+use super::disk_tuning::DiskTuning;
 use super::mirror_start::PauseMarker;
 use super::precopy::PrecopyMode;
 use super::qmp::{Qmp, require_node};
@@ -293,6 +294,7 @@ impl Qmp {
         &mut self,
         disks: &[(String, DiskFile)],
         path: &Path,
+        tuning: DiskTuning,
     ) -> Result<Option<Mib>, HypervisorError> {
         const OPERATION: &str = "save the guest's memory";
         let precopy = self.precopy_mode().await?;
@@ -326,7 +328,7 @@ impl Qmp {
         };
         let paused: Result<(), HypervisorError> = pre_switchover.await;
         // Snapshot the disks even if the memory cannot be saved.
-        let snapshotted = self.snapshot_disks(disks).await;
+        let snapshotted = self.snapshot_disks(disks, tuning).await;
         let sent = match (&paused, &snapshotted) {
             (Ok(()), Ok(())) => self.complete_switchover(precopy).await,
             _ => paused,

@@ -5,24 +5,34 @@
 mod arguments;
 mod backing_chain;
 mod block_nodes;
+mod boot_order;
+mod cd_media;
 mod command_line;
+mod cpu;
+mod cpu_model;
+mod disk_tuning;
+mod display;
 mod doctor;
+mod drive_ports;
+mod drives;
 mod fd_sets;
 mod guest_agent;
+mod guest_os;
 mod hardware;
 mod host_forwards;
+mod hotplug;
+mod machine_type;
 mod migration;
 mod mirror_start;
 mod nics;
+mod pci_slots;
 mod precopy;
 mod probe;
 mod qmp;
 mod uefi;
 mod version;
 
-use std::ffi::OsString;
 use std::io;
-use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -34,14 +44,19 @@ use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
 use self::command_line::{
-    Accelerator, CONSOLE_SOCKET, GUEST_AGENT_ID, GUEST_AGENT_SOCKET, MIGRATION_QMP_SOCKET, PflashImages,
-    QMP_SOCKET, ROOT_PORT_COUNT, VNC_SOCKET, root_port_id,
+    Accelerator, CONSOLE_SOCKET, GUEST_AGENT_ID, GUEST_AGENT_SOCKET, HostOptions, MIGRATION_QMP_SOCKET,
+    PflashImages, QMP_SOCKET, VNC_SOCKET,
 };
+use self::disk_tuning::DiskTuning;
+use self::drive_ports::DrivePorts;
+use self::fd_sets::ActiveLayers;
 use self::guest_agent::{FrozenFileSystems, GuestAgent};
-use self::hardware::PinnedHardware;
+use self::hardware::{AvailableHardware, PinnedHardware};
+use self::hotplug::root_port_id;
+use self::machine_type::Chipset;
 pub use self::migration::{MigrationDestination, MigrationSource, PhaseProgress};
 use self::mirror_start::PauseMarker;
-use self::probe::{CapabilityCache, QemuCapabilities};
+use self::probe::QemuCapabilities;
 use self::qmp::{QemuRunState, Qmp};
 use self::uefi::UefiFirmware;
 use super::disk_full::DiskFullTracker;
@@ -97,12 +112,17 @@ pub fn has_uefi() -> bool {
     UefiFirmware::find().is_some()
 }
 
+/// Returns the CPU models that guests can use on this host. Empty if QEMU does not run.
+pub async fn cpu_models(accelerated: bool) -> Vec<String> {
+    let capabilities = probe::capabilities(Accelerator::new(accelerated)).await;
+    capabilities.map_or_else(|_| Vec::new(), |capabilities| capabilities.cpu_models.clone())
+}
+
 /// The QEMU driver.
 #[derive(Debug)]
 pub struct QemuDriver {
     files: InstanceFiles,
-    accelerated: bool,
-    probe: CapabilityCache,
+    accelerator: Accelerator,
 }
 
 impl QemuDriver {
@@ -110,16 +130,7 @@ impl QemuDriver {
     pub fn new(files: InstanceFiles, hardware: &HardwareVirtualization) -> Self {
         Self {
             files,
-            accelerated: hardware.available,
-            probe: CapabilityCache::default(),
-        }
-    }
-
-    fn accelerator(&self) -> Accelerator {
-        if self.accelerated {
-            Accelerator::Kvm
-        } else {
-            Accelerator::Tcg
+            accelerator: Accelerator::new(hardware.available),
         }
     }
 
@@ -134,19 +145,20 @@ impl QemuDriver {
             tracing::warn!(instance = %config.id, %error, "cannot parse recorded virtual hardware; choosing it again");
             None
         });
+        DrivePorts::assign(config).check(Chipset::requested(&config.requested))?;
+        let available = AvailableHardware {
+            accelerator: self.accelerator,
+            machine_types: &capabilities.machine_types,
+            cpu_models: &capabilities.cpu_models,
+            peer_cpu_models: &config.peer_cpu_models,
+        };
         let devices = command_line::pci_devices(config);
-        let resolved = PinnedHardware::resolve(
+        Ok(PinnedHardware::resolve(
             recorded,
-            &capabilities.machine_types,
-            self.accelerator(),
+            &config.requested,
+            available,
             &devices,
-        );
-        resolved.ok_or_else(|| HypervisorError::Unavailable {
-            hypervisor: HypervisorKind::Qemu,
-            reason: "the installed QEMU has no q35 machine type".to_owned(),
-            remedy: "install the distribution's QEMU package: `sudo apt-get install qemu-system-x86`"
-                .to_owned(),
-        })
+        )?)
     }
 
     /// Returns the pflash images if the guest boots with UEFI.
@@ -171,7 +183,8 @@ impl QemuDriver {
     async fn open_disks(
         &self,
         config: &LaunchConfig,
-    ) -> Result<(Vec<OsString>, Vec<OwnedFd>), HypervisorError> {
+        tuning: DiskTuning,
+    ) -> Result<ActiveLayers, HypervisorError> {
         let disks = config.disks.clone();
         let timed_out = |_| HypervisorError::TimedOut {
             hypervisor: HypervisorKind::Qemu,
@@ -180,7 +193,7 @@ impl QemuDriver {
         };
         let opened = timeout(
             START_TIMEOUT,
-            spawn_blocking_thread(move || fd_sets::open_active_layers(&disks)),
+            spawn_blocking_thread(move || fd_sets::open_active_layers(&disks, tuning)),
         )
         .await;
         Ok(opened
@@ -302,7 +315,7 @@ impl Hypervisor for QemuDriver {
         &self,
         config: &LaunchConfig,
     ) -> Result<super::ResolvedHardware, HypervisorError> {
-        let capabilities = self.probe.get().await?;
+        let capabilities = probe::capabilities(self.accelerator).await?;
         let (hardware, change) = self.pin_hardware(config, &capabilities)?;
         Ok(super::ResolvedHardware {
             record: serde_json::json!(hardware),
@@ -319,19 +332,27 @@ impl Hypervisor for QemuDriver {
             VNC_SOCKET,
             GUEST_AGENT_SOCKET,
         ])?;
-        let capabilities = self.probe.get().await?;
+        let capabilities = probe::capabilities(self.accelerator).await?;
         let hardware = self.pin_hardware(config, &capabilities)?.0;
         let user = guest_user().map(|user| user.name);
         let run_as = user.map(|user| (capabilities.run_as, user));
         let pflash = self.prepare_uefi(config)?;
-        let (fd_arguments, fds) = self.open_disks(config).await?;
+        let tuning = DiskTuning::choose(&capabilities);
+        tuning.save(&self.files.runtime_dir(config.id))?;
+        let layers = self.open_disks(config, tuning).await?;
+        let (fd_arguments, fds) = (layers.arguments, layers.descriptors);
+        let host = HostOptions {
+            supports_clipboard: capabilities.clipboard,
+            has_iothread: tuning.has_iothread,
+            io_modes: layers.modes,
+        };
         let mut arguments = command_line::arguments(
             config,
             &hardware,
-            self.accelerator(),
+            self.accelerator,
             run_as,
             pflash.as_ref(),
-            capabilities.clipboard,
+            &host,
         );
         arguments.extend(fd_arguments);
         let options = SpawnOptions {
@@ -342,11 +363,7 @@ impl Hypervisor for QemuDriver {
             stderr: &self.stderr_path(config.id),
             cgroup: &config.cgroup,
         };
-        let root_ports = if command_line::supports_hotplug(config) {
-            ROOT_PORT_COUNT
-        } else {
-            0
-        };
+        let root_ports = hotplug::root_port_count(config);
         record_free_root_ports(&self.files.runtime_dir(config.id), root_ports)?;
         let mut process = process::spawn_with_lock(&options, &self.files.lock_path(config.id), fds)?;
         tracing::info!(instance = %config.id, pid = process.pid(), user, "QEMU started");
@@ -401,9 +418,12 @@ async fn connect(socket: &Path, operation: &'static str) -> Result<UnixStream, H
     }
 }
 
+/// Checks that QEMU has the instance ID as its UUID or, if the guest has an SMBIOS UUID of its own, as its
+/// name.
 async fn verify_identity(qmp: &mut Qmp, socket: &Path, id: Uuid) -> Result<(), HypervisorError> {
     let found = qmp.uuid().await?;
-    if Uuid::parse_str(&found).is_ok_and(|found| found == id) {
+    let is_id = |text: &str| Uuid::parse_str(text).is_ok_and(|found| found == id);
+    if is_id(&found) || qmp.name().await?.is_some_and(|name| is_id(&name)) {
         return Ok(());
     }
     Err(HypervisorError::IdentityMismatch {
@@ -436,6 +456,7 @@ struct QemuGuest {
     runtime_dir: PathBuf,
     /// Number of disks that can still be hot-plugged.
     free_root_ports: u8,
+    disk_tuning: DiskTuning,
 }
 
 impl QemuGuest {
@@ -448,6 +469,7 @@ impl QemuGuest {
             process,
             qmp,
             free_root_ports: free_ports.trim().parse().unwrap_or(0),
+            disk_tuning: DiskTuning::load(&runtime_dir),
             has_display: sockets.path(VNC_SOCKET).exists(),
             guest_agent: GuestAgent::new(sockets.path(GUEST_AGENT_SOCKET), &runtime_dir),
             pause_marker: PauseMarker::new(&runtime_dir),
@@ -629,10 +651,10 @@ impl Guest for QemuGuest {
         &mut self,
         overlays: &[(usize, DiskFile)],
     ) -> Result<Consistency, HypervisorError> {
-        let disks = with_disk_names(overlays);
+        let (disks, tuning) = (with_disk_names(overlays), self.disk_tuning);
         let frozen = self.freeze().await;
         let result = match self.qmp().await {
-            Ok(qmp) => qmp.snapshot_disks(&disks).await,
+            Ok(qmp) => qmp.snapshot_disks(&disks, tuning).await,
             Err(error) => Err(error),
         };
         let consistency = match frozen {
@@ -651,10 +673,11 @@ impl Guest for QemuGuest {
         memory: &Path,
         _stay_paused: bool,
     ) -> Result<(Consistency, Option<Mib>), HypervisorError> {
+        let tuning = self.disk_tuning;
         let result = self
             .qmp()
             .await?
-            .snapshot_with_memory(&with_disk_names(overlays), memory)
+            .snapshot_with_memory(&with_disk_names(overlays), memory, tuning)
             .await;
         // No freeze is needed: the saved memory includes any data the guest has not yet written to disk.
         self.disconnect_on_timeout(result)
@@ -689,11 +712,11 @@ impl Guest for QemuGuest {
         let (Some(remaining), [file]) = (self.free_root_ports.checked_sub(1), disk.chain.as_slice()) else {
             return Ok(false);
         };
-        let name = device_name("disk", index);
+        let (name, tuning) = (device_name("disk", index), self.disk_tuning);
         let result = self
             .qmp()
             .await?
-            .hotplug_disk(&name, file, disk.limit, &root_port_id(remaining))
+            .hotplug_disk(&name, file, disk.limit, &root_port_id(remaining), tuning)
             .await;
         self.disconnect_on_timeout(result)?;
         self.free_root_ports = remaining;
@@ -707,6 +730,11 @@ impl Guest for QemuGuest {
 
     async fn set_port_forwards(&mut self, ports: &[PortForward]) -> Result<(), HypervisorError> {
         let result = self.qmp().await?.set_host_forwards(ports).await;
+        self.disconnect_on_timeout(result)
+    }
+
+    async fn set_cd_media(&mut self, media: &[Option<PathBuf>]) -> Result<(), HypervisorError> {
+        let result = self.qmp().await?.set_cd_media(media).await;
         self.disconnect_on_timeout(result)
     }
 

@@ -3,12 +3,19 @@
 use api::PortForward;
 
 use super::arguments::CommandLine;
+use super::pci_slots::PciDevice;
 use crate::hypervisor::{GuestNic, LaunchConfig};
 use crate::network::forward_listen_address;
 use crate::state::device_name::device_name;
 
 /// NIC model for guests with VirtIO drivers.
 const VIRTIO_NET: &str = "virtio-net-pci";
+
+/// Returns the devices that need a PCI slot.
+pub fn pci_devices(config: &LaunchConfig) -> Vec<PciDevice> {
+    let names = (0..config.nics.len()).map(|index| device_name("net", index));
+    names.map(PciDevice::new).collect()
+}
 
 /// Adds all NICs.
 pub fn add_nics(line: &mut CommandLine, config: &LaunchConfig) {

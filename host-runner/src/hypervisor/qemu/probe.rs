@@ -1,6 +1,7 @@
 //! Probes the installed QEMU's capabilities over QMP. The version is not enough, because distributions omit
 //! and backport features.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -10,13 +11,18 @@ use std::time::Duration;
 
 use api::HypervisorKind;
 use serde::Deserialize;
+use serde_json::{Value, json};
 use tokio::io::AsyncReadExt as _;
 use tokio::process::Command;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use super::QEMU_BINARY;
+use super::command_line::Accelerator;
+use super::cpu_model;
+use super::disk_tuning::AioEngine;
 use super::qmp::Qmp;
+use super::version::QemuVersion;
 use crate::hypervisor::kvm_conflict::detect_kvm_conflict;
 use crate::hypervisor::process::{kill_on_agent_exit, sanitize};
 use crate::hypervisor::{HypervisorError, LOG_BYTES_MAX};
@@ -35,6 +41,12 @@ pub struct QemuCapabilities {
     pub machine_types: Vec<String>,
     /// Whether the `qemu-vdagent` chardev is available for clipboard sharing: QEMU 6.1 or later, if built in.
     pub clipboard: bool,
+    /// The CPU models that the accelerator can run on this host.
+    pub cpu_models: Vec<String>,
+    /// The asynchronous I/O engines that are built in and that the kernel permits.
+    pub aio_engines: Vec<AioEngine>,
+    /// The release, for bugs that no query reveals.
+    pub version: QemuVersion,
 }
 
 /// Command-line option that makes QEMU switch user.
@@ -65,42 +77,46 @@ impl BinaryFingerprint {
     }
 }
 
-/// Caches the installed QEMU's capabilities until its binary changes.
-#[derive(Debug, Default)]
-pub struct CapabilityCache {
-    cached: Mutex<Option<(BinaryFingerprint, Arc<QemuCapabilities>)>>,
+/// The result of the last successful probe, valid until the binary or the accelerator changes.
+struct CachedProbe {
+    key: (BinaryFingerprint, Accelerator),
+    capabilities: Arc<QemuCapabilities>,
 }
 
-impl CapabilityCache {
-    /// Returns the capabilities of the QEMU in `PATH`.
-    ///
-    /// # Errors
-    /// `Spawn` if QEMU is not installed; `Unavailable` if the probe fails.
-    pub async fn get(&self) -> Result<Arc<QemuCapabilities>, HypervisorError> {
-        let spawn_error = |err| HypervisorError::Spawn {
-            hypervisor: HypervisorKind::Qemu,
-            program: QEMU_BINARY.to_owned(),
-            err,
-        };
-        let program = find_binary().ok_or_else(|| spawn_error(io::ErrorKind::NotFound.into()))?;
-        let fingerprint = BinaryFingerprint::read(program).map_err(spawn_error)?;
-        // Hold the lock during the probe, so that concurrent callers share its result.
-        let mut cached = self.cached.lock().await;
-        if let Some((probed, capabilities)) = &*cached
-            && *probed == fingerprint
-        {
-            return Ok(Arc::clone(capabilities));
-        }
-        let capabilities = Arc::new(probe_binary(&fingerprint.path).await?);
-        tracing::info!(
-            program = %fingerprint.path.display(),
-            run_as = ?capabilities.run_as,
-            machine_types = capabilities.machine_types.len(),
-            "probed QEMU capabilities"
-        );
-        *cached = Some((fingerprint, Arc::clone(&capabilities)));
-        Ok(capabilities)
+/// Returns the capabilities of the QEMU in `PATH`.
+///
+/// # Errors
+/// `Spawn` if QEMU is not installed; `Unavailable` if the probe fails.
+pub async fn capabilities(accelerator: Accelerator) -> Result<Arc<QemuCapabilities>, HypervisorError> {
+    static CACHE: Mutex<Option<CachedProbe>> = Mutex::const_new(None);
+    let spawn_error = |err| HypervisorError::Spawn {
+        hypervisor: HypervisorKind::Qemu,
+        program: QEMU_BINARY.to_owned(),
+        err,
+    };
+    let program = find_binary().ok_or_else(|| spawn_error(io::ErrorKind::NotFound.into()))?;
+    let key = (
+        BinaryFingerprint::read(program.clone()).map_err(spawn_error)?,
+        accelerator,
+    );
+    // Hold the lock during the probe, so that concurrent callers share its result.
+    let mut cache = CACHE.lock().await;
+    if let Some(cached) = cache.as_ref().filter(|cached| cached.key == key) {
+        return Ok(Arc::clone(&cached.capabilities));
     }
+    let capabilities = Arc::new(probe_binary(&program, accelerator).await?);
+    tracing::info!(
+        program = %program.display(),
+        run_as = ?capabilities.run_as,
+        machine_types = capabilities.machine_types.len(),
+        aio_engines = ?capabilities.aio_engines,
+        "probed QEMU capabilities"
+    );
+    *cache = Some(CachedProbe {
+        key,
+        capabilities: Arc::clone(&capabilities),
+    });
+    Ok(capabilities)
 }
 
 /// Returns the path of the installed QEMU.
@@ -109,7 +125,7 @@ pub fn find_binary() -> Option<PathBuf> {
 }
 
 /// Starts QEMU with `-machine none` and queries it.
-async fn probe_binary(program: &Path) -> Result<QemuCapabilities, HypervisorError> {
+async fn probe_binary(program: &Path, accelerator: Accelerator) -> Result<QemuCapabilities, HypervisorError> {
     let probe_error = |cause: String| {
         let (reason, remedy) = match detect_kvm_conflict(&cause) {
             Some((conflict, remedy)) => (conflict, remedy.to_owned()),
@@ -133,6 +149,7 @@ async fn probe_binary(program: &Path) -> Result<QemuCapabilities, HypervisorErro
     let mut child = command
         .args(["-S", "-nodefaults", "-no-user-config", "-display", "none"])
         .args(["-machine", "none", "-qmp", "stdio"])
+        .args(["-accel", &accelerator.argument()])
         .current_dir("/")
         .env_clear()
         .env("PATH", std::env::var_os("PATH").unwrap_or_default())
@@ -149,7 +166,7 @@ async fn probe_binary(program: &Path) -> Result<QemuCapabilities, HypervisorErro
     };
     let query = timeout(PROBE_TIMEOUT, async {
         let mut qmp = Qmp::negotiate(read, write, PROBE_TIMEOUT).await?;
-        let capabilities = QemuCapabilities::query(&mut qmp).await;
+        let capabilities = QemuCapabilities::query(&mut qmp, program).await;
         // The result does not matter: the process is killed when its handle is dropped.
         let _quit = qmp.quit().await;
         capabilities
@@ -173,7 +190,7 @@ async fn probe_binary(program: &Path) -> Result<QemuCapabilities, HypervisorErro
 }
 
 impl QemuCapabilities {
-    async fn query(qmp: &mut Qmp) -> Result<Self, HypervisorError> {
+    async fn query(qmp: &mut Qmp, program: &Path) -> Result<Self, HypervisorError> {
         let options: Vec<CommandLineOption> = qmp
             .query("query the command-line options", "query-command-line-options")
             .await?;
@@ -186,8 +203,46 @@ impl QemuCapabilities {
             run_as: RunAs::from_options(&options),
             machine_types: machines.into_iter().flat_map(names).collect(),
             clipboard: chardevs.iter().any(|chardev| chardev.name == "qemu-vdagent"),
+            cpu_models: query_cpu_models(qmp).await?,
+            aio_engines: try_aio_engines(qmp, program).await?,
+            version: qmp.version().await?,
         })
     }
+}
+
+async fn query_cpu_models(qmp: &mut Qmp) -> Result<Vec<String>, HypervisorError> {
+    const OPERATION: &str = "query the CPU models";
+    #[derive(Deserialize)]
+    struct Expansion {
+        model: ModelInfo,
+    }
+    #[derive(Deserialize)]
+    struct ModelInfo {
+        props: BTreeMap<String, Value>,
+    }
+    let definitions = qmp.query(OPERATION, "query-cpu-definitions").await?;
+    let arguments = json!({ "type": "full", "model": { "name": "max" } });
+    let expand = json!({ "execute": "query-cpu-model-expansion", "arguments": arguments });
+    let host: Expansion = qmp.call(OPERATION, &expand, None).await?;
+    Ok(cpu_model::usable_models(definitions, &host.model.props))
+}
+
+/// Returns the engines with which QEMU can open `file` for reading. Unlike the schema, this also detects a
+/// kernel or a container's seccomp filter that denies one.
+async fn try_aio_engines(qmp: &mut Qmp, file: &Path) -> Result<Vec<AioEngine>, HypervisorError> {
+    let mut working = Vec::new();
+    for (name, engine) in [("io-uring", AioEngine::IoUring), ("native", AioEngine::Native)] {
+        let node = json!({
+            "driver": "file", "node-name": name, "filename": file.to_string_lossy(), "read-only": true,
+            "locking": "off", "aio": engine, "cache": { "direct": engine == AioEngine::Native },
+        });
+        match qmp.execute("try an I/O engine", "blockdev-add", node).await {
+            Ok(()) => working.push(engine),
+            Err(HypervisorError::CommandFailed { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(working)
 }
 
 #[derive(Debug, Deserialize)]
@@ -266,7 +321,10 @@ mod tests {
             dir.path(),
             "#!/bin/sh\necho 'libpixman-1.so.0: cannot open' >&2\nexit 127\n",
         );
-        let error = probe_binary(&broken).await.unwrap_err().to_api();
+        let error = probe_binary(&broken, Accelerator::Tcg)
+            .await
+            .unwrap_err()
+            .to_api();
         assert_eq!(error.code, api::ErrorCode::NoEngine);
         assert!(
             error

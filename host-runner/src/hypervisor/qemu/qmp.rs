@@ -24,6 +24,8 @@ use tokio::time::timeout;
 use tokio_util::codec::{FramedRead, LinesCodec};
 
 use super::block_nodes::{self, BlockNode};
+use super::disk_tuning::{DiskTuning, IoMode};
+use super::drives::IOTHREAD_ID;
 use super::fd_sets;
 use crate::hypervisor::{GuestDisk, GuestStatus, HypervisorError};
 use crate::storage::disks::DiskFile;
@@ -279,7 +281,11 @@ impl Qmp {
 
     /// Atomically switches the disks to new overlays. The files are passed as descriptors because QEMU has
     /// dropped its privileges.
-    pub async fn snapshot_disks(&mut self, disks: &[(String, DiskFile)]) -> Result<(), HypervisorError> {
+    pub async fn snapshot_disks(
+        &mut self,
+        disks: &[(String, DiskFile)],
+        tuning: DiskTuning,
+    ) -> Result<(), HypervisorError> {
         const OPERATION: &str = "snapshot the guest's disks";
         let names: Vec<&str> = disks.iter().map(|(disk, _)| disk.as_str()).collect();
         let nodes = self.nodes_in_use(OPERATION, &names).await?;
@@ -287,7 +293,7 @@ impl Qmp {
         let mut actions = Vec::new();
         for (disk, overlay) in disks {
             let (active, name) = require_node(OPERATION, disk, block_nodes::active_layer(&nodes, disk))?;
-            match self.add_overlay(OPERATION, &name, overlay).await {
+            match self.add_overlay(OPERATION, &name, overlay, tuning).await {
                 Ok(fdset) => added.push((name.clone(), fdset)),
                 Err(error) => {
                     self.remove_overlays(&added).await;
@@ -351,23 +357,27 @@ impl Qmp {
         file: &DiskFile,
         limit: DiskLimit,
         port: &str,
+        tuning: DiskTuning,
     ) -> Result<(), HypervisorError> {
         const OPERATION: &str = "hot-plug a disk";
         let nodes = self.query_block_nodes(OPERATION).await?;
         // The node may exist already if an earlier agent was interrupted here.
         if block_nodes::root_node(&nodes, name).is_none() {
-            let fdset = self.add_fdset(OPERATION, name, &file.path).await?;
+            let (fdset, mode) = self.add_fdset(OPERATION, name, file, tuning).await?;
             let disk = GuestDisk {
                 chain: vec![file.clone()],
                 limit,
             };
-            let (node, limit) = block_nodes::disk_node(name, &disk, fdset);
+            let (node, limit) = block_nodes::disk_node(name, &disk, fdset, mode);
             if let Some(group) = limit {
                 self.execute(OPERATION, "object-add", group).await?;
             }
             self.execute(OPERATION, "blockdev-add", node).await?;
         }
-        let device = json!({ "driver": "virtio-blk-pci", "id": format!("{name}-plugged"), "drive": name, "bus": port });
+        let mut device = json!({ "driver": "virtio-blk-pci", "id": format!("{name}-plugged"), "drive": name, "bus": port });
+        if tuning.has_iothread {
+            device["iothread"] = IOTHREAD_ID.into();
+        }
         self.execute(OPERATION, "device_add", device).await
     }
 
@@ -388,9 +398,14 @@ impl Qmp {
         operation: &'static str,
         name: &str,
         overlay: &DiskFile,
+        tuning: DiskTuning,
     ) -> Result<i64, HypervisorError> {
-        let fdset = self.add_fdset(operation, name, &overlay.path).await?;
-        let added = self.execute(operation, "blockdev-add", block_nodes::overlay_node(name, fdset));
+        let (fdset, mode) = self.add_fdset(operation, name, overlay, tuning).await?;
+        let added = self.execute(
+            operation,
+            "blockdev-add",
+            block_nodes::overlay_node(name, fdset, mode),
+        );
         if let Err(error) = added.await {
             self.remove_fdset(fdset).await;
             return Err(error);
@@ -415,16 +430,21 @@ impl Qmp {
     }
 
     /// Passes a file to QEMU twice: read-write, and read-only for when it becomes a backing file. Returns the
-    /// fd set ID.
+    /// fd set ID and the mode that its node must have.
     async fn add_fdset(
         &mut self,
         operation: &'static str,
         name: &str,
-        path: &Path,
-    ) -> Result<i64, HypervisorError> {
-        let [read_write, read_only] = fd_sets::open_rw_and_ro(path)?;
+        file: &DiskFile,
+        tuning: DiskTuning,
+    ) -> Result<(i64, IoMode), HypervisorError> {
+        let descriptors = fd_sets::open_rw_and_ro(&file.path)?;
+        let mode = tuning.apply(&descriptors, file.format);
+        let [read_write, read_only] = descriptors;
         let fdset = self.add_fd(operation, name, None, read_write.as_fd()).await?;
-        self.add_fd(operation, name, Some(fdset), read_only.as_fd()).await
+        self.add_fd(operation, name, Some(fdset), read_only.as_fd())
+            .await?;
+        Ok((fdset, mode))
     }
 
     /// Passes a descriptor for the node `name` to QEMU, in `fdset` or a new fd set. Returns the fd set ID.
@@ -480,6 +500,16 @@ impl Qmp {
         }
         let info: UuidInfo = self.query("query the VM's UUID", "query-uuid").await?;
         Ok(info.uuid)
+    }
+
+    /// Returns the name that QEMU was started with, if any.
+    pub async fn name(&mut self) -> Result<Option<String>, HypervisorError> {
+        #[derive(Deserialize)]
+        struct NameInfo {
+            name: Option<String>,
+        }
+        let info: NameInfo = self.query("query the VM's name", "query-name").await?;
+        Ok(info.name)
     }
 
     /// Queries the guest's run state.

@@ -758,6 +758,18 @@ impl InstanceRecord {
         Some(self.hardware.get("qemu")?.get(name)?.as_str()?.to_owned())
     }
 
+    /// Returns the CPU model that QEMU pinned at the last start.
+    pub fn pinned_cpu_model(&self) -> Option<String> {
+        (self.pinned_qemu_setting("cpu_model")).or_else(|| self.pinned_qemu_setting("cpu"))
+    }
+
+    /// Returns whether QEMU pinned virtual hardware that agents of earlier releases would build differently.
+    pub fn has_tuned_hardware(&self) -> bool {
+        self.hardware
+            .get("qemu")
+            .is_some_and(|pinned| pinned["is_tuned"] == true)
+    }
+
     /// Converts the record to its API representation.
     pub fn to_api(&self) -> Instance {
         let running = matches!(
@@ -806,7 +818,7 @@ impl InstanceRecord {
                 .map(MacAddress::to_string)
                 .collect(),
             machine_type: self.pinned_qemu_setting("machine"),
-            cpu_model: self.pinned_qemu_setting("cpu"),
+            cpu_model: self.pinned_cpu_model(),
             snapshots: (self.snapshots.iter())
                 .filter(|snapshot| !snapshot.deleting && !snapshot.is_internal)
                 .map(|snapshot| DiskSnapshot {
