@@ -635,6 +635,24 @@ export type BatchPreview = { "outcome": "places",
 machines: Array<string>, } | { "outcome": "refused", failure: BatchFailure, };
 
 /**
+ * An entry of the boot order.
+ */
+export type BootDevice = { 
+/**
+ * Kind of device.
+ */
+kind: BootDeviceKind, 
+/**
+ * Position among the devices of that kind, counting from 0.
+ */
+index: number, };
+
+/**
+ * Kind of a bootable device.
+ */
+export type BootDeviceKind = "disk" | "cd" | "nic" | "unknown";
+
+/**
  * Boot progress of a running guest, inferred from its serial console or reported by the guest. A guest that
  * prints, reports and serves nothing stays at `powered_on_at`.
  */
@@ -714,6 +732,15 @@ memory_mib: Mib,
 disk_mib: Mib, };
 
 /**
+ * A CD drive.
+ */
+export type CdDrive = { 
+/**
+ * Name of the CD image in the drive. Absent if the drive is empty. Can be changed while the guest runs.
+ */
+image?: string, };
+
+/**
  * The subject of a chart.
  */
 export type ChartKind = "cpu" | "memory" | "disk" | "network";
@@ -750,6 +777,11 @@ date_pattern: string,
  * Short names of the months, from January.
  */
 months: Array<string>, };
+
+/**
+ * Time base of a guest's real-time clock.
+ */
+export type ClockBase = "utc" | "local" | "unknown";
 
 /**
  * Settings that cloud-init applies on first boot. The guest's host name is set to the instance name.
@@ -1023,6 +1055,19 @@ user: string,
 password: string, };
 
 /**
+ * Division of the vCPUs. The number of cores per socket follows from the spec's `vcpus`.
+ */
+export type CpuTopology = { 
+/**
+ * Number of sockets.
+ */
+sockets: number, 
+/**
+ * Number of threads per core: 1 or 2.
+ */
+threads_per_core: number, };
+
+/**
  * Body of `POST /v1/tokens`.
  */
 export type CreateToken = { 
@@ -1107,6 +1152,53 @@ wanted_running: boolean, };
  * Value of an error detail: a string or a 32-bit unsigned integer.
  */
 export type DetailValue = number | string;
+
+/**
+ * Bus of a host device.
+ */
+export type DeviceBus = "usb" | "pci" | "unknown";
+
+/**
+ * Why a device cannot be passed through.
+ */
+export type DeviceObstacle = "not_privileged" | "no_iommu" | "shared_iommu_group" | "host_disk" | "host_network" | "unknown";
+
+/**
+ * A request for one host device. It names a model, an address, or both.
+ */
+export type DeviceRequest = { 
+/**
+ * Bus of the device.
+ */
+bus: DeviceBus, 
+/**
+ * Vendor and product ID in lower-case hex, such as `10de:2204`. Without `address`, any free device of
+ * this model on any host will do.
+ */
+model?: string, 
+/**
+ * USB port, such as `1-2.3`, or PCI address, such as `0000:01:00.0`. Keeps the instance on its host.
+ */
+address?: string, };
+
+/**
+ * Bus of a disk.
+ */
+export type DiskBus = "virtio" | "scsi" | "sata" | "ide" | "unknown";
+
+/**
+ * Settings of one disk.
+ */
+export type DiskHardware = { 
+/**
+ * Bus that the disk is attached to. Defaults to `virtio`, or to `sata` for a guest without VirtIO drivers.
+ */
+bus?: DiskBus, 
+/**
+ * Name of the image whose disk is the initial content. Used only when the instance is created. Defaults
+ * to the spec's `image` for the first disk; other disks are blank.
+ */
+image?: string, };
 
 /**
  * Rate limits of a disk. An absent limit means unlimited. Bursts may use up to 100 ms worth of the limit.
@@ -1321,6 +1413,11 @@ end: UploadOutcome | null, };
 export type FilterName = "state" | "pin" | "hardware" | "engine" | "image" | "sites" | "tags" | "threads" | "vcpus" | "memory" | "cpu" | "disks" | "name" | "together" | "apart" | "neighbours" | "recovery";
 
 /**
+ * Firmware that boots the guest.
+ */
+export type Firmware = "bios" | "uefi" | "secure_boot" | "unknown";
+
+/**
  * Progress of an instance's first boot, as reported by cloud-init.
  */
 export type FirstBootProgress = { 
@@ -1346,6 +1443,11 @@ id: string, report: PlanReport,
  * the drained host's name.
  */
 added: Array<HypotheticalHost>, };
+
+/**
+ * Family of a guest's operating system.
+ */
+export type GuestOs = "linux" | "windows" | "other" | "unknown";
 
 /**
  * Why HA could not restart an instance now.
@@ -1381,6 +1483,124 @@ silent?: Array<string>,
  * Why HA is not working. Absent if it works.
  */
 trouble?: string, };
+
+/**
+ * Virtual hardware of an instance. Every field is optional: by default the image and the host decide. An
+ * instance that sets any field runs on QEMU.
+ */
+export type Hardware = { 
+/**
+ * Firmware. Defaults to the one that the image needs, or BIOS.
+ */
+firmware?: Firmware, 
+/**
+ * QEMU machine type: `q35` (the default), `i440fx`, or one version such as `pc-q35-7.2` or
+ * `pc-i440fx-8.1`.
+ */
+machine_type?: string, 
+/**
+ * Whether the guest has an emulated TPM 2.0.
+ */
+tpm?: boolean, 
+/**
+ * QEMU CPU model, such as `x86-64-v3`, `EPYC-Rome` or `host`. Defaults to the best model that all hosts
+ * of the pool support when the instance first starts.
+ */
+cpu_model?: string, 
+/**
+ * How the vCPUs are divided into sockets, cores and threads.
+ */
+cpu_topology?: CpuTopology, 
+/**
+ * Guest operating system, which sets the defaults for the clock, the disk bus and the NIC model.
+ */
+os?: GuestOs, 
+/**
+ * Time base of the real-time clock. Defaults to local time if `os` is `windows`, and otherwise to UTC.
+ */
+clock?: ClockBase, 
+/**
+ * System UUID that the guest reads from SMBIOS. Defaults to the instance ID.
+ */
+smbios_uuid?: string, 
+/**
+ * Devices to boot from, in order. Defaults to the disks followed by the CD drives.
+ */
+boot_order?: Array<BootDevice>, 
+/**
+ * Controller of the disks on the SCSI bus. Defaults to `virtio`.
+ */
+scsi_controller?: ScsiController, 
+/**
+ * Settings of the spec's `disks`, in the same order. Disks without an entry get the defaults.
+ */
+disks?: Array<DiskHardware>, 
+/**
+ * CD drives. If absent, an instance whose image is a CD has one drive with that CD.
+ */
+cd_drives?: Array<CdDrive>, 
+/**
+ * Settings of the spec's `networks`, in the same order. NICs without an entry get the defaults.
+ */
+nics?: Array<NicHardware>, 
+/**
+ * USB and PCI devices of the host that are passed through to the guest.
+ */
+devices?: Array<DeviceRequest>, 
+/**
+ * Folders of the host that the guest can mount with virtiofs.
+ */
+shared_folders?: Array<SharedFolderMount>, 
+/**
+ * Answers for an unattended Windows installation, which the guest finds as `autounattend.xml`.
+ */
+windows_setup?: WindowsSetup, };
+
+/**
+ * The parts of a spec that the guest sees as hardware. Body of `PUT /v1/instances/{id}/hardware`.
+ */
+export type HardwareConfig = { 
+/**
+ * Number of vCPUs.
+ */
+vcpus: number, 
+/**
+ * Guest memory.
+ */
+memory_mib: Mib, 
+/**
+ * Network interfaces.
+ */
+networks: Array<NetworkSpec>, 
+/**
+ * The hardware section.
+ */
+hardware: Hardware, };
+
+/**
+ * The virtual hardware that a host can provide.
+ */
+export type HardwareSupport = { 
+/**
+ * Firmware that is installed.
+ */
+firmware: Array<Firmware>, 
+/**
+ * Whether `swtpm` is installed.
+ */
+tpm: boolean, 
+/**
+ * CPU models that guests can use on this host.
+ */
+cpu_models: Array<string>, 
+/**
+ * Devices that can be passed through, and those that cannot, with the reason.
+ */
+devices: Array<HostDevice>, 
+/**
+ * Folders that guests may mount.
+ */
+shared_folders: Array<SharedFolder>, };
 
 /**
  * Availability of hardware virtualization.
@@ -1451,6 +1671,47 @@ offer: string,
  * Digest of the host's instances and their requirements.
  */
 held: string, };
+
+/**
+ * A USB or PCI device of a host.
+ */
+export type HostDevice = { 
+/**
+ * Bus of the device.
+ */
+bus: DeviceBus, 
+/**
+ * USB port or PCI address.
+ */
+address: string, 
+/**
+ * Vendor and product ID in lower-case hex.
+ */
+model: string, 
+/**
+ * Vendor and product name, as far as they are known.
+ */
+name: string, 
+/**
+ * Whether the device is a display controller.
+ */
+is_gpu: boolean, 
+/**
+ * IOMMU group of a PCI device.
+ */
+iommu_group: number | null, 
+/**
+ * Addresses of the device's other functions, which are passed through with it.
+ */
+functions: Array<string>, 
+/**
+ * Why the device cannot be passed through. `null` if it can.
+ */
+obstacle: DeviceObstacle | null, 
+/**
+ * ID of the instance that the device is assigned to.
+ */
+used_by: string | null, };
 
 /**
  * The disks stored on one host.
@@ -1590,6 +1851,11 @@ addresses?: Array<string>,
  * MAC addresses for Wake-on-LAN. Empty if the host cannot be woken.
  */
 wakes_on?: Array<string>, 
+/**
+ * The virtual hardware that the host can provide. Absent if the agent does not support a spec's
+ * `hardware` section.
+ */
+hardware?: HardwareSupport, 
 /**
  * Results of all `host-runner doctor` checks.
  */
@@ -2275,7 +2541,23 @@ snapshots?: Array<DiskSnapshot>,
 /**
  * The snapshot schedule, if the instance has one.
  */
-snapshot_schedule?: SnapshotScheduleStatus, };
+snapshot_schedule?: SnapshotScheduleStatus, 
+/**
+ * The hardware that the instance gets at its next start. Absent if no change is pending.
+ */
+pending_hardware?: HardwareConfig, 
+/**
+ * MAC address of each NIC, in order. Older agents omit it.
+ */
+macs?: Array<string>, 
+/**
+ * The QEMU machine type that the guest was last started with.
+ */
+machine_type?: string, 
+/**
+ * The QEMU CPU model that the guest was last started with.
+ */
+cpu_model?: string, };
 
 /**
  * A lifecycle operation on an instance.
@@ -2476,7 +2758,8 @@ export type InstanceSpec = {
  */
 name: string, 
 /**
- * Image name.
+ * Image name. With a `hardware` section it may be empty: the instance then boots from its own disks or
+ * CD drives.
  */
 image: string, 
 /**
@@ -2519,7 +2802,12 @@ first_boot?: CloudInitSettings,
 /**
  * Free-form note, such as the owner's name: one line of at most 100 Unicode characters.
  */
-note?: string, };
+note?: string, 
+/**
+ * Virtual hardware. An update without it keeps the current hardware, so that a client that predates this
+ * field cannot remove it; `{}` restores the defaults.
+ */
+hardware?: Hardware, };
 
 /**
  * A partial update of an instance. Absent fields are unchanged.
@@ -2950,6 +3238,59 @@ limit?: NetworkLimit,
  * network.
  */
 lan?: LanNetwork, };
+
+/**
+ * Settings of one NIC.
+ */
+export type NicHardware = { 
+/**
+ * Model. Defaults to `virtio`, or to `e1000e` for a guest without VirtIO drivers.
+ */
+model?: NicModel, 
+/**
+ * Unicast MAC address, such as `bc:24:11:a3:da:b1`. Defaults to a generated one.
+ */
+mac?: string, 
+/**
+ * VLANs whose tagged frames a LAN NIC may send and receive.
+ */
+trunk?: Array<number>, 
+/**
+ * Name of the isolated network that the NIC is attached to: a switch that spans the pool's hosts and has
+ * no router or DHCP server. Cannot be combined with `lan`.
+ */
+isolated_network?: string, 
+/**
+ * Whether the cable is unplugged. Can be changed while the guest runs.
+ */
+disconnected?: boolean, 
+/**
+ * PCI address. Linux derives the interface's name from it, so an imported NIC keeps its original one.
+ */
+pci_address?: NicPciAddress, };
+
+/**
+ * Model of a NIC.
+ */
+export type NicModel = "virtio" | "e1000e" | "e1000" | "vmxnet3" | "rtl8139" | "unknown";
+
+/**
+ * Position of a NIC on the guest's PCI buses.
+ */
+export type NicPciAddress = { 
+/**
+ * Bus number. 0 is the root bus.
+ */
+bus: number, 
+/**
+ * Slot on the bus, 0 to 31.
+ */
+slot: number, 
+/**
+ * Number of the physical slot, from which Linux derives a name such as `ens192`. Absent if the bus number
+ * and slot determine the name.
+ */
+physical_slot?: number, };
 
 /**
  * No host can accept the instance.
@@ -4365,6 +4706,11 @@ value: number,
 weight: number, };
 
 /**
+ * Model of a SCSI controller.
+ */
+export type ScsiController = "virtio" | "pvscsi" | "lsi" | "megasas" | "unknown";
+
+/**
  * Cloud bursting budget of a service. Each new member is placed where it costs least, and no member is
  * created that would exceed the budget.
  *
@@ -4652,6 +4998,32 @@ ssh_names: boolean,
  * URL of the git repository to check for new releases. If absent, no check is made.
  */
 source: string | null, };
+
+/**
+ * A folder that the host's administrator has made available to guests.
+ */
+export type SharedFolder = { 
+/**
+ * Name, with the same syntax as an instance name.
+ */
+name: string, 
+/**
+ * Absolute path on the host.
+ */
+path: string, };
+
+/**
+ * A shared folder that is attached to a guest.
+ */
+export type SharedFolderMount = { 
+/**
+ * Name of the host's shared folder, which is also the virtiofs tag in the guest.
+ */
+name: string, 
+/**
+ * Whether the guest may only read.
+ */
+read_only?: boolean, };
 
 /**
  * How a service distributes members and traffic across sites.
@@ -5078,7 +5450,7 @@ export type TaskAction = "cancel" | "retry" | "dismiss";
 /**
  * The operation that a task performs.
  */
-export type TaskKind = "image_download" | "image_upload" | "image_save" | "disk_copy" | "replication" | "migration" | "backup" | "restore" | "snapshot" | "plan" | "unknown";
+export type TaskKind = "image_download" | "image_upload" | "image_save" | "disk_copy" | "replication" | "migration" | "backup" | "restore" | "snapshot" | "plan" | "vm_import" | "vm_export" | "unknown";
 
 /**
  * The merged tasks of the connected hosts.
@@ -5305,6 +5677,24 @@ is_here: boolean,
  */
 trouble?: string, };
 
+/**
+ * Answers for Windows Setup. The computer name is the instance name. The account's password is generated,
+ * and available at `GET /v1/instances/{id}/console-login`.
+ */
+export type WindowsSetup = { 
+/**
+ * Name of the local administrator account to create.
+ */
+user: string, 
+/**
+ * Language of the installation medium, such as `en-US`.
+ */
+locale: string, 
+/**
+ * Edition to install, such as `Windows 11 Pro`. If absent, Setup asks.
+ */
+edition?: string, };
+
 /** The ranges that every host accepts. Placement decides whether an instance fits. */
 export const SPEC_BOUNDS: SpecBounds = {
   "vcpus": {
@@ -5333,7 +5723,7 @@ export const SPEC_BOUNDS: SpecBounds = {
   },
   "networks": {
     "min": 1,
-    "max": 2
+    "max": 8
   },
   "network_mbit_per_second": {
     "min": 1,
