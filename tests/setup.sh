@@ -48,6 +48,7 @@ missing_packages() {
   # Image conversion, and firmware for UEFI-only images.
   has qemu-img || echo qemu-utils
   compgen -G '/usr/share/qemu/firmware/*edk2*.json' >/dev/null || echo ovmf
+  has swtpm || echo swtpm
   [ -x /bin/busybox ] || echo busybox-static
   has xz || echo xz-utils
   has zstd || echo zstd

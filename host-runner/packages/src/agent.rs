@@ -35,10 +35,11 @@ pub struct RuntimeDependency {
 
 /// The agent's runtime dependencies. They are only recommended: without one, functionality is reduced or the
 /// agent reports what is missing.
-pub const RUNTIME_DEPENDENCIES: [RuntimeDependency; 11] = [
+pub const RUNTIME_DEPENDENCIES: [RuntimeDependency; 12] = [
     dependency("qemu-system-x86", "/usr/bin/qemu-system-x86_64"),
     dependency("qemu-utils", "/usr/bin/qemu-img"),
     dependency("ovmf", "/usr/share/OVMF"),
+    dependency("swtpm", "/usr/bin/swtpm"),
     dependency("passt", "/usr/bin/passt"),
     // Instance addresses, DNS and firewall.
     dependency("nftables", "/usr/sbin/nft"),

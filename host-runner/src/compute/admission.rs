@@ -401,6 +401,7 @@ pub(crate) mod tests {
             disk_min_mib: Mib::ZERO,
             has_kernel: true,
             is_installer: false,
+            is_data_cd: false,
             state: api::ImageState::Ready,
             problem: None,
             origin: None,

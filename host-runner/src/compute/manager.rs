@@ -24,7 +24,7 @@ use crate::compute::start_checks::{
     AdmissionController, AdmissionInputs, check_can_start, check_disk_space, check_fits_host,
     check_ports_free,
 };
-use crate::hypervisor::instance_dir::{InstanceFiles, NewDiskSource, NewDisks};
+use crate::hypervisor::instance_dir::{CloneSource, InstanceFiles, NewDiskSource, NewDisks};
 use crate::images::ImageRef;
 use crate::state::db::{
     InstanceIntent, InstanceRecord, InstanceStatus, RuntimeState, SnapshotRecord, UnixUser,
@@ -106,12 +106,12 @@ impl InstanceManager {
         mut body: CreateInstance,
         precondition: Precondition,
         caller: UnixUser,
-        disk_sources: Option<(Uuid, Vec<NewDiskSource>)>,
+        disk_sources: Option<(CloneSource, Vec<NewDiskSource>)>,
     ) -> Result<(CreateOutcome, Instance), InstanceError> {
         check_id(id)?;
         // The instance being updated, or else the one being cloned.
         let origin = match (self.registry.get(id).await, &disk_sources) {
-            (None, Some((source, _))) => self.registry.get(*source).await,
+            (None, Some((source, _))) => self.registry.get(source.instance).await,
             (current, _) => current,
         };
         // A service member's settings were validated with its service, possibly by an earlier version.
@@ -154,8 +154,8 @@ impl InstanceManager {
                 // The reconciler renames the staged files into place once the instance is in the database.
                 |record| {
                     let disks = match disk_sources {
-                        Some((source_id, disk_sources)) => {
-                            NewDisks::with_sources(&record.spec.disks, disk_sources).cloned_from(source_id)
+                        Some((source, disk_sources)) => {
+                            NewDisks::with_sources(&record.spec.disks, disk_sources).cloned_from(source)
                         }
                         None => inputs.new_disks(&record.spec),
                     };
@@ -619,11 +619,12 @@ impl InstanceManager {
             .get(id)
             .await
             .ok_or(InstanceError::NotFound { id })?;
-        let Some(first_boot) = record.spec.first_boot else {
-            return Ok(None);
+        let user = match (&record.spec.first_boot, &record.spec.hardware().windows_setup) {
+            (Some(first_boot), _) => first_boot.user.clone(),
+            (None, Some(setup)) => setup.user.clone(),
+            (None, None) => return Ok(None),
         };
         let password = cloud_init::console_password(&self.files.state_dir(id))?;
-        let user = first_boot.user;
         Ok(password.map(|password| ConsoleLogin { user, password }))
     }
 

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use crate::compute::manager::{
     CreateOutcome, InstanceError, InstanceManager, Precondition, snapshot_layers, wrong_state,
 };
-use crate::hypervisor::instance_dir::NewDiskSource;
+use crate::hypervisor::instance_dir::{CloneSource, NewDiskSource};
 use crate::state::db::{HardwareShape, InstanceStatus, SnapshotRecord, UnixUser};
 use crate::state::validation;
 use crate::sys::clock;
@@ -127,12 +127,17 @@ impl InstanceManager {
         let disks = self.files.disks(id, &create.spec.disks)?;
         let sources = disks.into_iter().zip(layers);
         let sources = sources.map(|(disk, layers)| NewDiskSource::Snapshot { disk, layer: layers });
+        let source = CloneSource {
+            instance: id,
+            snapshot,
+            has_same_password: create.spec.hardware().windows_setup.is_some(),
+        };
         self.create_with(
             body.id,
             create,
             Precondition::Unconditional,
             caller,
-            Some((id, sources.collect())),
+            Some((source, sources.collect())),
         )
         .await
     }

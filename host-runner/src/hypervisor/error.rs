@@ -123,6 +123,11 @@ pub enum HypervisorError {
          instance if this persists"
     )]
     NetworkDown,
+    /// The guest is running, but its TPM does not respond.
+    #[error(
+        "the guest has lost its TPM, because swtpm exited; the TPM state is intact, so restart the instance"
+    )]
+    TpmExited,
     /// The guest kernel panicked during boot, and the hypervisor is still running.
     #[error(
         "the guest kernel panicked during boot; check the console for the cause, then force-stop and start the instance"
@@ -206,6 +211,7 @@ impl HypervisorError {
             | Self::CommandFailed { .. }
             | Self::IdentityMismatch { .. }
             | Self::NetworkDown
+            | Self::TpmExited
             | Self::ControlSocketLost
             | Self::LockHolderNotFound { .. } => hypervisor_failed(message),
         }
@@ -228,6 +234,7 @@ impl HypervisorError {
             | Self::DiskFull { .. }
             | Self::NetworkDown
             | Self::GuestPanicked
+            | Self::TpmExited
             | Self::ControlSocketLost
             | Self::LockHolderNotFound { .. }
             | Self::File(_) => false,
@@ -255,6 +262,7 @@ impl HypervisorError {
             | Self::IdentityMismatch { .. }
             | Self::DiskFull { .. }
             | Self::GuestPanicked
+            | Self::TpmExited
             | Self::ControlSocketLost
             | Self::LockHolderNotFound { .. }
             | Self::File(_) => None,

@@ -15,24 +15,25 @@ use std::sync::Arc;
 use api::{DiskSpec, Mib};
 use uuid::Uuid;
 
+use super::firmware_state::FirmwareState;
 use crate::images::BootFiles;
 use crate::state::device_name::device_name;
 use crate::storage::disks::{self, Disk};
 use crate::storage::pools::{StoragePools, StorageStatus, instance_disk_dir};
 use crate::sys::fs::{
     FileError, create_private_dir, file_error, remove_dir_if_exists, remove_file_if_exists, rename, sync_dir,
+    write_atomic,
 };
 use crate::sys::lockfile;
 use crate::sys::sparse::{self, ProgressCallback, SparseCopyError};
 use crate::sys::state_file::{OnCorruption, StateFile};
 
-/// UEFI variable store in the instance directory, which holds the boot order, for example. A clone inherits
-/// it.
-pub const UEFI_VARIABLES_FILE: &str = "uefi-variables.raw";
 /// Directory for replicas of other hosts' instances, next to the `instances` directory.
 pub const REPLICAS_DIR: &str = "copies";
 /// Name prefix of the non-disk files in a replica, such as UEFI variables and guest memory.
 pub const SIDECAR_PREFIX: &str = "beside-";
+/// File name of the console password in the instance directory.
+pub const CONSOLE_PASSWORD_FILE: &str = "console-password";
 /// Maps each storage pool to the name of the instance's directory on that pool.
 const POOL_DIRS_FILE: &str = "elsewhere.json";
 /// File in the instance directory that the hypervisor process keeps locked.
@@ -83,12 +84,20 @@ pub enum NewDiskSource {
     PendingImage,
 }
 
+/// The snapshot whose UEFI variables and TPM state a clone inherits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CloneSource {
+    pub instance: Uuid,
+    pub snapshot: Uuid,
+    /// Whether the console password stays valid in the clone. cloud-init would set a new one.
+    pub has_same_password: bool,
+}
+
 /// The disks of a new instance, in order.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct NewDisks {
     disks: Vec<NewDisk>,
-    /// The instance to copy the UEFI variables from.
-    clone_source: Option<Uuid>,
+    clone_source: Option<CloneSource>,
 }
 
 impl NewDisks {
@@ -130,11 +139,11 @@ impl NewDisks {
         self.disks.iter().find_map(|disk| disk.storage.as_deref())
     }
 
-    /// Makes the new instance inherit the UEFI variables of `other`.
+    /// Makes the new instance a clone of `source`.
     #[must_use]
-    pub fn cloned_from(self, other: Uuid) -> Self {
+    pub fn cloned_from(self, source: CloneSource) -> Self {
         Self {
-            clone_source: Some(other),
+            clone_source: Some(source),
             ..self
         }
     }
@@ -479,13 +488,13 @@ impl InstanceFiles {
         on_progress: ProgressCallback<'_>,
     ) -> Result<(), FileError> {
         create_private_dir(dir)?;
-        if let Some(source_id) = disks.clone_source {
-            let (from, to) = (
-                self.state_dir(source_id).join(UEFI_VARIABLES_FILE),
-                dir.join(UEFI_VARIABLES_FILE),
-            );
-            if from.exists() && !to.exists() {
-                std::fs::copy(&from, &to).map_err(file_error("copy", &from))?;
+        if let Some(source) = disks.clone_source {
+            let source_dir = self.state_dir(source.instance);
+            FirmwareState::read_for_snapshot(&source_dir, source.snapshot)?.write(dir)?;
+            if source.has_same_password
+                && let Ok(password) = std::fs::read(source_dir.join(CONSOLE_PASSWORD_FILE))
+            {
+                write_atomic(&dir.join(CONSOLE_PASSWORD_FILE), &password)?;
             }
         }
         for (index, disk) in disks.disks.iter().enumerate() {

@@ -9,6 +9,7 @@ pub mod console;
 mod descriptor;
 mod disk_full;
 mod error;
+pub mod firmware_state;
 pub mod instance_dir;
 mod kvm_conflict;
 pub mod microvm;
@@ -18,6 +19,8 @@ pub mod qemu;
 mod selection;
 mod sockets;
 mod user;
+mod variable_store;
+mod windows_setup;
 
 pub use descriptor::{HYPERVISORS, HypervisorDescriptor, HypervisorDiagnosis, MemoryOverheads, describe};
 pub use error::HypervisorError;

@@ -121,9 +121,12 @@ pub(super) struct ImageManifest {
     /// Raw base disk that each instance's disk starts from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) disk: Option<BlobRef>,
-    /// Installer CD.
+    /// Installer or data CD.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) cd: Option<BlobRef>,
+    /// Whether the CD has no boot loader.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_data_cd: bool,
     /// `None` for BIOS boot and direct kernel boot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) firmware: Option<ImageFirmware>,
@@ -139,14 +142,16 @@ impl ImageManifest {
     /// The first format version.
     pub(super) const VERSION_MIN: u32 = 1;
     /// The newest format version that this agent reads.
-    const VERSION_MAX: u32 = 3;
+    const VERSION_MAX: u32 = 4;
 
     /// Returns the oldest format version that can express this manifest, so that older agents can read it
     /// whenever possible.
     pub(super) fn required_version(&self) -> u32 {
         let uses_fsverity = |blob: &BlobRef| blob.digest.algorithm() == DigestAlgorithm::Fsverity;
-        if self.cd.is_some() || self.devices.is_some() {
+        if self.is_data_cd {
             Self::VERSION_MAX
+        } else if self.cd.is_some() || self.devices.is_some() {
+            3
         } else if self.firmware.is_some() || self.blobs().any(uses_fsverity) {
             2
         } else {
@@ -186,6 +191,9 @@ impl ImageManifest {
             }
             (Some(_), _) if self.firmware.is_some() => {
                 return Err("firmware cannot be combined with a kernel".to_owned());
+            }
+            _ if self.is_data_cd && self.cd.is_none() => {
+                return Err("the manifest of a data CD has no CD".to_owned());
             }
             _ => {}
         }
@@ -272,6 +280,7 @@ pub(super) mod tests {
             initrd: None,
             disk: None,
             cd: None,
+            is_data_cd: false,
             firmware: None,
             devices: None,
             command_line: "console=ttyS0".to_owned(),
@@ -309,8 +318,8 @@ pub(super) mod tests {
     fn hostile_manifests_are_rejected_with_reason() {
         assert!(parse_error(|m| m["surprise"] = 1.into()).contains("unknown field"));
         assert!(
-            parse_error(|m| m["version"] = 4.into())
-                .contains("version 4 (the newest supported version is 3)")
+            parse_error(|m| m["version"] = 5.into())
+                .contains("version 5 (the newest supported version is 4)")
         );
         assert!(parse_error(|m| m["version"] = 0.into()).contains("version 0"));
         assert!(parse_error(|m| m["firmware"] = "uefi".into()).contains("firmware cannot be combined"));

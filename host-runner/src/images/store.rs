@@ -328,7 +328,8 @@ impl ImageStore {
             memory_min_mib: stored.manifest.memory_min_mib,
             disk_min_mib: stored.manifest.disk_min(),
             has_kernel: stored.manifest.kernel.is_some(),
-            is_installer: stored.manifest.cd.is_some(),
+            is_installer: stored.manifest.cd.is_some() && !stored.manifest.is_data_cd,
+            is_data_cd: stored.manifest.is_data_cd,
             state: if problem.is_none() {
                 ImageState::Ready
             } else {
@@ -482,6 +483,7 @@ fn corrupt_entry(name: &str, problem: &str, remedy: &str) -> Image {
         disk_min_mib: Mib::ZERO,
         has_kernel: false,
         is_installer: false,
+        is_data_cd: false,
         state: ImageState::Corrupt,
         problem: Some(format!("{problem}; {remedy}")),
         origin: None,

@@ -16,6 +16,7 @@ use crate::compute::manager::InstanceManager;
 use crate::compute::start_checks::{
     AdmissionInputs, check_can_start, check_disk_space, check_fits_host, release_conflicting_ports,
 };
+use crate::hypervisor::firmware_state;
 use crate::hypervisor::instance_dir::{InstanceFiles, memory_file_name, replica_memory_file_name};
 use crate::state::db::{
     InstanceIntent, InstanceRecord, InstanceStatus, ReplicationJob, RuntimeState, SnapshotRecord,
@@ -276,12 +277,23 @@ fn prepare_instance_dir(
         .filter(|(name, _)| *name != MEMORY_SIDECAR)
     {
         let from = dir.join(file);
+        if firmware_state::is_sidecar(name) {
+            firmware_state::install_sidecar(dir, name, &from)?;
+            continue;
+        }
         let to = dir.join(name);
         std::fs::copy(&from, &to).map_err(file_error("copy", &from))?;
         // Sync, because the source is about to delete its copy.
         let synced = std::fs::File::open(&to).and_then(|file| file.sync_all());
         synced.map_err(file_error("write", &to))?;
     }
+    let snapshots: Vec<Uuid> = record.snapshots.iter().map(|snapshot| snapshot.info.id).collect();
+    if let Some(owner_dir) = current.dirs.get(&0) {
+        // The system disk is newer than the replica, and may depend on newer keys.
+        firmware_state::install_published(dir, owner_dir, &snapshots)?;
+    }
+    // An aborted migration may have left the state of snapshots that were deleted since.
+    firmware_state::remove_snapshots(dir, |snapshot| !snapshots.contains(&snapshot))?;
     InstanceManifest::from_record(record).write(dir)
 }
 

@@ -22,10 +22,10 @@ use super::replica_metadata::MEMORY_SIDECAR;
 use super::replica_metadata::ReplicaMetadata;
 use super::shared_storage::{find_owner_dir, offered_shared_disks, set_offered_shared_disks};
 use super::{LocalFiles, ReplicationError};
-use crate::hypervisor::cloud_init;
 use crate::hypervisor::instance_dir::{
-    InstanceFiles, SIDECAR_PREFIX, UEFI_VARIABLES_FILE, replica_storage_pool,
+    CONSOLE_PASSWORD_FILE, InstanceFiles, SIDECAR_PREFIX, replica_storage_pool,
 };
+use crate::hypervisor::{cloud_init, firmware_state};
 use crate::storage::disks::{self, PIN_DIR_PREFIX};
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::{FileError, file_error, remove_dir_if_exists, remove_file_if_exists, rename, sync_dir};
@@ -36,12 +36,8 @@ const METADATA_FILE: &str = "copy.json";
 const FORMAT_VERSION: u32 = 2;
 /// Identifies the checkpoint in a backup, as `copy.json` does in a replica.
 pub const BACKUP_METADATA_FILE: &str = "moment.json";
-/// Sidecar files that are replicated along with an instance's disks.
-pub const SIDECAR_FILES: [&str; 3] = [
-    cloud_init::SEED_DISK_FILE,
-    cloud_init::CONSOLE_PASSWORD_FILE,
-    UEFI_VARIABLES_FILE,
-];
+/// Sidecar files that are replicated along with an instance's disks, apart from its firmware state.
+pub const SIDECAR_FILES: [&str; 2] = [cloud_init::SEED_DISK_FILE, CONSOLE_PASSWORD_FILE];
 /// Disk space that must remain free after accepting an offer.
 const OFFER_SPACE_RESERVE: Mib = Mib(2048);
 /// Disk space that must remain free while receiving, because running guests take priority.
@@ -287,11 +283,11 @@ impl ReplicaStore {
         let names = offer.files.iter().map(|file| &file.name);
         check_names(names.chain(offer.chains.iter().flatten()).chain(&offer.sealed))?;
         check_names(offer.beside.values())?;
-        if !offer
-            .beside
-            .keys()
-            .all(|name| name == MEMORY_SIDECAR || SIDECAR_FILES.contains(&name.as_str()))
-        {
+        if !offer.beside.keys().all(|name| {
+            name == MEMORY_SIDECAR
+                || SIDECAR_FILES.contains(&name.as_str())
+                || firmware_state::is_sidecar(name)
+        }) {
             return Err(malformed_offer("unknown sidecar file"));
         }
         // The previous lock holder may have imported the image.

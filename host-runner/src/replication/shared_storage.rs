@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use api::{DiskSpec, Mib, ReplicaOffer, SharedFiles};
 use futures::FutureExt;
@@ -13,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::replica_metadata::ReplicaMetadata;
+use crate::hypervisor::firmware_state;
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::state::db::InstanceRecord;
 use crate::state::manifest::InstanceManifest;
@@ -105,7 +107,7 @@ pub fn find_owner_dir(files: &InstanceFiles, shared: &SharedFiles) -> Option<Pat
     ))
 }
 
-/// Publishes each replicated instance's manifest next to its disks on shared storage.
+/// Publishes each replicated instance's manifest and firmware state next to its disks on shared storage.
 #[derive(Debug, Default)]
 pub struct ManifestPublisher {
     instances: BTreeMap<Uuid, Publication>,
@@ -114,8 +116,8 @@ pub struct ManifestPublisher {
 /// The latest manifest write for one instance.
 #[derive(Debug)]
 struct Publication {
-    /// The spec generation and the snapshots that the manifest describes.
-    version: (u32, Vec<Uuid>),
+    /// The spec generation, the snapshots and the age of the firmware state that were published.
+    version: (u32, Vec<Uuid>, [Option<SystemTime>; 2]),
     write: Option<BlockingTask<Result<(), FileError>>>,
 }
 
@@ -137,6 +139,7 @@ impl ManifestPublisher {
             let version = (
                 record.generation,
                 snapshots.map(|snapshot| snapshot.info.id).collect(),
+                firmware_state::modification_times(&files.state_dir(record.id)),
             );
             let publication = previous.remove(&record.id).and_then(|mut last| {
                 match last.write.as_mut().map(FutureExt::now_or_never) {
@@ -164,6 +167,15 @@ fn write_manifest(files: &InstanceFiles, record: &InstanceRecord) -> Result<(), 
         .iter()
         .filter_map(|disk| files.locate_on_storage(record.id, disk));
     let dirs: BTreeSet<PathBuf> = located.map(|(_, _, dir)| dir).collect();
+    let system_disk = record.spec.disks.first();
+    if let Some((_, _, dir)) = system_disk.and_then(|disk| files.locate_on_storage(record.id, disk)) {
+        let snapshots = record
+            .snapshots
+            .iter()
+            .filter(|snapshot| snapshot.is_user_snapshot());
+        let snapshots: Vec<Uuid> = snapshots.map(|snapshot| snapshot.info.id).collect();
+        firmware_state::publish(&files.state_dir(record.id), &dir, &snapshots)?;
+    }
     let manifest = InstanceManifest::from_record(record);
     dirs.iter().try_for_each(|dir| manifest.write(dir))
 }

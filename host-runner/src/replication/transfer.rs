@@ -25,6 +25,7 @@ use super::shared_storage::{find_shared_disks, set_offered_shared_disks};
 use super::{ReplicationError, ReplicationManager, images, release_internal_snapshots};
 use crate::compute::error::InstanceError;
 use crate::host::hex;
+use crate::hypervisor::firmware_state::FirmwareState;
 use crate::hypervisor::instance_dir::{InstanceFiles, SIDECAR_PREFIX, replica_memory_file_name};
 use crate::images::ImageBundle;
 use crate::state::db::{InstanceRecord, SnapshotRecord};
@@ -438,6 +439,38 @@ async fn upload_chunk(
         .await?)
 }
 
+/// Reads the small files that travel with a checkpoint of `record`, whose snapshots are those to be sent.
+fn read_sidecars(
+    dir: &Path,
+    record: &InstanceRecord,
+    checkpoint: Option<Uuid>,
+) -> Result<BTreeMap<String, Vec<u8>>, FileError> {
+    let read = |name: &str| Some((name.to_owned(), fs::read(dir.join(name)).ok()?));
+    let mut sidecars: BTreeMap<_, _> = SIDECAR_FILES.into_iter().filter_map(read).collect();
+    let mut add = |state: &FirmwareState, snapshot| {
+        sidecars.extend(
+            state
+                .sidecars(snapshot)
+                .map(|(name, bytes)| (name, bytes.to_vec())),
+        );
+    };
+    let current = match checkpoint {
+        Some(checkpoint) => FirmwareState::read_for_snapshot(dir, checkpoint)?,
+        None => FirmwareState::read(dir)?,
+    };
+    add(&current, None);
+    // Older agents refuse the state of snapshots, and may receive any instance that they can run.
+    if record.spec.needs_hardware_support() || current.tpm.is_some() {
+        for snapshot in &record.snapshots {
+            add(
+                &FirmwareState::read_snapshot(dir, snapshot.info.id)?,
+                Some(snapshot.info.id),
+            );
+        }
+    }
+    Ok(sidecars)
+}
+
 impl PinnedCheckpoint {
     /// Pins the files of an internal snapshot and of the user's snapshots, and builds their offer.
     fn collect(
@@ -489,16 +522,13 @@ impl PinnedCheckpoint {
         let sidecar_dir = tempfile::Builder::new().prefix(PIN_DIR_PREFIX).tempdir_in(&dir);
         let sidecar_dir = sidecar_dir.map_err(file_error("create a directory in", &dir))?;
         let mut sidecars = BTreeMap::new();
-        for name in SIDECAR_FILES {
-            let Ok(bytes) = fs::read(dir.join(name)) else {
-                continue;
-            };
+        for (name, bytes) in read_sidecars(&dir, &exported, snapshot_id)? {
             let digest = hex(Sha256::digest(&bytes).get(..16).unwrap_or_default());
             let file = format!("{SIDECAR_PREFIX}{digest}");
             let path = sidecar_dir.path().join(&file);
             fs::write(&path, bytes).map_err(file_error("write", &path))?;
             paths.insert(file.clone(), path);
-            sidecars.insert(name.to_owned(), file);
+            sidecars.insert(name, file);
         }
         if let Some(memory) = memory {
             let name = replica_memory_file_name(memory);

@@ -11,3 +11,4 @@ pub mod registry;
 pub mod tasks;
 pub mod user_data;
 pub mod validation;
+pub mod windows_setup;

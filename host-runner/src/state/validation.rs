@@ -340,6 +340,7 @@ pub fn check_create(body: &CreateInstance) -> Result<(), ValidationError> {
     check_disks(&spec.disks)?;
     check_networks(spec)?;
     hardware_validation::check(spec)?;
+    super::windows_setup::check(spec)?;
     check_ports(spec)?;
     check_range(
         "autostart.priority",

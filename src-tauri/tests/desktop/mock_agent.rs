@@ -163,6 +163,7 @@ pub fn tiny_linux_image() -> Image {
         disk_min_mib: Mib::ZERO,
         has_kernel: true,
         is_installer: false,
+        is_data_cd: false,
         state: ImageState::Ready,
         problem: None,
         origin: None,

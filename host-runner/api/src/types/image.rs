@@ -33,6 +33,12 @@ pub struct Image {
     #[ts(as = "Option<bool>", optional)]
     #[schema(required = false)]
     pub is_installer: bool,
+    /// Whether the image is a CD that does not boot, such as a driver CD. It can be put in a CD drive, but no
+    /// instance can be created from it. Absent means false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    #[schema(required = false)]
+    pub is_data_cd: bool,
     /// Whether the image is usable.
     #[serde(deserialize_with = "value_or_unknown")]
     pub state: ImageState,

@@ -135,7 +135,7 @@ pub use vm_import::{
     AfterImport, ImportChunk, ImportEffect, ImportKey, ImportNote, ImportSource, ImportSourceKind,
     ImportTopic, SourceServer, SourceVm, StartImport, UploadedFile, VmFormat,
 };
-pub use windows::WindowsSetup;
+pub use windows::{VIRTIO_WIN_IMAGE, WindowsSetup, windows_spec};
 
 #[doc(hidden)]
 pub use crate::deprecated::types::*;

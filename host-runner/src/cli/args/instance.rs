@@ -130,6 +130,34 @@ pub struct InstanceCreateArgs {
     /// Create the instance without starting it
     #[arg(long)]
     pub stopped: bool,
+
+    #[command(flatten)]
+    pub windows: WindowsArgs,
+}
+
+/// Options of `instance create` for Windows guests.
+#[derive(Debug, Args)]
+pub struct WindowsArgs {
+    /// Install Windows 11 or Server 2025 from the image: adds Secure Boot, a TPM and the VirtIO driver CD,
+    /// with at least 2 vCPUs, and by default 4 GiB of memory and a 64 GiB disk
+    #[arg(id = "windows", long = "windows", conflicts_with_all = ["user", "user_data"])]
+    pub is_enabled: bool,
+
+    /// Do not download or insert the VirtIO driver CD
+    #[arg(long, requires = "windows")]
+    pub no_drivers: bool,
+
+    /// Install without questions, accepting Microsoft's licence terms, and create this administrator account
+    #[arg(long, value_name = "USER", requires = "windows")]
+    pub unattended: Option<String>,
+
+    /// Language of the installation image [default: en-US]
+    #[arg(long, value_name = "LOCALE", requires = "unattended")]
+    pub locale: Option<String>,
+
+    /// Edition to install, such as "Windows 11 Pro" [default: Setup asks]
+    #[arg(long, value_name = "NAME", requires = "unattended")]
+    pub edition: Option<String>,
 }
 
 /// Hypervisor requested for an instance.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use api::client::ssh::{SshOptions, default_login};
 use api::{
-    CatalogueImage, CloudInitSettings, DiskSpec, HostSnapshot, Image, Instance, InstanceSpec, Mib, RunState,
-    StopInstance,
+    CatalogueImage, CloudInitSettings, DiskSpec, DownloadImage, HostSnapshot, Image, Instance, InstanceSpec,
+    Mib, RunState, StopInstance, VIRTIO_WIN_IMAGE, WindowsSetup,
 };
 use uuid::Uuid;
 
@@ -153,21 +153,40 @@ async fn create(common: &CommonArgs, args: InstanceCreateArgs) -> Result<ExitCod
     let agent = AgentClient::connect(common, &args.target).await?;
     let snapshot = agent.client.snapshot(&agent.context).await;
     let snapshot = snapshot.map_err(|err| agent.wrap_error(err))?;
-    let start = !args.stopped;
+    let (id, start) = (Uuid::now_v7(), !args.stopped);
     let request = api::CreateInstance {
         generation: 1,
         spec: build_spec(args, &snapshot).await?,
         start,
     };
-    let created = agent
-        .client
-        .create(&agent.context, Uuid::now_v7(), &request)
-        .await;
+    let has_drivers = snapshot.images.iter().any(|image| image.name == VIRTIO_WIN_IMAGE);
+    if !has_drivers
+        && request
+            .spec
+            .hardware()
+            .cd_images()
+            .any(|image| image == VIRTIO_WIN_IMAGE)
+    {
+        let download = DownloadImage::default();
+        let started = agent
+            .client
+            .download_image(&agent.context, VIRTIO_WIN_IMAGE, &download)
+            .await;
+        started.map_err(|err| agent.wrap_error(err))?;
+        print_notice("downloading the VirtIO driver CD; it is inserted when it has arrived");
+    }
+    let created = agent.client.create(&agent.context, id, &request).await;
     let created = created.map_err(|err| agent.wrap_error(err))?;
     if start {
         agent.wait_until_running(created).await?;
     } else {
         print_notice(&format!("created instance {} (stopped)", created.spec.name));
+    }
+    if start && request.spec.hardware().windows_setup.is_some() {
+        let login = agent.client.console_login(&agent.context, id).await;
+        if let Some(login) = login.map_err(|err| agent.wrap_error(err))? {
+            super::print(&format!("user: {}\npassword: {}", login.user, login.password))?;
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -179,16 +198,26 @@ async fn build_spec(args: InstanceCreateArgs, snapshot: &HostSnapshot) -> Result
         .catalogue
         .iter()
         .find(|catalogue_image| catalogue_image.name == args.image);
-    let memory = args
-        .memory
-        .unwrap_or_else(|| default_memory(image, catalogue_image));
-    let mut spec = InstanceSpec::new(args.name, args.image, args.vcpus, memory);
-    spec.disks = if args.disks.is_empty() {
-        vec![DiskSpec::new(default_disk_size(image, catalogue_image))]
+    let mut spec = if args.windows.is_enabled {
+        let options = args.windows;
+        let setup = options.unattended.map(|user| WindowsSetup {
+            user,
+            locale: options.locale.unwrap_or_else(|| "en-US".to_owned()),
+            edition: options.edition,
+        });
+        let drivers = (!options.no_drivers).then_some(VIRTIO_WIN_IMAGE);
+        api::windows_spec(&args.name, &args.image, drivers, setup)
     } else {
-        let disks = args.disks.into_iter().filter(|size| *size > Mib::ZERO);
-        disks.map(DiskSpec::new).collect()
+        let mut spec = InstanceSpec::new(args.name, args.image, 1, default_memory(image, catalogue_image));
+        spec.disks = vec![DiskSpec::new(default_disk_size(image, catalogue_image))];
+        spec
     };
+    spec.vcpus = spec.vcpus.max(args.vcpus);
+    spec.memory_mib = args.memory.unwrap_or(spec.memory_mib);
+    if !args.disks.is_empty() {
+        let disks = args.disks.into_iter().filter(|size| *size > Mib::ZERO);
+        spec.disks = disks.map(DiskSpec::new).collect();
+    }
     spec.ports = (args.ports.iter()).map(|port| port.to_spec(args.open)).collect();
     spec.engine = args.hypervisor.into();
     spec.placement.group = args.group;

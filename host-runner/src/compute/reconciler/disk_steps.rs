@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::{ObservedGuest, ReconcilerContext};
 use crate::compute::error::InstanceError;
+use crate::hypervisor::firmware_state::{self, FirmwareState};
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::hypervisor::{Guest, GuestDisk, GuestStatus};
 use crate::state::db::{InstanceRecord, SnapshotRecord};
@@ -139,6 +140,10 @@ pub async fn perform(
                 }
                 Err(error) => Err(error.to_api()),
             };
+            let result = match result {
+                Ok(taken) => save_firmware_state(context, record, id).await.map(|()| taken),
+                failed => failed,
+            };
             if let Err(error) = &result {
                 tracing::warn!(%error, snapshot = %id, "cannot take the snapshot");
             }
@@ -152,8 +157,10 @@ pub async fn perform(
             let disks = context.files.disks(record.id, &record.spec.disks);
             let disks = disks.map_err(|error| error.to_api())?;
             let memory = context.files.memory_path(record.id, id);
+            let dir = context.files.state_dir(record.id);
             run_disk_io(move || {
                 remove_file_if_exists(&memory)?;
+                firmware_state::remove_snapshots(&dir, |snapshot| snapshot == id)?;
                 let mut pairs = disks.iter().zip(&frozen);
                 pairs.try_for_each(|(disk, frozen)| disk.release_layer(frozen, &retained))
             })
@@ -184,7 +191,19 @@ pub async fn perform(
     Ok(recorded.map_err(|error| error.to_api())?)
 }
 
-/// Rolls each disk back to its layer in `target` and grows it to its current size. Stops at the first failure.
+/// Saves the UEFI variables and TPM state for a snapshot whose disks are frozen. In this order, the TPM has
+/// every key that the disks refer to.
+async fn save_firmware_state(
+    context: &ReconcilerContext,
+    record: &InstanceRecord,
+    snapshot: Uuid,
+) -> Result<(), ApiError> {
+    let dir = context.files.state_dir(record.id);
+    run_disk_io(move || FirmwareState::read(&dir)?.write_snapshot(&dir, snapshot)).await
+}
+
+/// Rolls each disk back to its layer in `target` and grows it to its current size, then restores the UEFI
+/// variables and TPM state. Stops at the first failure.
 async fn roll_back_disks(
     context: &ReconcilerContext,
     record: &InstanceRecord,
@@ -200,13 +219,21 @@ async fn roll_back_disks(
         .iter()
         .map(|disk| disk.size_mib.bytes())
         .collect();
+    let (dir, snapshot) = (
+        context.files.state_dir(record.id),
+        target.map(|snapshot| snapshot.info.id),
+    );
     let rolled_back = run_disk_io(move || {
+        let firmware = snapshot.map(|snapshot| FirmwareState::read_snapshot(&dir, snapshot));
+        let firmware = firmware.transpose()?.unwrap_or_default();
         let per_disk = disks.iter().zip(&frozen).zip(&sizes);
         let mut results = per_disk.clone().map(|((disk, frozen), size)| {
             disk.roll_back(frozen, &retained)?;
             disk.grow(*size)
         });
-        let first_error = results.find_map(Result::err);
+        let first_error = results
+            .find_map(Result::err)
+            .or_else(|| firmware.write(&dir).err());
         let is_any_rolled_back = || {
             per_disk
                 .clone()

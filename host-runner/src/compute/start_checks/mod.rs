@@ -123,6 +123,17 @@ impl AdmissionController {
             images.retain(|listed| listed.name != version.name);
             images.push(version);
         }
+        if images
+            .iter()
+            .any(|image| image.name == spec.image && image.is_data_cd)
+        {
+            return Err(validation::ValidationError::InvalidName {
+                field: "image",
+                given: spec.image.clone(),
+                rule: "this CD does not boot; put it in a CD drive of an instance instead",
+            }
+            .into());
+        }
         let catalogue = self.downloads.catalogue().to_api();
         let pending_image = catalogue.iter().find(|image| image.name == spec.image);
         let pending_image = pending_image.filter(|_| boot.is_none()).cloned();

@@ -28,6 +28,7 @@ use sha_crypt::{PasswordHasher as _, ShaCrypt};
 use uuid::Uuid;
 
 use crate::hypervisor::console::first_boot::RESULT_MARKER;
+use crate::hypervisor::instance_dir::CONSOLE_PASSWORD_FILE;
 use crate::state::db::InstanceRecord;
 use crate::state::mac_address::MacAddress;
 use crate::state::user_data;
@@ -37,8 +38,6 @@ pub use self::validate::validate;
 
 /// File name of the seed disk in the instance directory.
 pub const SEED_DISK_FILE: &str = "first-boot.img";
-/// File name of the console password in the instance directory.
-pub const CONSOLE_PASSWORD_FILE: &str = "console-password";
 /// Large enough for the SSH keys and user-data of the largest valid spec.
 const SEED_DISK_BYTES: u64 = 1024 * 1024;
 /// Omits characters that are easily confused with others.
@@ -170,7 +169,8 @@ pub fn console_password(dir: &Path) -> Result<Option<String>, FileError> {
     }
 }
 
-fn generate_password() -> String {
+/// Returns a random password that is easy to type.
+pub fn generate_password() -> String {
     let random: [u8; PASSWORD_CHARS] = rand::random();
     let letters = random
         .iter()

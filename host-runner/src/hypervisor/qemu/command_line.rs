@@ -4,7 +4,6 @@
 //! option separator.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
 
 use api::Mib;
 
@@ -94,15 +93,6 @@ impl Accelerator {
     }
 }
 
-/// The pflash images of a UEFI guest.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PflashImages {
-    /// Read-only firmware code.
-    pub code: PathBuf,
-    /// The guest's own writable variable store (NVRAM).
-    pub variables: PathBuf,
-}
-
 /// The options that depend on the host's QEMU and storage rather than on the instance.
 #[derive(Debug, Clone, Default)]
 pub struct HostOptions {
@@ -133,7 +123,6 @@ pub fn arguments(
     hardware: &PinnedHardware,
     accelerator: Accelerator,
     user: Option<(RunAs, &str)>,
-    pflash: Option<&PflashImages>,
     host: &HostOptions,
 ) -> Vec<OsString> {
     let mut line = CommandLine {
@@ -143,20 +132,7 @@ pub fn arguments(
     // No default devices and no user configuration files.
     line.flag("-nodefaults").flag("-no-user-config");
     add_identity(&mut line, config);
-    let mut machine = format!("{},usb=off,vmport=off,hpet=off", hardware.machine);
-    if let Some(pflash) = pflash {
-        for (name, path, writable) in [
-            ("code", &pflash.code, false),
-            ("variables", &pflash.variables, true),
-        ] {
-            let node = serde_json::json!({
-                "node-name": name, "driver": "raw", "read-only": !writable,
-                "file": { "driver": "file", "filename": path.to_string_lossy() },
-            });
-            line.option("-blockdev", node.to_string());
-        }
-        machine.push_str(",pflash0=code,pflash1=variables");
-    }
+    let machine = format!("{},usb=off,vmport=off,hpet=off", hardware.machine);
     line.option("-machine", machine);
     line.option("-accel", accelerator.argument());
     cpu::add_cpus(&mut line, config, accelerator);
@@ -294,7 +270,7 @@ mod tests {
             supports_clipboard: true,
             ..HostOptions::default()
         };
-        arguments(config, &pin(config, accelerator), accelerator, user, None, &host)
+        arguments(config, &pin(config, accelerator), accelerator, user, &host)
     }
 
     /// Returns the configuration of a guest that boots from an installer CD.
@@ -488,37 +464,6 @@ mod tests {
         assert!(!has_clipboard(
             |config| config.requested.os = Some(GuestOs::Windows)
         ));
-    }
-
-    #[test]
-    fn uefi_code_is_read_only_and_variables_writable() {
-        let config = launch_config();
-        let hardware = pin(&config, Accelerator::Tcg);
-        let pflash = PflashImages {
-            code: "/firmware,x".into(),
-            variables: "/state/variables".into(),
-        };
-        let line = arguments(
-            &config,
-            &hardware,
-            Accelerator::Tcg,
-            None,
-            Some(&pflash),
-            &HostOptions::default(),
-        );
-        assert!(option_values(&line, "-machine")[0].ends_with(",pflash0=code,pflash1=variables"));
-        let nodes = option_values(&line, "-blockdev");
-        let nodes: Vec<serde_json::Value> = nodes
-            .iter()
-            .map(|node| serde_json::from_str(node).unwrap())
-            .collect();
-        let path_and_mode =
-            |node: &serde_json::Value| (node["file"]["filename"].clone(), node["read-only"].clone());
-        assert_eq!(path_and_mode(&nodes[0]), ("/firmware,x".into(), true.into()));
-        assert_eq!(
-            path_and_mode(&nodes[1]),
-            ("/state/variables".into(), false.into())
-        );
     }
 
     #[test]

@@ -3,12 +3,12 @@
 use std::io;
 use std::process::Stdio;
 
-use api::CapabilityState;
+use api::{CapabilityState, Firmware};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use super::QEMU_BINARY;
 use super::probe::PROBE_TIMEOUT;
+use super::{QEMU_BINARY, tpm, uefi};
 use crate::hypervisor::HypervisorDiagnosis;
 
 /// The first QEMU with all the options the agent uses; it added `-action` and JSON syntax for `-object`.
@@ -25,7 +25,32 @@ enum VersionCheck {
 
 /// Checks the installed QEMU and its version.
 pub async fn diagnose() -> HypervisorDiagnosis {
-    interpret(&check_version(QEMU_BINARY).await)
+    let diagnosis = interpret(&check_version(QEMU_BINARY).await);
+    let has_secure_boot = uefi::firmware_kinds().contains(&Firmware::SecureBoot);
+    with_windows_support(diagnosis, has_secure_boot, tpm::has_tpm())
+}
+
+/// Notes what Windows 11 would lack. Other guests are unaffected, so the state stays.
+fn with_windows_support(
+    diagnosis: HypervisorDiagnosis,
+    has_secure_boot: bool,
+    has_tpm: bool,
+) -> HypervisorDiagnosis {
+    let (missing, remedy) = match (has_secure_boot, has_tpm) {
+        _ if diagnosis.state != CapabilityState::Ok => return diagnosis,
+        (true, true) => return diagnosis,
+        (true, false) => ("a TPM", "install it: `sudo apt-get install swtpm`"),
+        (false, true) => ("Secure Boot", "install it: `sudo apt-get install ovmf`"),
+        (false, false) => (
+            "Secure Boot and a TPM",
+            "install them: `sudo apt-get install ovmf swtpm`",
+        ),
+    };
+    HypervisorDiagnosis {
+        message: format!("{}, without {missing}, which Windows 11 needs", diagnosis.message),
+        remedy: Some(remedy),
+        ..diagnosis
+    }
 }
 
 fn interpret(check: &VersionCheck) -> HypervisorDiagnosis {
@@ -106,6 +131,13 @@ mod tests {
         for check in [VersionCheck::Installed(6, 0), VersionCheck::Installed(10, 0)] {
             assert_eq!(interpret(&check).state, CapabilityState::Ok);
         }
+    }
+
+    #[test]
+    fn missing_swtpm_has_remedy_but_limits_nothing_else() {
+        let diagnosis = with_windows_support(interpret(&VersionCheck::Installed(7, 2)), true, false);
+        assert_eq!(diagnosis.state, CapabilityState::Ok);
+        assert!(diagnosis.remedy.unwrap().contains("swtpm"));
     }
 
     #[tokio::test]

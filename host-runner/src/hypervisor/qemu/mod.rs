@@ -26,11 +26,15 @@ mod migration;
 mod mirror_start;
 mod nics;
 mod pci_slots;
+mod platform;
 mod precopy;
 mod probe;
 mod qmp;
+mod tpm;
 mod uefi;
+mod uefi_descriptors;
 mod version;
+mod windows_installer;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -45,7 +49,7 @@ use uuid::Uuid;
 
 use self::command_line::{
     Accelerator, CONSOLE_SOCKET, GUEST_AGENT_ID, GUEST_AGENT_SOCKET, HostOptions, MIGRATION_QMP_SOCKET,
-    PflashImages, QMP_SOCKET, VNC_SOCKET,
+    QMP_SOCKET, VNC_SOCKET,
 };
 use self::disk_tuning::DiskTuning;
 use self::drive_ports::DrivePorts;
@@ -56,9 +60,12 @@ use self::hotplug::root_port_id;
 use self::machine_type::Chipset;
 pub use self::migration::{MigrationDestination, MigrationSource, PhaseProgress};
 use self::mirror_start::PauseMarker;
+use self::platform::PlatformDevices;
 use self::probe::QemuCapabilities;
 use self::qmp::{QemuRunState, Qmp};
-use self::uefi::UefiFirmware;
+pub use self::tpm::has_tpm;
+use self::uefi::UefiSetup;
+pub use self::uefi::{UEFI_INSTALL_HINT, firmware_kinds, has_uefi};
 use super::disk_full::DiskFullTracker;
 use super::process::{self, ProcessHandle, SpawnOptions};
 use super::sockets::GuestSockets;
@@ -68,7 +75,6 @@ use super::{
 };
 use crate::hypervisor::GuestStatus;
 use crate::hypervisor::instance_dir::InstanceFiles;
-use crate::images::BootMethod;
 use crate::state::device_name::device_name;
 use crate::storage::disks::DiskFile;
 use crate::sys::blocking::spawn_blocking_thread;
@@ -103,14 +109,6 @@ pub const DESCRIPTOR: HypervisorDescriptor = HypervisorDescriptor {
 };
 
 const QEMU_INSTALL_HINT: &str = "install the qemu-system-x86 package";
-
-/// Remedy for missing UEFI firmware.
-pub const UEFI_INSTALL_HINT: &str = "install the ovmf package (edk2-ovmf on some distributions)";
-
-/// Returns whether usable UEFI firmware is installed.
-pub fn has_uefi() -> bool {
-    UefiFirmware::find().is_some()
-}
 
 /// Returns the CPU models that guests can use on this host. Empty if QEMU does not run.
 pub async fn cpu_models(accelerated: bool) -> Vec<String> {
@@ -161,23 +159,6 @@ impl QemuDriver {
         )?)
     }
 
-    /// Returns the pflash images if the guest boots with UEFI.
-    fn prepare_uefi(&self, config: &LaunchConfig) -> Result<Option<PflashImages>, HypervisorError> {
-        if config.boot.boot_method() != BootMethod::Uefi {
-            return Ok(None);
-        }
-        let firmware = UefiFirmware::find().ok_or_else(|| HypervisorError::Unavailable {
-            hypervisor: HypervisorKind::Qemu,
-            reason: "UEFI firmware is no longer installed".to_owned(),
-            remedy: UEFI_INSTALL_HINT.to_owned(),
-        })?;
-        let variables = firmware.ensure_variables(&self.files.state_dir(config.id))?;
-        Ok(Some(PflashImages {
-            code: firmware.code,
-            variables,
-        }))
-    }
-
     /// Opens the guest's writable disk layers on a separate thread, because their storage pool may be
     /// unresponsive.
     async fn open_disks(
@@ -209,6 +190,10 @@ impl QemuDriver {
         self.files.runtime_dir(id).join(STDERR_FILE)
     }
 
+    fn tpm_log_path(&self, id: Uuid) -> PathBuf {
+        self.files.runtime_dir(id).join(tpm::LOG_FILE)
+    }
+
     /// Waits until the new process responds on its QMP socket, or reports why it exited.
     async fn wait_for_qmp(
         &self,
@@ -236,6 +221,9 @@ impl QemuDriver {
         let log = self.log_tail(config.id);
         if let Some(port) = failed_forward_port(&log, &config.ports) {
             return HypervisorError::PortTaken { port };
+        }
+        if let Some(error) = tpm::startup_error(&log, &self.tpm_log_path(config.id)) {
+            return error;
         }
         HypervisorError::ExitedDuringStartup {
             hypervisor: HypervisorKind::Qemu,
@@ -317,9 +305,11 @@ impl Hypervisor for QemuDriver {
     ) -> Result<super::ResolvedHardware, HypervisorError> {
         let capabilities = probe::capabilities(self.accelerator).await?;
         let (hardware, change) = self.pin_hardware(config, &capabilities)?;
+        let uefi = UefiSetup::plan(config, &hardware.machine, &self.files.state_dir(config.id))?;
+        let changes = change.into_iter().chain(uefi.and_then(|uefi| uefi.change));
         Ok(super::ResolvedHardware {
             record: serde_json::json!(hardware),
-            change,
+            change: changes.reduce(|first, second| format!("{first}; {second}")),
         })
     }
 
@@ -336,7 +326,8 @@ impl Hypervisor for QemuDriver {
         let hardware = self.pin_hardware(config, &capabilities)?.0;
         let user = guest_user().map(|user| user.name);
         let run_as = user.map(|user| (capabilities.run_as, user));
-        let pflash = self.prepare_uefi(config)?;
+        let platform = PlatformDevices::prepare(config, &hardware, &self.files.state_dir(config.id)).await?;
+        let (tpm, tpm_socket) = platform.tpm.unzip();
         let tuning = DiskTuning::choose(&capabilities);
         tuning.save(&self.files.runtime_dir(config.id))?;
         let layers = self.open_disks(config, tuning).await?;
@@ -346,15 +337,10 @@ impl Hypervisor for QemuDriver {
             has_iothread: tuning.has_iothread,
             io_modes: layers.modes,
         };
-        let mut arguments = command_line::arguments(
-            config,
-            &hardware,
-            self.accelerator,
-            run_as,
-            pflash.as_ref(),
-            &host,
-        );
+        let mut arguments = command_line::arguments(config, &hardware, self.accelerator, run_as, &host);
+        arguments.extend(platform.arguments);
         arguments.extend(fd_arguments);
+        let fds = fds.into_iter().chain(tpm_socket).collect();
         let options = SpawnOptions {
             hypervisor: HypervisorKind::Qemu,
             path: Path::new(QEMU_BINARY),
@@ -367,7 +353,19 @@ impl Hypervisor for QemuDriver {
         record_free_root_ports(&self.files.runtime_dir(config.id), root_ports)?;
         let mut process = process::spawn_with_lock(&options, &self.files.lock_path(config.id), fds)?;
         tracing::info!(instance = %config.id, pid = process.pid(), user, "QEMU started");
-        match self.wait_for_qmp(config, &mut process).await {
+        let swtpm = tpm.map(|tpm| tpm.start(&self.tpm_log_path(config.id), &config.cgroup));
+        let (swtpm, started) = match swtpm.transpose() {
+            Ok(swtpm) => (swtpm, self.wait_for_qmp(config, &mut process).await),
+            Err(error) => (None, Err(error)),
+        };
+        if platform.awaits_key && started.is_ok() {
+            let socket = sockets.path(MIGRATION_QMP_SOCKET);
+            tokio::spawn(windows_installer::press_key_until_setup_loads(
+                socket,
+                process.pid(),
+            ));
+        }
+        match started {
             Ok(qmp) => Ok(Box::new(QemuGuest::new(
                 &self.files,
                 config.id,
@@ -376,7 +374,7 @@ impl Hypervisor for QemuDriver {
             ))),
             Err(error) => {
                 // Do not leave an unresponsive, half-started QEMU running.
-                if let Err(error) = process.kill() {
+                if let Err(error) = swtpm.iter().chain([&process]).try_for_each(ProcessHandle::kill) {
                     tracing::warn!(instance = %config.id, %error, "cannot kill QEMU after failed start");
                 }
                 Err(error)
@@ -454,6 +452,7 @@ struct QemuGuest {
     guest_agent: GuestAgent,
     pause_marker: PauseMarker,
     runtime_dir: PathBuf,
+    state_dir: PathBuf,
     /// Number of disks that can still be hot-plugged.
     free_root_ports: u8,
     disk_tuning: DiskTuning,
@@ -476,6 +475,7 @@ impl QemuGuest {
             sockets,
             stderr_path: runtime_dir.join(STDERR_FILE),
             runtime_dir,
+            state_dir: files.state_dir(id),
             control_socket_lost: false,
             disk_full: DiskFullTracker::new(files, id),
         }
@@ -601,7 +601,15 @@ impl Guest for QemuGuest {
             self.control_socket_lost
                 .then_some(HypervisorError::ControlSocketLost)
         };
-        self.disk_full.fault().or_else(control_socket_lost)
+        let tpm_exited = || {
+            // swtpm also exits when QEMU does.
+            (tpm::has_exited(&self.state_dir) && !self.process.has_exited())
+                .then_some(HypervisorError::TpmExited)
+        };
+        self.disk_full
+            .fault()
+            .or_else(control_socket_lost)
+            .or_else(tpm_exited)
     }
 
     /// QEMU has no traffic counters for its user-mode network.

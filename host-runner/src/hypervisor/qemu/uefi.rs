@@ -1,201 +1,336 @@
-//! Finds UEFI firmware and manages each guest's variable store (NVRAM).
+//! Chooses a guest's UEFI firmware and keeps its variable store (NVRAM) in step with it.
 //!
-//! Distributions describe their firmware in JSON descriptor files. Source: QEMU's
-//! `docs/interop/firmware.json`.
+//! A store works only with firmware of the same size, and it is the store that turns Secure Boot on. One that
+//! does not suit the guest is converted, and the original is set aside.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
+use api::{Firmware, HypervisorKind};
+use sha2::{Digest as _, Sha256};
 
-use crate::hypervisor::HypervisorError;
-use crate::hypervisor::instance_dir::UEFI_VARIABLES_FILE;
-use crate::sys::fs::{FileError, file_error};
+use super::arguments::CommandLine;
+use super::uefi_descriptors::{self, UefiFirmware};
+use crate::hypervisor::firmware_state::UEFI_VARIABLES_FILE;
+use crate::hypervisor::variable_store::VariableStore;
+use crate::hypervisor::{HypervisorError, LaunchConfig};
+use crate::sys::fs::{FileError, file_error, write_atomic};
 
-/// Descriptor directories, with the administrator's overrides first.
-const DESCRIPTOR_DIRS: [&str; 2] = ["/etc/qemu/firmware", "/usr/share/qemu/firmware"];
-/// Firmware features that the VMs created here do not support.
-const UNSUPPORTED_FEATURES: [&str; 3] = ["requires-smm", "secure-boot", "enrolled-keys"];
+/// Remedy for missing UEFI firmware.
+pub const UEFI_INSTALL_HINT: &str = "install the ovmf package (edk2-ovmf on some distributions)";
 
-/// An installed UEFI firmware.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct UefiFirmware {
-    /// Firmware code, shared by all guests.
-    pub code: PathBuf,
-    /// Initial variable store for a new guest.
-    template: PathBuf,
+/// Returns whether usable UEFI firmware is installed.
+pub fn has_uefi() -> bool {
+    firmware_kinds().contains(&Firmware::Uefi)
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-struct FirmwareDescriptor {
-    interface_types: Vec<String>,
-    mapping: FirmwareMapping,
-    targets: Vec<FirmwareTarget>,
-    #[serde(default)]
-    features: Vec<String>,
+/// Returns the kinds of firmware that guests can use on this host. The result is not cached.
+pub fn firmware_kinds() -> Vec<Firmware> {
+    let installed = uefi_descriptors::installed();
+    let uefi = [(Firmware::Uefi, false), (Firmware::SecureBoot, true)].into_iter();
+    let uefi = uefi.filter(|(_, secure_boot)| !candidates(&installed, "pc-q35-", *secure_boot).is_empty());
+    let uefi = uefi.map(|(kind, _)| kind);
+    [Firmware::Bios].into_iter().chain(uefi).collect()
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-struct FirmwareMapping {
-    device: String,
-    executable: Option<FlashFile>,
-    nvram_template: Option<FlashFile>,
+/// Returns the firmware that suits a machine type, best first.
+fn candidates<'a>(installed: &'a [UefiFirmware], machine: &str, secure_boot: bool) -> Vec<&'a UefiFirmware> {
+    let suits = |firmware: &&UefiFirmware| {
+        firmware.supports_machine(machine) && firmware.has_enrolled_keys == secure_boot
+    };
+    let mut candidates: Vec<_> = installed.iter().filter(suits).collect();
+    // Only SMM protects the keys from the guest. Without Secure Boot it merely costs time, but some
+    // distributions ship nothing else.
+    candidates.sort_by_key(|firmware| firmware.requires_smm != secure_boot);
+    candidates
 }
 
-#[derive(Debug, Deserialize)]
-struct FlashFile {
-    filename: PathBuf,
-    format: String,
+/// What a guest needs from its firmware.
+#[derive(Debug, Clone, Copy)]
+struct Requirements<'a> {
+    machine: &'a str,
+    /// Whether Secure Boot is on. `None` leaves that to the guest.
+    secure_boot: Option<bool>,
+    /// Whether the guest resumes from saved memory, which includes its variables.
+    is_resuming: bool,
 }
 
-#[derive(Debug, Deserialize)]
-struct FirmwareTarget {
-    architecture: String,
-    machines: Vec<String>,
+/// The firmware for one launch.
+#[derive(Debug)]
+pub struct UefiSetup {
+    firmware: UefiFirmware,
+    variables: PathBuf,
+    /// Files to write before the launch, in order.
+    writes: Vec<(PathBuf, Vec<u8>)>,
+    /// Describes the conversion of the guest's store, if it needs one.
+    pub change: Option<String>,
 }
 
-impl FirmwareDescriptor {
-    fn into_usable(self) -> Option<UefiFirmware> {
-        let is_x86_q35 = |target: &FirmwareTarget| {
-            target.architecture == "x86_64"
-                && target
-                    .machines
-                    .iter()
-                    .any(|machine| machine.starts_with("pc-q35-"))
+impl UefiSetup {
+    /// Chooses the firmware for the guest in the instance directory `dir`, without changing anything. Returns
+    /// `None` if the guest does not boot with UEFI.
+    pub fn plan(config: &LaunchConfig, machine: &str, dir: &Path) -> Result<Option<Self>, HypervisorError> {
+        if !config.boot.needs_uefi {
+            return Ok(None);
+        }
+        let requirements = Requirements {
+            machine,
+            secure_boot: (config.requested.firmware).map(|firmware| firmware == Firmware::SecureBoot),
+            is_resuming: config.restores_state,
         };
-        let is_compatible = self.mapping.device == "flash"
-            && self.interface_types.iter().any(|kind| kind == "uefi")
-            && self.targets.iter().any(is_x86_q35)
-            && !self
-                .features
-                .iter()
-                .any(|feature| UNSUPPORTED_FEATURES.contains(&feature.as_str()));
-        let (code, template) = (self.mapping.executable?, self.mapping.nvram_template?);
-        let is_usable = |file: &FlashFile| file.format == "raw" && file.filename.is_file();
-        (is_compatible && is_usable(&code) && is_usable(&template)).then_some(UefiFirmware {
-            code: code.filename,
-            template: template.filename,
-        })
+        Self::plan_with(&uefi_descriptors::installed(), requirements, dir).map(Some)
+    }
+
+    fn plan_with(
+        installed: &[UefiFirmware],
+        requirements: Requirements<'_>,
+        dir: &Path,
+    ) -> Result<Self, HypervisorError> {
+        let variables = dir.join(UEFI_VARIABLES_FILE);
+        let current = match std::fs::read(&variables) {
+            Err(err) if err.kind() == std::io::ErrorKind::NotFound => None,
+            result => Some(result.map_err(file_error("read", &variables))?),
+        };
+        let secure_boot = requirements.secure_boot == Some(true);
+        let candidates = candidates(installed, requirements.machine, secure_boot);
+        let size = current.as_ref().map(Vec::len);
+        let fitting = candidates
+            .iter()
+            .find(|firmware| Some(firmware.variables_size()) == size);
+        let firmware = *fitting.or(candidates.first()).ok_or_else(|| {
+            let kind = if secure_boot { "Secure Boot" } else { "UEFI" };
+            HypervisorError::Unavailable {
+                hypervisor: HypervisorKind::Qemu,
+                reason: format!(
+                    "no {kind} firmware is installed for machine type {}",
+                    requirements.machine
+                ),
+                remedy: UEFI_INSTALL_HINT.to_owned(),
+            }
+        })?;
+        let mut setup = Self {
+            firmware: firmware.clone(),
+            variables: variables.clone(),
+            writes: Vec::new(),
+            change: None,
+        };
+        let Some(current) = current else {
+            setup.writes.push((variables, firmware.read_template()?));
+            return Ok(setup);
+        };
+        if let Some((converted, change)) = convert(&current, firmware, requirements)? {
+            // Named after its contents, so that a repeated attempt overwrites nothing else.
+            let digest = Sha256::digest(&current)
+                .first_chunk()
+                .copied()
+                .unwrap_or_default();
+            let name = format!(
+                "{UEFI_VARIABLES_FILE}.replaced-{:08x}",
+                u32::from_be_bytes(digest)
+            );
+            setup.change = Some(format!(
+                "{change}; the previous UEFI variables are kept in {name}"
+            ));
+            setup.writes = vec![(dir.join(name), current), (variables, converted)];
+        }
+        Ok(setup)
+    }
+
+    /// Creates or converts the guest's variable store.
+    pub fn write_variables(&self) -> Result<(), FileError> {
+        self.writes
+            .iter()
+            .try_for_each(|(path, bytes)| write_atomic(path, bytes))
+    }
+
+    /// Adds the firmware's flash devices. QEMU merges repeated `-machine` options.
+    pub fn add_flash(&self, line: &mut CommandLine) {
+        let code = &self.firmware.code;
+        for (name, path, format, is_writable) in [
+            ("code", &code.path, code.format.as_str(), false),
+            ("variables", &self.variables, "raw", true),
+        ] {
+            let node = serde_json::json!({
+                "node-name": name, "driver": format, "read-only": !is_writable,
+                "file": { "driver": "file", "filename": path.to_string_lossy() },
+            });
+            line.option("-blockdev", node.to_string());
+        }
+        line.option("-machine", "pflash0=code,pflash1=variables");
+        if self.firmware.requires_smm {
+            line.option("-machine", "smm=on");
+            // Only code in SMM may write to the store.
+            line.option("-global", "driver=cfi.pflash01,property=secure,value=on");
+            // Some builds of OVMF with SMM do not boot if suspend to RAM is available.
+            line.option("-global", "ICH9-LPC.disable_s3=1");
+        }
     }
 }
 
-impl UefiFirmware {
-    /// Returns the firmware to use, if any is installed. The result is not cached.
-    pub fn find() -> Option<Self> {
-        Self::find_in(&DESCRIPTOR_DIRS.map(Path::new))
-    }
-
-    fn find_in(dirs: &[&Path]) -> Option<Self> {
-        let mut descriptors: Vec<PathBuf> = Vec::new();
-        for dir in dirs {
-            let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-            for path in entries.map(|entry| entry.path()) {
-                // A descriptor overrides one with the same name in a later directory.
-                if descriptors
-                    .iter()
-                    .all(|other| other.file_name() != path.file_name())
-                {
-                    descriptors.push(path);
-                }
+/// Returns the converted store and a description of the change, or `None` if `current` suits the guest.
+fn convert(
+    current: &[u8],
+    firmware: &UefiFirmware,
+    requirements: Requirements<'_>,
+) -> Result<Option<(Vec<u8>, &'static str)>, FileError> {
+    let store = VariableStore::parse(current);
+    let is_enforcing = store.as_ref().is_some_and(VariableStore::enforces_secure_boot);
+    let wanted = requirements.secure_boot.filter(|_| !requirements.is_resuming);
+    let change = if current.len() != firmware.variables_size() {
+        "no installed UEFI firmware matches the size of the guest's variable store, so it has a new one"
+    } else if wanted.is_none_or(|wanted| wanted == is_enforcing) {
+        return Ok(None);
+    } else {
+        let change = if is_enforcing {
+            "Secure Boot was turned off"
+        } else {
+            "Secure Boot was turned on"
+        };
+        // Keep the guest's keys, which may be newer than those of the host's template.
+        if let Some(mut store) = store.clone().filter(VariableStore::has_platform_key) {
+            store.set_secure_boot(!is_enforcing);
+            if let Some(switched) = store.to_bytes() {
+                return Ok(Some((switched, change)));
             }
         }
-        // Names start with a priority number, so the first usable one is the distribution's choice.
-        descriptors.sort_by(|a, b| a.file_name().cmp(&b.file_name()));
-        descriptors.iter().find_map(|path| {
-            let text = fs::read(path).ok()?;
-            serde_json::from_slice::<FirmwareDescriptor>(&text)
-                .ok()?
-                .into_usable()
-        })
-    }
-
-    /// Returns the path of the guest's variable store, creating it from the template if necessary.
-    pub fn ensure_variables(&self, instance_dir: &Path) -> Result<PathBuf, HypervisorError> {
-        let path = instance_dir.join(UEFI_VARIABLES_FILE);
-        let length = |path: &Path| fs::metadata(path).map(|metadata| metadata.len());
-        let template_length = length(&self.template).map_err(file_error("stat", &self.template))?;
-        // A store of a different size belongs to another firmware and would be unreadable.
-        if length(&path).is_ok_and(|length| length == template_length) {
-            return Ok(path);
-        }
-        Ok(self.write_variables(&path).map(|()| path)?)
-    }
-
-    fn write_variables(&self, path: &Path) -> Result<(), FileError> {
-        let temp_path = path.with_extension("new");
-        let write = || -> io::Result<()> {
-            fs::write(&temp_path, fs::read(&self.template)?)?;
-            fs::File::open(&temp_path)?.sync_all()?;
-            fs::rename(&temp_path, path)
-        };
-        write().map_err(file_error("write", path))
-    }
+        change
+    };
+    let template = firmware.read_template()?;
+    let with_boot_settings = VariableStore::parse(&template)
+        .zip(store)
+        .and_then(|(mut new, old)| {
+            new.copy_boot_settings(&old);
+            new.to_bytes()
+        });
+    Ok(Some((with_boot_settings.unwrap_or(template), change)))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
+    use super::super::hardware::PinnedHardware;
+    use super::super::uefi_descriptors::tests::Distribution;
     use super::*;
+    use crate::hypervisor::variable_store::tests::{has_variable, store_with};
 
-    fn write_descriptor(dir: &Path, name: &str, features: &str, images: &Path) {
-        let (code, variables) = (images.join("code"), images.join("variables"));
-        let text = serde_json::json!({
-            "description": "UEFI firmware for x86_64", "interface-types": ["uefi"], "tags": [],
-            "mapping": {
-                "device": "flash",
-                "executable": { "filename": code, "format": "raw" },
-                "nvram-template": { "filename": variables, "format": "raw" },
-            },
-            "targets": [{ "architecture": "x86_64", "machines": ["pc-i440fx-*", "pc-q35-*"] }],
-            "features": features.split_whitespace().collect::<Vec<_>>(),
-        });
-        fs::write(dir.join(name), text.to_string()).unwrap();
-    }
+    const Q35: &str = "pc-q35-7.2";
 
-    #[test]
-    fn first_compatible_firmware_is_selected() {
-        let dir = tempfile::tempdir().unwrap();
-        let [admin_dir, distro_dir, images] = ["etc", "usr", "parts"].map(|name| dir.path().join(name));
-        for path in [&admin_dir, &distro_dir, &images] {
-            fs::create_dir(path).unwrap();
-        }
-        let find = || UefiFirmware::find_in(&[&admin_dir, &distro_dir]);
-        for name in ["code", "variables"] {
-            fs::write(images.join(name), name).unwrap();
-        }
-        write_descriptor(&distro_dir, "40-secure.json", "requires-smm secure-boot", &images);
-        write_descriptor(&distro_dir, "50-gone.json", "", &dir.path().join("gone"));
-        fs::write(distro_dir.join("55-torn.json"), "{").unwrap();
-        assert_eq!(find(), None);
-        write_descriptor(&distro_dir, "60-plain.json", "acpi-s3 amd-sev", &images);
-        assert_eq!(find().unwrap().code, images.join("code"));
-        // An administrator disables a firmware by overriding it with an empty file.
-        fs::write(admin_dir.join("60-plain.json"), "").unwrap();
-        assert_eq!(find(), None);
-    }
-
-    #[test]
-    fn variables_persist_until_firmware_size_changes() {
-        let dir = tempfile::tempdir().unwrap();
-        let template = dir.path().join("template");
-        fs::write(&template, "new").unwrap();
-        let firmware = UefiFirmware {
-            code: PathBuf::new(),
-            template: template.clone(),
+    /// Prepares a cold start. Returns the name of the firmware's code, the guest's store and the change.
+    fn start(
+        host: &Distribution,
+        dir: &Path,
+        machine: &str,
+        secure_boot: Option<bool>,
+    ) -> Result<(String, Vec<u8>, Option<String>), HypervisorError> {
+        let requirements = Requirements {
+            machine,
+            secure_boot,
+            is_resuming: false,
         };
-        let path = firmware.ensure_variables(dir.path()).unwrap();
-        assert_eq!(fs::read(&path).unwrap(), b"new");
-        fs::write(&path, "own").unwrap();
+        let setup = UefiSetup::plan_with(&host.installed(), requirements, dir)?;
+        setup.write_variables()?;
+        Ok((
+            setup.firmware.code.name(),
+            fs::read(&setup.variables).unwrap(),
+            setup.change,
+        ))
+    }
+
+    fn guest_with(store: &[u8]) -> tempfile::TempDir {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join(UEFI_VARIABLES_FILE), store).unwrap();
+        dir
+    }
+
+    fn enforces(bytes: &[u8]) -> bool {
+        VariableStore::parse(bytes).unwrap().enforces_secure_boot()
+    }
+
+    #[test]
+    fn new_guest_gets_firmware_for_its_mode_and_machine() {
+        let code = |host: &Distribution, machine, secure_boot| {
+            let dir = tempfile::tempdir().unwrap();
+            start(host, dir.path(), machine, Some(secure_boot))
+                .ok()
+                .map(|(code, ..)| code)
+        };
+        let (debian, rhel_8) = (Distribution::debian(), Distribution::rhel_8());
+        assert_eq!(code(&debian, Q35, false).unwrap(), "OVMF_CODE_4M.fd");
+        assert_eq!(code(&debian, Q35, true).unwrap(), "OVMF_CODE_4M.ms.fd");
+        assert_eq!(code(&debian, "pc-i440fx-7.2", false).unwrap(), "OVMF_CODE_4M.fd");
+        assert_eq!(code(&debian, "pc-i440fx-7.2", true), None);
         assert_eq!(
-            fs::read(firmware.ensure_variables(dir.path()).unwrap()).unwrap(),
-            b"own"
+            code(&rhel_8, "pc-q35-rhel8.6.0", false).unwrap(),
+            "OVMF_CODE.secboot.fd"
         );
-        fs::write(&template, "larger").unwrap();
+        assert_eq!(code(&rhel_8, "pc-i440fx-rhel7.6.0", false), None);
+    }
+
+    #[test]
+    fn code_is_read_only_and_smm_guards_the_variables() {
+        let (host, dir) = (Distribution::debian(), tempfile::tempdir().unwrap());
+        let requirements = Requirements {
+            machine: Q35,
+            secure_boot: Some(true),
+            is_resuming: false,
+        };
+        let setup = UefiSetup::plan_with(&host.installed(), requirements, dir.path()).unwrap();
+        let mut line = CommandLine {
+            arguments: Vec::new(),
+            hardware: &PinnedHardware::default(),
+        };
+        setup.add_flash(&mut line);
+        let arguments: Vec<&str> = line
+            .arguments
+            .iter()
+            .map(|argument| argument.to_str().unwrap())
+            .collect();
+        let node = |index: usize| serde_json::from_str::<serde_json::Value>(arguments[index]).unwrap();
         assert_eq!(
-            fs::read(firmware.ensure_variables(dir.path()).unwrap()).unwrap(),
-            b"larger"
+            [1, 3].map(|index| node(index)["read-only"].as_bool()),
+            [Some(true), Some(false)]
         );
+        assert!(
+            arguments.contains(&"smm=on")
+                && arguments.contains(&"driver=cfi.pflash01,property=secure,value=on")
+        );
+    }
+
+    #[test]
+    fn existing_store_selects_firmware_of_its_size() {
+        let store = store_with(2048, &["BootOrder", "PK"]);
+        let dir = guest_with(&store);
+        let started = start(&Distribution::debian(), dir.path(), Q35, None).unwrap();
+        assert_eq!(started, ("OVMF_CODE.fd".to_owned(), store, None));
+    }
+
+    #[test]
+    fn store_without_matching_firmware_is_converted_and_kept() {
+        let original = store_with(8192, &["Boot0003", "Timeout"]);
+        let dir = guest_with(&original);
+        let (_, store, change) = start(&Distribution::debian(), dir.path(), Q35, None).unwrap();
+        assert!(store.len() == 4096 && has_variable(&store, "Boot0003") && !has_variable(&store, "Timeout"));
+        let change = change.unwrap();
+        let kept = dir.path().join(change.rsplit(' ').next().unwrap());
+        assert_eq!(fs::read(kept).unwrap(), original);
+    }
+
+    #[test]
+    fn switching_secure_boot_keeps_boot_entries_and_keys() {
+        let (host, dir) = (
+            Distribution::debian(),
+            guest_with(&store_with(4096, &["Boot0003"])),
+        );
+        for (secure_boot, is_change) in [
+            (true, true),
+            (true, false),
+            (false, true),
+            (false, false),
+            (true, true),
+        ] {
+            let (_, store, change) = start(&host, dir.path(), Q35, Some(secure_boot)).unwrap();
+            assert_eq!((enforces(&store), change.is_some()), (secure_boot, is_change));
+            assert!(has_variable(&store, "Boot0003") && has_variable(&store, "PK"));
+        }
     }
 }

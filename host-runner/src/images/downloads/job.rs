@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use api::client::Backoff;
-use api::{ApiError, DownloadImage, DownloadStep, ErrorCode, ImageOrigin, Mib};
+use api::{ApiError, DownloadImage, DownloadStep, ErrorCode, ImageOrigin, Mib, VIRTIO_WIN_IMAGE};
 use catalogue::{
     Build, BuildSource, CatalogueEntry, Digest, Downloader, FetchError, ParseDigestError, check_url, newest,
 };
@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::upload::{self, UploadState};
-use super::{DownloadManager, DownloadResult, cancelled_error, io_api_error};
+use super::{DownloadManager, DownloadResult, cancelled_error, io_api_error, virtio_win};
 use crate::images::{
     BootFiles, DiskFormat, DiskImport, DiskSource, ImageError, ImportError, ImportRequest, check_free_space,
     check_name, import, tiny,
@@ -113,6 +113,11 @@ impl DownloadJob {
                 if *fetch == DownloadImage::default() && entry.is_none() && image == tiny::NAME =>
             {
                 &DownloadRequest::BuildTiny
+            }
+            DownloadRequest::Fetch(fetch)
+                if *fetch == DownloadImage::default() && image == VIRTIO_WIN_IMAGE =>
+            {
+                &DownloadRequest::Fetch(virtio_win::request())
             }
             request => request,
         };

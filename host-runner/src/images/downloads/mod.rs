@@ -9,6 +9,7 @@ mod pending;
 mod status;
 mod task;
 mod upload;
+mod virtio_win;
 
 use std::collections::BTreeMap;
 use std::io;

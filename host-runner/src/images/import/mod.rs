@@ -1,5 +1,5 @@
 //! Image import. An image is a kernel with an optional initrd and disk, a disk with its own boot loader, or
-//! an installer CD.
+//! a CD.
 //!
 //! A disk is read from a file or a stream, may be compressed or inside an archive, and may have any format
 //! that `qemu-img` reads. It is converted to raw once, and its format is never probed again.
@@ -159,6 +159,7 @@ pub fn import(
         initrd,
         disk,
         cd,
+        is_data_cd: requirements.is_data_cd,
         firmware: requirements.needs_uefi.then_some(ImageFirmware::Uefi),
         devices: requirements.is_windows.then_some(DeviceModel::Emulated),
         command_line: if has_kernel {
@@ -184,6 +185,8 @@ struct BootRequirements {
     needs_uefi: bool,
     /// Windows has no virtio drivers and needs emulated devices.
     is_windows: bool,
+    /// A CD without a boot loader is still useful in a drive.
+    is_data_cd: bool,
 }
 
 impl BootRequirements {
@@ -196,7 +199,7 @@ impl BootRequirements {
                 .and_then(|loader| Ok((loader, boot_sector::is_windows(file)?)))
         };
         let (loader, is_windows) = detected.map_err(input_io_error("read", raw.target.path()))?;
-        if loader == BootLoader::None {
+        if loader == BootLoader::None && !raw.is_cd {
             return Err(ImportError::NoBootLoader {
                 disk: raw.name.clone(),
             });
@@ -204,6 +207,7 @@ impl BootRequirements {
         Ok(Self {
             needs_uefi: loader == BootLoader::Uefi,
             is_windows,
+            is_data_cd: loader == BootLoader::None,
         })
     }
 }

@@ -558,11 +558,11 @@ fn cd_is_installer_unless_kernel_is_given() {
 }
 
 #[test]
-fn unbootable_cd_is_rejected() {
+fn unbootable_cd_is_a_data_cd() {
     let fixture = ImportFixture::new();
     let music = fixture.file("music.iso", &el_torito::tests::cd_image(&[], b""));
-    let (message, _) = fixture.import_error(disk_request(disk_file(music)));
-    assert!(message.contains("music.iso has no boot loader"), "{message}");
+    let image = fixture.import(disk_request(disk_file(music))).unwrap();
+    assert!(image.is_data_cd && !image.is_installer);
 }
 
 #[test]

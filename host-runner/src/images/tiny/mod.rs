@@ -274,6 +274,7 @@ fn publish(staging: StagingArea, contents: ImageContents, made_from: String) -> 
         initrd: Some(staging.add_blob(&path)?),
         disk: None,
         cd: None,
+        is_data_cd: false,
         firmware: None,
         devices: None,
         command_line: COMMAND_LINE.to_owned(),

@@ -74,7 +74,8 @@ impl LayerFormat {
         }
     }
 
-    fn from_name(name: &str) -> Option<Self> {
+    /// Parses a name returned by [`as_str`](Self::as_str).
+    pub fn from_name(name: &str) -> Option<Self> {
         [Self::Raw, Self::Qcow2]
             .into_iter()
             .find(|format| format.as_str() == name)

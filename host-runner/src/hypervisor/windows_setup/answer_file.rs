@@ -1,0 +1,224 @@
+//! Generates `autounattend.xml`. No I/O.
+//!
+//! Source: Microsoft's "Unattended Windows Setup Reference".
+
+use api::WindowsSetup;
+
+use crate::state::windows_setup::computer_name;
+
+/// Letters that the driver CD may get. Setup skips paths that do not exist.
+const CD_LETTERS: [char; 4] = ['D', 'E', 'F', 'G'];
+const DRIVERS: [&str; 3] = ["viostor", "vioscsi", "NetKVM"];
+
+/// Partitions disk 0 for UEFI. There is no `clean`: `convert gpt` fails on a disk that has partitions, which
+/// ends the script and Setup. Setup's own `DiskConfiguration` would wipe such a disk.
+const PARTITION_SCRIPT: [&str; 7] = [
+    "select disk 0",
+    "convert gpt",
+    "create partition efi size=260",
+    "format quick fs=fat32",
+    "create partition msr size=16",
+    "create partition primary",
+    "format quick fs=ntfs",
+];
+
+fn escape(text: &str) -> String {
+    (text
+        .replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;"))
+    .replace('"', "&quot;")
+    .replace('\'', "&apos;")
+}
+
+/// An element with text.
+fn value(name: &str, text: &str) -> String {
+    format!("<{name}>{}</{name}>\n", escape(text))
+}
+
+/// An element with children. `tag` may include attributes.
+fn element(tag: &str, children: &[String]) -> String {
+    let name = tag.split(' ').next().unwrap_or(tag);
+    format!("<{tag}>\n{}</{name}>\n", children.concat())
+}
+
+fn list_item(name: &str, children: &[String]) -> String {
+    element(&format!(r#"{name} wcm:action="add""#), children)
+}
+
+fn component(name: &str, children: &[String]) -> String {
+    let tag = format!(
+        r#"component name="Microsoft-Windows-{name}" processorArchitecture="amd64" publicKeyToken="31bf3856ad364e35" language="neutral" versionScope="nonSxS""#
+    );
+    element(&tag, children)
+}
+
+fn pass(name: &str, components: &[String]) -> String {
+    element(&format!(r#"settings pass="{name}""#), components)
+}
+
+/// Returns the answer file for the instance `name`.
+pub fn render(setup: &WindowsSetup, name: &str, password: &str) -> String {
+    let locales = ["InputLocale", "SystemLocale", "UILanguage", "UserLocale"];
+    let locales = locales.map(|name| value(name, &setup.locale)).concat();
+    let setup_language = element("SetupUILanguage", &[value("UILanguage", &setup.locale)]);
+    let passes = [
+        pass(
+            "windowsPE",
+            &[
+                component("International-Core-WinPE", &[setup_language, locales.clone()]),
+                component("PnpCustomizationsWinPE", &[driver_paths(setup)]),
+                component("Setup", &installation(setup)),
+            ],
+        ),
+        pass(
+            "specialize",
+            &[component(
+                "Shell-Setup",
+                &[value("ComputerName", &computer_name(name))],
+            )],
+        ),
+        pass(
+            "oobeSystem",
+            &[
+                component("International-Core", &[locales]),
+                component("Shell-Setup", &first_boot(setup, password)),
+            ],
+        ),
+    ];
+    let root = r#"unattend xmlns="urn:schemas-microsoft-com:unattend" xmlns:wcm="http://schemas.microsoft.com/WMIConfig/2002/State""#;
+    format!(
+        "<?xml version=\"1.0\" encoding=\"utf-8\"?>\n{}",
+        element(root, &passes)
+    )
+}
+
+fn driver_paths(setup: &WindowsSetup) -> String {
+    let is_server = (setup.edition.as_deref()).is_some_and(|edition| edition.contains("Server"));
+    let system = if is_server { "2k25" } else { "w11" };
+    let paths = CD_LETTERS
+        .into_iter()
+        .flat_map(|letter| DRIVERS.map(|driver| format!(r"{letter}:\{driver}\{system}\amd64")));
+    let item = |(path, key): (String, u32)| {
+        let tag = format!(r#"PathAndCredentials wcm:action="add" wcm:keyValue="{key}""#);
+        element(&tag, &[value("Path", &path)])
+    };
+    element("DriverPaths", &paths.zip(1..).map(item).collect::<Vec<_>>())
+}
+
+fn installation(setup: &WindowsSetup) -> [String; 3] {
+    let command = |order: &str, line: &str| {
+        list_item(
+            "RunSynchronousCommand",
+            &[value("Order", order), value("Path", line)],
+        )
+    };
+    let script = PARTITION_SCRIPT.map(|line| format!("echo {line}")).join("&");
+    let partition = [
+        command("1", &format!(r#"cmd.exe /c ">X:\disk.txt ({script})""#)),
+        command("2", r"diskpart.exe /s X:\disk.txt"),
+    ];
+    let edition = setup.edition.as_deref().map(|edition| {
+        let name = list_item(
+            "MetaData",
+            &[value("Key", "/IMAGE/NAME"), value("Value", edition)],
+        );
+        element("InstallFrom", &[name])
+    });
+    let target = element("InstallTo", &[value("DiskID", "0"), value("PartitionID", "3")]);
+    let product_key = element("ProductKey", &[value("Key", ""), value("WillShowUI", "OnError")]);
+    [
+        element("RunSynchronous", &partition),
+        element(
+            "ImageInstall",
+            &[element("OSImage", &[edition.unwrap_or_default(), target])],
+        ),
+        element("UserData", &[value("AcceptEula", "true"), product_key]),
+    ]
+}
+
+fn first_boot(setup: &WindowsSetup, password: &str) -> [String; 3] {
+    let password = [value("Value", password), value("PlainText", "true")];
+    let account = list_item(
+        "LocalAccount",
+        &[
+            value("Name", &setup.user),
+            value("Group", "Administrators"),
+            element("Password", &password),
+        ],
+    );
+    // Windows Server asks for the built-in administrator's password unless it is given.
+    let accounts = [
+        element("AdministratorPassword", &password),
+        element("LocalAccounts", &[account]),
+    ];
+    let screens = [
+        value("HideEULAPage", "true"),
+        value("HideOnlineAccountScreens", "true"),
+        value("HideWirelessSetupInOOBE", "true"),
+        // Declines the express settings.
+        value("ProtectYourPC", "3"),
+    ];
+    let (tools, letters) = (
+        r"%d:\virtio-win-guest-tools.exe",
+        CD_LETTERS.map(String::from).join(" "),
+    );
+    let install_tools = format!(
+        r#"cmd.exe /c "for %d in ({letters}) do if exist {tools} {tools} /install /passive /norestart""#
+    );
+    let install_tools = list_item(
+        "SynchronousCommand",
+        &[value("Order", "1"), value("CommandLine", &install_tools)],
+    );
+    [
+        element("OOBE", &screens),
+        element("UserAccounts", &accounts),
+        element("FirstLogonCommands", &[install_tools]),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn answers(edition: &str) -> String {
+        let setup = WindowsSetup {
+            user: "o'neil".to_owned(),
+            locale: "de-DE".to_owned(),
+            edition: Some(edition.to_owned()),
+        };
+        render(&setup, "desk-1", "Secret-1")
+    }
+
+    #[test]
+    fn values_are_escaped() {
+        let text = answers("Pro</Value> & more");
+        assert!(
+            text.contains("<Value>Pro&lt;/Value&gt; &amp; more</Value>"),
+            "{text}"
+        );
+        assert!(text.contains("<Name>o&apos;neil</Name>"), "{text}");
+    }
+
+    #[test]
+    fn nothing_wipes_a_disk_and_commands_fit_the_limit_of_setup() {
+        let text = answers("Windows 11 Pro");
+        assert!(!text.contains("clean") && !text.contains("DiskConfiguration"));
+        let paths = text
+            .lines()
+            .filter_map(|line| line.strip_prefix("<Path>")?.strip_suffix("</Path>"));
+        let unescape = |path: &str| {
+            path.replace("&amp;", "&")
+                .replace("&quot;", "\"")
+                .replace("&gt;", ">")
+        };
+        let longest = paths.map(|path| unescape(path).len()).max().unwrap();
+        assert!(longest <= 259, "{longest}");
+    }
+
+    #[test]
+    fn drivers_follow_the_edition() {
+        assert!(answers("Windows 11 Pro").contains(r"E:\viostor\w11\amd64"));
+        assert!(answers("Windows Server 2025 SERVERSTANDARD").contains(r"E:\viostor\2k25\amd64"));
+    }
+}
