@@ -513,7 +513,7 @@ mod long {
         host.wait_until_ready(id).await;
         // This LAN has no DHCP server.
         let set_static_ip =
-            "ip link set eth1 up; ip address add 10.214.78.9/24 dev eth1; ping -c 1 -W 1 10.214.78.255";
+            "ip link set eth1 up; ip address add 10.214.78.9/24 dev eth1; ping -c 1 -W 1 10.214.78.1";
         run_in_guest(&mut host.shell(id).await, set_static_ip).await;
         let before = wait_for_instance(&host, id, "the LAN address is reported", |instance| {
             instance.lan_address.is_some()

@@ -204,6 +204,7 @@ pub(crate) mod tests {
             address: None,
             ipv6: None,
             has_port: false,
+            tap_number: None,
             started_at: None,
             progress: BootProgress::PoweredOn,
             boot_ms: None,

@@ -105,8 +105,13 @@ pub struct GuestNic {
     pub mac: MacAddress,
     /// Rate limit. Set only for a hypervisor that can enforce it.
     pub limit: NetworkLimit,
-    /// Backing tap device; `None` selects private user-mode networking.
+    /// Backing tap device.
     pub tap: Option<TapDevice>,
+    /// Whether the NIC is meant for the pool network. Without a tap device, such a NIC gets private user-mode
+    /// networking, and any other is connected to nothing.
+    pub is_on_pool_network: bool,
+    /// Whether the host kernel can process the NIC's queues (vhost-net).
+    pub can_use_vhost: bool,
 }
 
 /// Host-side tap device of a guest NIC.
@@ -233,6 +238,10 @@ pub trait Hypervisor: Send + Sync + std::fmt::Debug {
     async fn resolve_hardware(&self, _config: &LaunchConfig) -> Result<ResolvedHardware, HypervisorError> {
         Ok(ResolvedHardware::default())
     }
+
+    /// Returns whether [`launch`](Self::launch) opens the tap device of the NIC at `index` in multiqueue mode.
+    /// The kernel fixes that mode when the device is created.
+    fn needs_multiqueue_tap(&self, config: &LaunchConfig, index: usize) -> bool;
 
     /// Creates a guest without starting its vCPUs.
     async fn launch(&self, config: &LaunchConfig) -> Result<Box<dyn Guest>, HypervisorError>;
@@ -406,6 +415,8 @@ pub(crate) mod tests {
                 mac: "52:00:00:00:00:01".parse().unwrap(),
                 limit: NetworkLimit::default(),
                 tap: None,
+                is_on_pool_network: true,
+                can_use_vhost: false,
             }],
             hardware: Value::Null,
             ports: Vec::new(),

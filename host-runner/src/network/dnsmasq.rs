@@ -229,7 +229,7 @@ fn render_dhcp_hosts(nics: &[Nic]) -> String {
     let mut text = String::new();
     for nic in nics {
         let (mac, address) = (nic.mac, nic.address);
-        let tag = if nic.lan.is_some() { ",set:lan" } else { "" };
+        let tag = if nic.is_also_on_lan { ",set:lan" } else { "" };
         let ipv6 = nic.ipv6.map(|ipv6| format!(",[{ipv6}]")).unwrap_or_default();
         // Omit the name, which dnsmasq could parse as a keyword. Writing to a String cannot fail.
         let _ = writeln!(text, "{mac}{tag},{address}{ipv6}");
@@ -343,7 +343,7 @@ mod tests {
             is_incoming: false,
             forwards: Vec::new(),
             virtual_ip_ports: Vec::new(),
-            lan: None,
+            is_also_on_lan: false,
             is_service_member: false,
         };
         let render = |remote_instances: &[RemoteInstance]| {

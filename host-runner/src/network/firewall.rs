@@ -20,6 +20,7 @@ use super::dnsmasq::{DHCP_PORT, DNS_PORT};
 use super::firewall_isolation::{self, GatewayRules};
 use super::forwarding::IpFamily;
 use super::interfaces::{GuestAccess, HostInterface};
+use super::isolated;
 use super::ruleset_generation::current_generation;
 use super::tap::has_ipv6;
 use super::{
@@ -60,7 +61,7 @@ pub async fn check_support() -> Result<(), NetworkError> {
             pool: None,
         }],
         virtual_ip_ports: Vec::new(),
-        lan: None,
+        is_also_on_lan: false,
         is_service_member: false,
     };
     let remote_instance = RemoteInstance {
@@ -100,7 +101,9 @@ pub async fn check_support() -> Result<(), NetworkError> {
                 target: IngressTarget::Service(1),
             }],
             host_prefixes6: sample.ipv6.into_iter().collect(),
+            isolated_networks: BTreeMap::new(),
         },
+        ..NetworkPlan::default()
     };
     let table = "table inet millpond_trial";
     let rules = render(&plan).replace("table inet millpond", table);
@@ -168,6 +171,12 @@ pub(super) fn render(plan: &NetworkPlan) -> String {
         mesh_forward,
         mesh_input,
     } = cluster_rules(&plan.topology);
+    let isolated::FirewallRules {
+        prerouting: isolated_prerouting,
+        forward: isolated_forward,
+        input: vxlan_input,
+        output: vxlan_output,
+    } = isolated::firewall_rules(&plan.switches, plan.topology.mesh.map(|mesh| mesh.address));
     format!(
         r#"table inet millpond
 delete table inet millpond
@@ -175,20 +184,20 @@ table inet millpond {{
   chain spoofed {{
     type filter hook prerouting priority raw; policy accept;
     iifname != "{INTERFACE_PREFIX}*" accept
-    meta nfproto ipv4 udp dport 67 ct zone set {DHCP_ZONE}
+{isolated_prerouting}    meta nfproto ipv4 udp dport 67 ct zone set {DHCP_ZONE}
     ip saddr 0.0.0.0 udp dport 67 accept
 {ipv6_link_local}    ip daddr 127.0.0.0/8 drop
     # Anti-spoofing: a guest or peer may send only from addresses that are routed to its interface.
     fib saddr . iif oif missing drop
   }}
-  chain dhcp_replies {{
+  chain output {{
     type filter hook output priority raw; policy accept;
     oifname "{INTERFACE_PREFIX}*" udp sport {DHCP_PORT} udp dport 68 ct zone set {DHCP_ZONE}
-  }}
+{vxlan_output}  }}
 {gateway_filter}{removed_hosts}{egress}{transit}  chain forward {{
     type filter hook forward priority filter; policy accept;
     iifname != "{INTERFACE_PREFIX}*" oifname != "{INTERFACE_PREFIX}*" goto transit
-    tcp flags syn tcp option maxseg size set rt mtu
+{isolated_forward}    tcp flags syn tcp option maxseg size set rt mtu
     oifname != "{INTERFACE_PREFIX}*" jump egress
 {from_gateways}    # Filter TCP by its first packet only: this host has no conntrack state for a guest that migrates in.
     tcp flags & (syn | ack) != syn accept
@@ -199,7 +208,7 @@ table inet millpond {{
   }}
   chain input {{
     type filter hook input priority filter; policy accept;
-{internal_addresses}    iifname != "{INTERFACE_PREFIX}*" accept
+{vxlan_input}{internal_addresses}    iifname != "{INTERFACE_PREFIX}*" accept
     ct state established,related accept
 {mesh_input}{service_input}    udp dport {{ {DHCP_PORT}, {DNS_PORT} }} accept
     tcp dport {DNS_PORT} accept
@@ -326,7 +335,7 @@ fn service_rules(plan: &NetworkPlan) -> [String; 2] {
 fn masquerade_rules(plan: &NetworkPlan) -> (String, bool) {
     let mut rules = String::new();
     // Writing to a String cannot fail.
-    for nic in plan.active_nics().filter(|nic| nic.lan.is_some()) {
+    for nic in plan.active_nics().filter(|nic| nic.is_also_on_lan) {
         let _ = writeln!(rules, "    ip daddr {} ct status dnat masquerade", nic.address);
     }
     let networks: BTreeSet<Ipv4Addr> = plan.active_nics().map(|nic| pool_network(nic.address)).collect();
@@ -507,7 +516,7 @@ pub(super) mod tests {
                 pool: None,
             }],
             virtual_ip_ports: Vec::new(),
-            lan: None,
+            is_also_on_lan: false,
             is_service_member: false,
         }
     }
@@ -591,6 +600,7 @@ pub(super) mod tests {
                     })
                     .into(),
                 host_prefixes6: BTreeSet::from([Ipv6Addr::new(0x2001, 0xdb8, 0, 1, 0, 0, 0, 0)]),
+                isolated_networks: BTreeMap::new(),
             },
             ..NetworkPlan::default()
         });

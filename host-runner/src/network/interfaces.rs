@@ -158,7 +158,7 @@ fn classify_all(sysfs: &Path) -> Vec<(String, InterfaceKind)> {
         .collect()
 }
 
-fn is_up(device: &Path) -> bool {
+pub(super) fn is_up(device: &Path) -> bool {
     let flags = read_attribute(device, "flags");
     i32::from_str_radix(flags.trim_start_matches("0x"), 16).is_ok_and(|flags| flags & libc::IFF_UP != 0)
 }

@@ -5,11 +5,16 @@
 //! address, and nftables forwards frames between that device and the guest's tap before the host's network
 //! stack sees them. If the uplink is a bridge, the tap joins it instead.
 //!
+//! A trunk has one more pair of devices for each tagged VLAN, because the kernel hands a tagged frame to the
+//! uplink's VLAN device, if there is one, and nftables cannot restore the tag.
+//!
 //! ```text
-//! pondt-0a0b0c0d         the tap device of the NIC whose MAC address ends in these digits
-//! pondm-0a0b0c0d         its macvlan device on the uplink
-//! pondv-20               the device for VLAN 20
-//! table netdev millpond  forwards frames between them and prevents MAC spoofing
+//! pondt-1-0              the tap device of a guest's NIC
+//! pondm-1-0              its macvlan device on the uplink
+//! pondv-20               the uplink's device for VLAN 20
+//! pondq-1-0-14           the tap's device for VLAN 20 (0x14) of a trunk
+//! pondm-1-0-14           its macvlan device on pondv-20
+//! table netdev millpond  forwards frames between them, and prevents MAC spoofing and VLAN hopping
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,63 +24,200 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::tap::{SYSFS_NET, disable_ipv6, exists, has_carrier, ip_batch, list_interfaces};
-use super::{NetworkError, command, default_route_interface};
+use super::switch_port::{MACVLAN_PREFIX, SwitchPort, SwitchedNetwork, TRUNK_PREFIX, delete_devices};
+use super::tap::{SYSFS_NET, disable_ipv6, exists, ip_batch, is_up, master};
+use super::{NetworkError, PortFailures, command, default_route_interface};
 use crate::state::mac_address::MacAddress;
 
 /// Lists all VLAN devices, each with its name, VLAN ID and parent. Source: Linux, `net/8021q/vlanproc.c`.
 const VLAN_CONFIG_PATH: &str = "/proc/net/vlan/config";
-const TAP_PREFIX: &str = "pondt-";
-const MACVLAN_PREFIX: &str = "pondm-";
 const VLAN_PREFIX: &str = "pondv-";
 /// The hardware type of Ethernet interfaces. Source: Linux, `include/uapi/linux/if_arp.h`.
 const ARPHRD_ETHER: &str = "1";
 /// Matches a DHCP reply that is unicast to the offered address. This reveals the address of a guest that
 /// never sends from it. Source: RFC 2131, 4.1.
 const DHCP_UNICAST_REPLY: &str = "ip daddr != 255.255.255.255 udp sport 67 udp dport 68";
+/// Matches a frame with an 802.1Q or 802.1ad tag.
+const TAGGED_FRAME: &str = "ether type { 0x8100, 0x88a8 }";
 
-/// A guest's network interface on the host's LAN.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LanNic {
-    /// The guest's MAC address.
-    pub mac: MacAddress,
-    /// The VLAN ID, or `None` for the untagged network.
-    pub vlan: Option<u16>,
+/// An enabled port on the host's LAN.
+#[derive(Debug, Clone, Copy)]
+struct LanPort<'a> {
+    port: &'a SwitchPort,
+    /// VLAN of the untagged frames, or `None` for the uplink's own network.
+    vlan: Option<u16>,
+    trunk: &'a [u16],
 }
 
-impl LanNic {
-    /// Returns the name of the interface's tap device.
-    pub fn tap_name(self) -> String {
-        device_name(TAP_PREFIX, self.mac)
+/// Two devices between which nftables forwards the frames of one VLAN.
+#[derive(Debug)]
+struct DevicePair {
+    /// The tap device, or a VLAN device on it.
+    guest_side: String,
+    macvlan: String,
+    /// The VLAN on the uplink.
+    vlan: Option<u16>,
+}
+
+fn lan_ports(ports: &[SwitchPort]) -> impl Iterator<Item = LanPort<'_>> {
+    ports.iter().filter_map(|port| match &port.network {
+        SwitchedNetwork::Lan { vlan, trunk } if port.is_enabled => Some(LanPort {
+            port,
+            vlan: *vlan,
+            trunk,
+        }),
+        _ => None,
+    })
+}
+
+/// Returns whether any of `ports` is connected to the LAN.
+pub fn is_in_use(ports: &[SwitchPort]) -> bool {
+    lan_ports(ports).next().is_some()
+}
+
+impl LanPort<'_> {
+    /// Returns the device pairs for an uplink that is not a bridge, starting with that of the untagged frames.
+    fn pairs(self) -> Vec<DevicePair> {
+        let id = &self.port.id;
+        let untagged = DevicePair {
+            guest_side: self.port.tap_name(),
+            macvlan: format!("{MACVLAN_PREFIX}{id}"),
+            vlan: self.vlan,
+        };
+        let tagged = self.trunk.iter().map(|vlan| DevicePair {
+            guest_side: format!("{TRUNK_PREFIX}{id}-{vlan:x}"),
+            macvlan: format!("{MACVLAN_PREFIX}{id}-{vlan:x}"),
+            vlan: Some(*vlan),
+        });
+        std::iter::once(untagged).chain(tagged).collect()
     }
 
-    fn macvlan_name(self) -> String {
-        device_name(MACVLAN_PREFIX, self.mac)
+    fn is_bridged(self) -> bool {
+        master(&self.port.tap_name()).is_some()
     }
-}
 
-fn device_name(prefix: &str, mac: MacAddress) -> String {
-    let digits: String = mac.to_string().split(':').skip(2).collect();
-    format!("{prefix}{digits}")
-}
+    /// Returns whether the tap device is still connected to the uplink. Bridges and bonds are sometimes
+    /// recreated, which disconnects it.
+    fn is_connected(self) -> bool {
+        let is_complete = |pair: &DevicePair| exists(&pair.guest_side) && exists(&pair.macvlan);
+        is_up(&self.port.tap_name()) && (self.is_bridged() || self.pairs().iter().all(is_complete))
+    }
 
-/// Creates the tap device for a guest that is about to start, replacing any left by an earlier guest.
-pub async fn create(nic: LanNic, has_queue_pairs: bool) -> Result<(), NetworkError> {
-    let tap = nic.tap_name();
-    for stale in [&tap, &nic.macvlan_name()] {
-        if exists(stale) {
-            ip_batch(&format!("link delete dev {stale}\n")).await?;
+    /// Creates the devices between the tap and the current uplink. They stay down until [`Self::bring_up`].
+    async fn create_devices(self) -> Result<(), NetworkError> {
+        self.port.disconnect().await?;
+        let (tap, mac, uplink) = (self.port.tap_name(), self.port.mac, find_uplink()?);
+        let mtu_of = |device: &str| read_attribute(device, "mtu").unwrap_or_else(|| "1500".to_owned());
+        if self.vlan.is_none() && Path::new(SYSFS_NET).join(&uplink).join("bridge").exists() {
+            let mtu = mtu_of(&uplink);
+            ip_batch(&format!("link set dev {tap} mtu {mtu} master {uplink}\n")).await?;
+            return self.allow_trunk_on_bridge(&uplink).await;
         }
+        for DevicePair {
+            guest_side,
+            macvlan,
+            vlan,
+        } in self.pairs()
+        {
+            let parent = match vlan {
+                Some(vlan_id) => ensure_vlan_device(&uplink, vlan_id).await?,
+                None => uplink.clone(),
+            };
+            let mtu = mtu_of(&parent);
+            let prepare_guest_side = match vlan.filter(|_| guest_side != tap) {
+                Some(vlan_id) => format!("link add link {tap} name {guest_side} type vlan id {vlan_id}"),
+                None => format!("link set dev {tap} mtu {mtu}"),
+            };
+            ip_batch(&format!(
+                "{prepare_guest_side}\n\
+                 link add link {parent} name {macvlan} address {mac} mtu {mtu} type macvlan mode bridge\n"
+            ))
+            .await?;
+            disable_ipv6(&guest_side)?;
+            disable_ipv6(&macvlan)?;
+        }
+        Ok(())
     }
-    clear_observed_addresses(nic.mac).await?;
-    let queues = if has_queue_pairs { " multi_queue" } else { "" };
-    ip_batch(&format!("tuntap add dev {tap} mode tap{queues}\n")).await?;
-    disable_ipv6(&tap)?;
-    connect(nic).await
+
+    /// Adds the trunk's VLANs to the tap's port on a VLAN-aware bridge. Other bridges forward every tag.
+    async fn allow_trunk_on_bridge(self, bridge: &str) -> Result<(), NetworkError> {
+        if self.trunk.is_empty() || read_attribute(bridge, "bridge/vlan_filtering").as_deref() != Some("1") {
+            return Ok(());
+        }
+        let (tap, mut commands) = (self.port.tap_name(), String::new());
+        for vlan in self.trunk {
+            // Writing to a String cannot fail.
+            let _ = writeln!(commands, "vlan add dev {tap} vid {vlan}");
+        }
+        command::run("bridge", &["-batch", "-"], &commands)
+            .await
+            .map(drop)
+    }
+
+    /// Lets frames pass. The port's rules must already be loaded, or they would reach the host's network stack.
+    async fn bring_up(self) -> Result<(), NetworkError> {
+        if self.is_bridged() {
+            return ip_batch(&format!("link set dev {} up\n", self.port.tap_name())).await;
+        }
+        let mut commands = String::new();
+        for pair in self.pairs() {
+            // The host does not know which multicast groups the guest joins (for IPv6 neighbour discovery,
+            // for example), so receive them all. Writing to a String cannot fail.
+            let _ = writeln!(
+                commands,
+                "link set dev {} allmulticast on up\nlink set dev {} up",
+                pair.macvlan, pair.guest_side
+            );
+        }
+        ip_batch(&commands).await
+    }
+
+    /// Renders the port's chains.
+    fn render_chains(self, is_bridged: bool) -> String {
+        let (tap, mac) = (self.port.tap_name(), self.port.mac);
+        let mut from_guest = format!("    ether saddr != {mac} drop\n");
+        // Writing to a String cannot fail.
+        if !self.trunk.is_empty() {
+            // The kernel passes these on to the bridge, or to the tap's VLAN devices.
+            let vlans: Vec<String> = self.trunk.iter().map(u16::to_string).collect();
+            let _ = writeln!(from_guest, "    vlan id {{ {} }} accept", vlans.join(", "));
+        }
+        // ARP reveals the guest's own address. A router's IP packets have other hosts' source addresses.
+        let _ = writeln!(
+            from_guest,
+            "    {TAGGED_FRAME} drop\n    arp saddr ip != 0.0.0.0 update @seen {{ ether saddr . arp saddr ip }}"
+        );
+        if is_bridged {
+            return ingress_chain(&tap, &from_guest);
+        }
+        let mut chains = String::new();
+        for pair in self.pairs() {
+            let (guest_side, macvlan) = (&pair.guest_side, &pair.macvlan);
+            let mut outbound = format!("    fwd to \"{macvlan}\"\n");
+            let mut inbound = format!("    {TAGGED_FRAME} drop\n");
+            if *guest_side == tap {
+                outbound.insert_str(0, &from_guest);
+                let _ = writeln!(
+                    inbound,
+                    "    ether daddr {mac} {DHCP_UNICAST_REPLY} update @seen {{ ether daddr . ip daddr }}"
+                );
+            }
+            let _ = writeln!(inbound, "    fwd to \"{guest_side}\"");
+            chains += &ingress_chain(guest_side, &outbound);
+            chains += &ingress_chain(macvlan, &inbound);
+        }
+        chains
+    }
+}
+
+fn ingress_chain(device: &str, rules: &str) -> String {
+    format!(
+        "  chain from-{device} {{\n    type filter hook ingress device \"{device}\" priority 0; policy accept;\n{rules}  }}\n"
+    )
 }
 
 /// Clears the addresses observed for `mac`: the next guest may have a different address, or none.
-async fn clear_observed_addresses(mac: MacAddress) -> Result<(), NetworkError> {
+pub async fn clear_observed_addresses(mac: MacAddress) -> Result<(), NetworkError> {
     let deletions = render_deletions(&list_observed().await, mac);
     if deletions.is_empty() {
         return Ok(());
@@ -98,39 +240,8 @@ fn render_deletions(listing: &str, target_mac: MacAddress) -> String {
     deletions
 }
 
-/// Connects a tap device to the current uplink.
-async fn connect(nic: LanNic) -> Result<(), NetworkError> {
-    let (tap, macvlan, mac) = (nic.tap_name(), nic.macvlan_name(), nic.mac);
-    let uplink = find_uplink()?;
-    let parent = match nic.vlan {
-        Some(vlan_id) => ensure_vlan_device(&uplink, vlan_id).await?,
-        None => uplink,
-    };
-    let mtu = read_attribute(&parent, "mtu").unwrap_or_else(|| "1500".to_owned());
-    if Path::new(SYSFS_NET).join(&parent).join("bridge").exists() {
-        return ip_batch(&format!("link set dev {tap} mtu {mtu} master {parent} up\n")).await;
-    }
-    ip_batch(&format!(
-        "link add link {parent} name {macvlan} address {mac} mtu {mtu} type macvlan mode bridge\n"
-    ))
-    .await?;
-    disable_ipv6(&macvlan)?;
-    // The host does not know which multicast groups the guest joins (for IPv6 neighbour discovery, for
-    // example), so receive them all.
-    ip_batch(&format!(
-        "link set dev {macvlan} allmulticast on up\nlink set dev {tap} mtu {mtu} up\n"
-    ))
-    .await
-}
-
-/// Returns whether a tap device is still connected to the uplink. Bridges and bonds are sometimes recreated,
-/// which disconnects it.
-pub fn is_connected(nic: LanNic) -> bool {
-    exists(&nic.macvlan_name()) || Path::new(SYSFS_NET).join(nic.tap_name()).join("master").exists()
-}
-
 /// Returns the MTU of the host's LAN.
-pub fn lan_mtu() -> u32 {
+pub fn uplink_mtu() -> u32 {
     let mtu = find_uplink()
         .ok()
         .and_then(|uplink| read_attribute(&uplink, "mtu")?.parse().ok());
@@ -184,88 +295,60 @@ fn find_vlan_device(vlan_config: &str, uplink: &str, vlan_id: u16) -> Option<Str
     })
 }
 
-/// Connects `nics` to the LAN and removes devices left by other guests.
-pub async fn apply(nics: &BTreeSet<LanNic>) -> Result<(), NetworkError> {
-    let mut in_use: BTreeSet<String> = nics
-        .iter()
-        .flat_map(|nic| [nic.tap_name(), nic.macvlan_name()])
-        .collect();
-    in_use.extend(
-        nics.iter()
-            .filter_map(|nic| Some(format!("{VLAN_PREFIX}{}", nic.vlan?))),
-    );
-    let mut deletions = String::new();
-    for name in list_interfaces() {
-        let is_managed = [TAP_PREFIX, MACVLAN_PREFIX, VLAN_PREFIX]
-            .iter()
-            .any(|prefix| name.starts_with(prefix));
-        // Keep a tap that a guest is attached to, and its macvlan device.
-        let has_guest =
-            !name.starts_with(VLAN_PREFIX) && has_carrier(&name.replacen(MACVLAN_PREFIX, TAP_PREFIX, 1));
-        if is_managed && !in_use.contains(&name) && !has_guest {
-            // Writing to a String cannot fail.
-            let _ = writeln!(deletions, "link delete dev {name}");
-        }
-    }
-    if !deletions.is_empty() {
-        ip_batch(&deletions).await?;
-    }
-    if nics.is_empty() {
+/// Connects the enabled LAN ports among `ports`. Returns the instances with a port that cannot be connected,
+/// which does not affect the others.
+pub async fn apply(ports: &[SwitchPort]) -> Result<PortFailures, NetworkError> {
+    let vlans = lan_ports(ports).flat_map(|port| port.vlan.into_iter().chain(port.trunk.iter().copied()));
+    let in_use: BTreeSet<String> = vlans.map(|vlan| format!("{VLAN_PREFIX}{vlan}")).collect();
+    delete_devices(|name| name.starts_with(VLAN_PREFIX) && !in_use.contains(name)).await?;
+    if !is_in_use(ports) {
         if is_table_loaded().await {
             command::run("nft", &["-f", "-"], "delete table netdev millpond\n").await?;
         }
-        return Ok(());
+        return Ok(Vec::new());
     }
-    for nic in nics {
-        if exists(&nic.tap_name()) && !is_connected(*nic) {
-            connect(*nic).await?;
+    let (mut chains, mut created, mut failures) = (String::new(), Vec::new(), Vec::new());
+    let all: Vec<LanPort<'_>> = lan_ports(ports).collect();
+    for port in all {
+        if !port.is_connected() {
+            if let Err(error) = port.create_devices().await {
+                failures.push((port.port.instance, error));
+                continue;
+            }
+            created.push(port);
         }
+        chains += &port.render_chains(port.is_bridged());
     }
-    let has_macvlan = |nic: &LanNic| exists(&nic.macvlan_name());
-    let mut rules = render_rules(nics, has_macvlan);
+    let mut rules = format!(
+        "table netdev millpond\ndelete table netdev millpond\ntable netdev millpond {{\n  \
+         set seen {{\n    type ether_addr . ipv4_addr\n    flags dynamic,timeout\n    size 4096\n    timeout 1d\n  }}\n{chains}}}\n"
+    );
     // Restore the observed addresses: an idle guest's would not be observed again.
     for (mac, address) in observed_addresses().await {
-        if nics.iter().any(|nic| nic.mac == mac) {
+        if ports.iter().any(|port| port.mac == mac) {
             // Writing to a String cannot fail.
             let _ = writeln!(rules, "add element netdev millpond seen {{ {mac} . {address} }}");
         }
     }
-    command::run("nft", &["-f", "-"], &rules).await.map(drop)
+    command::run("nft", &["-f", "-"], &rules).await?;
+    for port in created {
+        if let Err(error) = port.bring_up().await {
+            failures.push((port.port.instance, error));
+        }
+    }
+    Ok(failures)
 }
 
-/// Returns whether the forwarding table is loaded.
-pub async fn is_table_loaded() -> bool {
+/// Returns whether the enabled LAN ports among `ports` are still connected.
+pub async fn is_intact(ports: &[SwitchPort]) -> bool {
+    let are_connected = lan_ports(ports).all(LanPort::is_connected);
+    are_connected && (!is_in_use(ports) || is_table_loaded().await)
+}
+
+async fn is_table_loaded() -> bool {
     command::run("nft", &["list", "set", "netdev", "millpond", "seen"], "")
         .await
         .is_ok()
-}
-
-fn render_rules(nics: &BTreeSet<LanNic>, has_macvlan: impl Fn(&LanNic) -> bool) -> String {
-    let mut chains = String::new();
-    for nic in nics {
-        let (tap, macvlan, mac) = (nic.tap_name(), nic.macvlan_name(), nic.mac);
-        let [outbound, inbound] = if has_macvlan(nic) {
-            [
-                format!("    fwd to \"{macvlan}\"\n"),
-                format!(
-                    "  chain to-{tap} {{\n    type filter hook ingress device \"{macvlan}\" priority 0; policy accept;\n    \
-                     ether daddr {mac} {DHCP_UNICAST_REPLY} update @seen {{ ether daddr . ip daddr }}\n    fwd to \"{tap}\"\n  }}\n"
-                ),
-            ]
-        } else {
-            [String::new(), String::new()]
-        };
-        // Writing to a String cannot fail.
-        let _ = write!(
-            chains,
-            "  chain from-{tap} {{\n    type filter hook ingress device \"{tap}\" priority 0; policy accept;\n    \
-             ether saddr != {mac} drop\n    ip saddr != 0.0.0.0 update @seen {{ ether saddr . ip saddr }}\n{outbound}  }}\n{inbound}"
-        );
-    }
-    format!(
-        "table netdev millpond\ndelete table netdev millpond\ntable netdev millpond {{\n  \
-         set seen {{\n    type ether_addr . ipv4_addr\n    flags dynamic,timeout\n    size 4096\n    timeout 1d\n  }}\n{chains}}}\n"
-    )
 }
 
 /// Returns the address last observed for each MAC address.
@@ -309,21 +392,20 @@ fn parse_observed(listing: &str) -> impl Iterator<Item = (MacAddress, Ipv4Addr)>
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::network::switch_port::tests::port;
 
-    fn lan_nic(last: u8, vlan: Option<u16>) -> LanNic {
-        LanNic {
-            mac: format!("52:aa:0a:0b:0c:{last:02x}").parse().unwrap(),
-            vlan,
-        }
+    fn lan_port(number: u8, trunk: &[u16]) -> SwitchPort {
+        let trunk = trunk.to_vec();
+        port(number, SwitchedNetwork::Lan { vlan: None, trunk })
     }
 
     #[test]
     fn device_names_fit_kernel_limit() {
-        let nic = lan_nic(13, None);
-        assert_eq!(
-            (nic.tap_name(), nic.macvlan_name()),
-            ("pondt-0a0b0c0d".to_owned(), "pondm-0a0b0c0d".to_owned())
-        );
+        let mut port = lan_port(1, &[4_094]);
+        port.id = "fff-7".to_owned();
+        let pairs = lan_ports(&[port]).next().unwrap().pairs();
+        assert_eq!(pairs[1].guest_side, "pondq-fff-7-ffe");
+        assert_eq!(pairs[1].macvlan.len(), libc::IFNAMSIZ - 1);
     }
 
     #[test]
@@ -344,11 +426,18 @@ mod tests {
 
     #[test]
     fn bridged_nic_needs_no_forwarding_rules() {
-        let nics = BTreeSet::from([lan_nic(1, None), lan_nic(2, Some(20))]);
-        let rules = render_rules(&nics, |nic| *nic == lan_nic(1, None));
-        assert!(rules.contains("fwd to \"pondm-0a0b0c01\"") && rules.contains("fwd to \"pondt-0a0b0c01\""));
-        assert!(!rules.contains("pondm-0a0b0c02"));
-        assert!(rules.contains("ether saddr != 52:aa:0a:0b:0c:02 drop"));
+        let ports = [lan_port(1, &[20])];
+        let render = |is_bridged| lan_ports(&ports).next().unwrap().render_chains(is_bridged);
+        for device in ["pondt-1-0", "pondm-1-0", "pondq-1-0-14", "pondm-1-0-14"] {
+            assert!(
+                render(false).contains(&format!("fwd to \"{device}\"")),
+                "{device}"
+            );
+        }
+        assert!(!render(true).contains("fwd"));
+        for rules in [render(false), render(true)] {
+            assert!(rules.contains("ether saddr != 52:aa:0a:0b:0c:01 drop\n    vlan id { 20 } accept"));
+        }
     }
 
     #[test]
@@ -357,14 +446,14 @@ mod tests {
             {"elem": {"val": {"concat": ["52:aa:0a:0b:0c:01", "192.168.1.9"]}, "timeout": 86400, "expires": 86000}},
             {"elem": {"val": {"concat": ["52:aa:0a:0b:0c:01", "169.254.3.4"]}, "timeout": 86400, "expires": 85000}}]}}]}"#;
         let last: BTreeMap<_, _> = parse_observed(listing).collect();
-        assert_eq!(last[&lan_nic(1, None).mac], Ipv4Addr::new(192, 168, 1, 9));
+        assert_eq!(last[&lan_port(1, &[]).mac], Ipv4Addr::new(192, 168, 1, 9));
         assert_eq!(parse_observed("{}").count(), 0);
         assert_eq!(
-            render_deletions(listing, lan_nic(1, None).mac)
+            render_deletions(listing, lan_port(1, &[]).mac)
                 .matches("delete")
                 .count(),
             2
         );
-        assert_eq!(render_deletions(listing, lan_nic(2, None).mac), "");
+        assert_eq!(render_deletions(listing, lan_port(2, &[]).mac), "");
     }
 }

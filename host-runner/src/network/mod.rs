@@ -16,6 +16,8 @@
 //!                enabled-*     which IP forwarding switches Millpond turned on
 //! ```
 //!
+//! A guest's other NICs are switched instead: see [`SwitchPort`].
+//!
 //! The [cluster network](crate::cluster::mesh) connects the hosts and supplies the [`ClusterTopology`].
 //!
 //! All of this exists only while guests need it and, like them, outlives the agent.
@@ -32,11 +34,13 @@ mod firewall_verdicts;
 mod foreign_firewalls;
 mod forwarding;
 mod interfaces;
+mod isolated;
 mod lan;
 mod port_reservations;
 mod remote_peers;
 mod routing_rules;
 mod ruleset_generation;
+mod switch_port;
 mod tap;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,7 +49,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use api::{ClusterConfig, HypervisorKind, PortForward, Timestamp, VirtualIpPort};
+use api::{ClusterConfig, NicAttachment, PortForward, Timestamp, VirtualIpPort};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -57,9 +61,10 @@ pub use self::address::{
 pub use self::conflicts::NetworkStatus;
 pub use self::dnsmasq::DNS_PORT;
 pub use self::interfaces::is_container_interface;
-pub use self::lan::{LanNic, lan_mtu};
+pub use self::isolated::IsolatedNetworkId;
 pub use self::port_reservations::PortReservation;
 pub use self::remote_peers::{ClusterTopology, IngressRoute, IngressTarget, MeshInterface};
+pub use self::switch_port::{SwitchPort, SwitchedNetwork};
 pub use self::tap::has_ipv6;
 
 use self::address::has_conflicting_route;
@@ -111,8 +116,8 @@ struct Nic {
     forwards: Vec<PortForward>,
     /// The virtual IP ports that are forwarded to the instance.
     virtual_ip_ports: Vec<VirtualIpPort>,
-    /// The instance's additional interface on the host's LAN.
-    lan: Option<LanNic>,
+    /// Whether the instance also has an interface on the host's LAN.
+    is_also_on_lan: bool,
     /// Whether the instance is a service member, whose forwarded ports other hosts must reach.
     is_service_member: bool,
 }
@@ -120,10 +125,7 @@ struct Nic {
 impl Nic {
     fn from_record(record: &InstanceRecord) -> Option<Self> {
         let launch = record.launch.as_ref()?;
-        let has_migrated = record
-            .active_migration()
-            .is_some_and(|migration| migration.is_committed);
-        let is_fenced = record.intent.superseded_by.is_some() || has_migrated;
+        let is_fenced = is_owned_elsewhere(record);
         let is_up = launch.has_port && !launch.ended && !is_fenced;
         Some(Self {
             instance: record.id,
@@ -142,7 +144,7 @@ impl Nic {
             } else {
                 launch.pool_ports()
             },
-            lan: lan_nic(record),
+            is_also_on_lan: has_lan_nic(record),
             is_service_member: record.spec.placement.service.is_some(),
         })
     }
@@ -174,6 +176,23 @@ pub enum NetworkError {
         /// Why the uplink is unsuitable.
         reason: String,
     },
+    /// The devices of an isolated network cannot be set up.
+    #[error("cannot set up an isolated network: {reason}")]
+    IsolatedNetworkUnavailable {
+        /// The error of the step that failed.
+        reason: String,
+    },
+    /// Two different isolated networks have the same VXLAN network identifier.
+    #[error(
+        "the ID of the isolated network of NIC {number} collides with another on this host; rename the network"
+    )]
+    IsolatedNetworkCollision {
+        /// The NIC's position, counting from 1.
+        number: usize,
+    },
+    /// Every tap number is in use.
+    #[error("too many guests on this host have NICs outside the pool network")]
+    TooManyGuests,
     /// A program took too long.
     #[error("{program} timed out after {} s", command::COMMAND_TIMEOUT.as_secs())]
     TimedOut {
@@ -223,6 +242,8 @@ pub struct PoolNetwork {
     registry: Arc<InstanceRegistry>,
     /// Addresses allocated to starting instances, which the instance database may not have yet.
     allocated: Mutex<BTreeMap<Uuid, Ipv4Addr>>,
+    /// Tap numbers allocated to starting instances, likewise.
+    tap_numbers: Mutex<BTreeMap<Uuid, u16>>,
     reservations: Mutex<PortReservationTable>,
     /// Host interfaces that the administrator exempted from isolation.
     allowed_interfaces: BTreeSet<String>,
@@ -235,12 +256,18 @@ pub struct PoolNetwork {
     applied: tokio::sync::Mutex<Option<NetworkPlan>>,
     /// Triggers reconciliation ahead of the next interval.
     wake: Notify,
+    /// Signals that a guest was attached to an isolated network.
+    joined_isolated_network: Notify,
 }
 
 /// The desired state of the host's network.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct NetworkPlan {
     nics: Vec<Nic>,
+    /// The running guests' NICs outside the pool network.
+    ports: Vec<SwitchPort>,
+    /// The isolated networks of `ports`.
+    switches: Vec<isolated::Switch>,
     interfaces: Vec<HostInterface>,
     /// The families that the host forwards only because Millpond needs it.
     owned_forwarding: BTreeSet<IpFamily>,
@@ -252,10 +279,6 @@ struct NetworkPlan {
 impl NetworkPlan {
     fn active_nics(&self) -> impl Iterator<Item = &Nic> {
         self.nics.iter().filter(|nic| nic.is_up)
-    }
-
-    fn lan_nics(&self) -> BTreeSet<LanNic> {
-        self.active_nics().filter_map(|nic| nic.lan).collect()
     }
 
     fn has_guests(&self) -> bool {
@@ -285,9 +308,9 @@ impl NetworkPlan {
         networks
     }
 
-    /// Returns whether any traffic can arrive from the pool network.
+    /// Returns whether any traffic can arrive from the pool network or from an isolated network.
     fn needs_firewall(&self) -> bool {
-        self.has_guests() || self.topology.mesh.is_some()
+        self.has_guests() || !self.switches.is_empty() || self.topology.mesh.is_some()
     }
 }
 
@@ -298,12 +321,14 @@ impl PoolNetwork {
             dir: runtime_dir.join("network"),
             registry: Arc::clone(registry),
             allocated: Mutex::default(),
+            tap_numbers: Mutex::default(),
             reservations: Mutex::default(),
             allowed_interfaces: BTreeSet::new(),
             service_ports: Mutex::default(),
             topology: Mutex::default(),
             applied: tokio::sync::Mutex::default(),
             wake: Notify::new(),
+            joined_isolated_network: Notify::new(),
         }
     }
 
@@ -316,6 +341,10 @@ impl PoolNetwork {
 
     fn allocated(&self) -> MutexGuard<'_, BTreeMap<Uuid, Ipv4Addr>> {
         self.allocated.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn tap_numbers(&self) -> MutexGuard<'_, BTreeMap<Uuid, u16>> {
+        self.tap_numbers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn topology(&self) -> MutexGuard<'_, Option<ClusterTopology>> {
@@ -345,7 +374,7 @@ impl PoolNetwork {
         if applied.as_ref() == Some(&plan) {
             return Ok(());
         }
-        self.apply(&mut applied, plan).await
+        self.apply(&mut applied, plan).await.map(log_port_failures)
     }
 
     /// Allocates an instance's address: its previous one if possible, otherwise the first free one in this
@@ -403,47 +432,121 @@ impl PoolNetwork {
         Ok(InstanceAddress { ipv4: address, ipv6 })
     }
 
-    /// Creates the tap devices for a guest that is about to start, and updates the firewall and DNS. The
-    /// instance database must already hold its address.
+    /// Allocates the number that names the devices of a starting guest's [`SwitchPort`]s.
     ///
     /// # Errors
-    /// Fails if a required program is missing or reports an error.
-    pub async fn attach(&self, instance: Uuid, hypervisor: HypervisorKind) -> Result<(), NetworkError> {
+    /// Fails if every number is in use.
+    pub async fn allocate_tap_number(&self, instance: Uuid) -> Result<u16, NetworkError> {
+        let recorded = self.registry.read(|records| {
+            let launches = records.values().filter_map(|record| record.launch.as_ref());
+            let running = launches.filter(|launch| !launch.ended);
+            running.filter_map(|launch| launch.tap_number).collect()
+        });
+        let mut in_use: BTreeSet<u16> = recorded.await;
+        let mut allocated = self.tap_numbers();
+        allocated.remove(&instance);
+        in_use.extend(allocated.values());
+        let number = switch_port::free_tap_number(&in_use, &tap::list_interfaces());
+        let number = number.ok_or(NetworkError::TooManyGuests)?;
+        allocated.insert(instance, number);
+        Ok(number)
+    }
+
+    /// Creates the tap devices for a guest that is about to start, and updates the firewall and DNS. The
+    /// instance database must already hold its launch. `is_multiqueue` has an entry for each NIC.
+    ///
+    /// # Errors
+    /// Fails if a required program is missing or reports an error, or if a NIC cannot be connected.
+    pub async fn attach(&self, instance: Uuid, is_multiqueue: &[bool]) -> Result<(), NetworkError> {
+        let is_multiqueue = |index: usize| is_multiqueue.get(index) == Some(&true);
         let mut applied = self.applied.lock().await;
-        let plan = self.build_plan().await;
-        if let Some(nic) = plan.active_nics().find(|nic| nic.instance == instance) {
-            *applied = None;
-            let has_queue_pairs = hypervisor == HypervisorKind::Microvm;
+        *applied = None;
+        let Some(record) = self.registry.get(instance).await else {
+            return Ok(());
+        };
+        if let Some(nic) = Nic::from_record(&record).filter(|nic| nic.is_up) {
             let address = InstanceAddress {
                 ipv4: nic.address,
                 ipv6: nic.ipv6,
             };
-            tap::create(address, has_queue_pairs).await?;
+            tap::create(address, is_multiqueue(0)).await?;
             if !nic.is_incoming {
                 tap::connect(address, nic.mac).await?;
             }
-            dnsmasq::remove_stale_leases(&self.dir, nic).await;
-            if let Some(nic) = nic.lan {
-                lan::create(nic, has_queue_pairs).await?;
-            }
+            dnsmasq::remove_stale_leases(&self.dir, &nic).await;
         }
-        self.apply(&mut applied, plan).await
+        for port in SwitchPort::of_running_guest(&record) {
+            match port.isolated_network() {
+                Some(network) => {
+                    let ports = self.switch_ports().await;
+                    let mut others = ports.iter().filter_map(SwitchPort::isolated_network);
+                    if others.any(|other| other.collides_with(network)) {
+                        let number = port.index + 1;
+                        return Err(NetworkError::IsolatedNetworkCollision { number });
+                    }
+                    self.joined_isolated_network.notify_one();
+                }
+                None => lan::clear_observed_addresses(port.mac).await?,
+            }
+            port.create_tap(is_multiqueue(port.index)).await?;
+        }
+        let plan = self.build_plan().await;
+        let failures = self.apply(&mut applied, plan).await?;
+        first_failure_of(instance, failures)
     }
 
-    /// Routes traffic to a guest that has just migrated to this host.
+    /// Directs traffic to a guest that has just migrated to this host.
     ///
     /// # Errors
-    /// Fails if `ip` is missing or reports an error.
+    /// Fails if `ip` is missing or reports an error, or if a NIC cannot be connected.
     pub async fn connect(&self, instance: Uuid) -> Result<(), NetworkError> {
-        let nic = |records: &InstanceRecords| records.get(&instance).and_then(Nic::from_record);
-        let Some(nic) = self.registry.read(nic).await.filter(|nic| nic.is_up) else {
+        let Some(record) = self.registry.get(instance).await else {
             return Ok(());
         };
-        let address = InstanceAddress {
-            ipv4: nic.address,
-            ipv6: nic.ipv6,
-        };
-        tap::connect(address, nic.mac).await
+        if let Some(nic) = Nic::from_record(&record).filter(|nic| nic.is_up) {
+            let address = InstanceAddress {
+                ipv4: nic.address,
+                ipv6: nic.ipv6,
+            };
+            tap::connect(address, nic.mac).await?;
+        }
+        if SwitchPort::of_running_guest(&record).is_empty() {
+            return Ok(());
+        }
+        // The guest is paused meanwhile, so leave everything else to the next pass.
+        let mut applied = self.applied.lock().await;
+        *applied = None;
+        let ports = self.switch_ports().await;
+        let topology = self.topology().clone().unwrap_or_default();
+        let mut own_switches = isolated::switches(&ports, &topology);
+        own_switches.retain(|switch| switch.has_port_of(instance));
+        // New peers have to wait for the firewall.
+        for switch in &own_switches {
+            switch.connect_ports().await?;
+        }
+        if !has_lan_nic(&record) {
+            return Ok(());
+        }
+        first_failure_of(instance, lan::apply(&ports).await?)
+    }
+
+    /// Returns the isolated networks that guests on this host are attached to.
+    pub async fn isolated_networks(&self) -> BTreeSet<IsolatedNetworkId> {
+        let networks = self.registry.read(|records| {
+            let ports = records.values().flat_map(SwitchPort::of_running_guest);
+            ports.filter_map(|port| port.isolated_network()).collect()
+        });
+        networks.await
+    }
+
+    /// Waits until [`isolated_networks`](Self::isolated_networks) may have grown. Supports one waiter.
+    pub async fn joined_isolated_network(&self) {
+        self.joined_isolated_network.notified().await;
+    }
+
+    async fn switch_ports(&self) -> Vec<SwitchPort> {
+        let ports = |records: &InstanceRecords| switch_port::existing_ports(records.values());
+        self.registry.read(ports).await
     }
 
     /// Releases the host ports reserved for `instance`, and for any guest that stopped since the last pass,
@@ -486,27 +589,32 @@ impl PoolNetwork {
             if is_unchanged {
                 tracing::warn!("part of the instance network was removed externally; restoring it");
             }
-            if let Err(error) = self.apply(&mut applied, plan).await {
-                tracing::warn!(
+            match self.apply(&mut applied, plan).await {
+                Ok(failures) => log_port_failures(failures),
+                Err(error) => tracing::warn!(
                     error = &error as &dyn std::error::Error,
                     "cannot reconcile the instance network"
-                );
+                ),
             }
         }
     }
 
     /// Records the LAN addresses that instances were observed to use.
     async fn record_lan_addresses(&self, plan: &NetworkPlan) {
-        if plan.lan_nics().is_empty() {
+        if !lan::is_in_use(&plan.ports) {
             return;
         }
         let observed = lan::observed_addresses().await;
-        for nic in plan.active_nics() {
-            let address = nic.lan.and_then(|lan| observed.get(&lan.mac));
-            if let Some(address) = address {
-                let update = |record: &mut InstanceRecord| record.runtime.lan_address = Some(*address);
-                self.registry.record_observed(nic.instance, update).await;
+        let mut addresses = BTreeMap::new();
+        for port in &plan.ports {
+            if let Some(address) = observed.get(&port.mac) {
+                // Show the address of the instance's first LAN NIC that has one.
+                addresses.entry(port.instance).or_insert(*address);
             }
+        }
+        for (instance, address) in addresses {
+            let update = |record: &mut InstanceRecord| record.runtime.lan_address = Some(address);
+            self.registry.record_observed(instance, update).await;
         }
     }
 
@@ -518,10 +626,15 @@ impl PoolNetwork {
             })
             .await;
         self.allocated().retain(|id, _| instance_ids.contains(id));
+        self.tap_numbers().retain(|id, _| instance_ids.contains(id));
+        let ports = self.switch_ports().await;
+        let topology = self.topology().clone().unwrap_or_default();
         let mut plan = NetworkPlan {
             nics,
+            switches: isolated::switches(&ports, &topology),
+            ports,
             service_ports: self.service_ports().clone(),
-            topology: self.topology().clone().unwrap_or_default(),
+            topology,
             ..NetworkPlan::default()
         };
         if plan.needs_firewall() {
@@ -534,6 +647,9 @@ impl PoolNetwork {
     /// Returns whether the firewall is still loaded and, if `full_check` is set, whether everything else is
     /// still in place.
     async fn is_intact(&self, plan: &NetworkPlan, full_check: bool) -> bool {
+        if full_check && !lan::is_intact(&plan.ports).await {
+            return false;
+        }
         if !plan.needs_firewall() {
             return true;
         }
@@ -545,8 +661,8 @@ impl PoolNetwork {
                 false
             });
             !was_blocked
-                && (plan.lan_nics().is_empty()
-                    || (plan.lan_nics().into_iter().all(lan::is_connected) && lan::is_table_loaded().await))
+                && plan.switches.iter().all(isolated::Switch::is_intact)
+                && (plan.switches.is_empty() || isolated::is_bridge_table_loaded().await)
                 && (!plan.has_guests() || dnsmasq::is_up_to_date(&self.dir, &plan.nics))
                 && plan
                     .forwarded_families()
@@ -556,8 +672,13 @@ impl PoolNetwork {
         firewall::is_loaded().await && (!full_check || rest_is_intact.await)
     }
 
-    /// Applies `plan` to the host, and records it in `applied` on success.
-    async fn apply(&self, applied: &mut Option<NetworkPlan>, plan: NetworkPlan) -> Result<(), NetworkError> {
+    /// Applies `plan` to the host, and records it in `applied` on success. Returns the instances with a
+    /// NIC that cannot be connected to its network.
+    async fn apply(
+        &self,
+        applied: &mut Option<NetworkPlan>,
+        plan: NetworkPlan,
+    ) -> Result<PortFailures, NetworkError> {
         *applied = None;
         let fenced = plan.nics.iter().filter(|nic| nic.is_fenced);
         let fenced: Vec<Ipv4Addr> = fenced.map(|nic| nic.address).collect();
@@ -567,6 +688,8 @@ impl PoolNetwork {
             .chain(fenced.iter().copied());
         tap::remove_unused(&in_use.collect()).await?;
         tap::disconnect(&fenced).await?;
+        switch_port::remove_unused(&plan.ports).await?;
+        isolated::remove_unused(&plan.switches).await?;
         if !plan.needs_firewall() && !interfaces::others_may_forward(&self.allowed_interfaces) {
             forwarding::restore(&self.dir)?;
         }
@@ -580,7 +703,8 @@ impl PoolNetwork {
             conflicts::remove_docker_rules().await?;
             firewall::remove().await?;
         }
-        lan::apply(&plan.lan_nics()).await?;
+        let mut failures = lan::apply(&plan.ports).await?;
+        failures.extend(isolated::apply(&plan.switches).await);
         forwarding::enable(&self.dir, plan.forwarded_families())?;
         if plan.has_guests() {
             dnsmasq::ensure_running(&self.dir, &plan.nics, &plan.topology.remote_instances).await?;
@@ -591,8 +715,30 @@ impl PoolNetwork {
             .read(|records| self.reserve_ports(records.values()))
             .await;
         *applied = Some(plan);
-        Ok(())
+        Ok(failures)
     }
+}
+
+/// The instances with a NIC that cannot be connected to its network, each with the cause.
+type PortFailures = Vec<(Uuid, NetworkError)>;
+
+fn log_port_failures(failures: PortFailures) {
+    for (instance, error) in failures {
+        tracing::warn!(%instance, error = &error as &dyn std::error::Error, "cannot connect a NIC to its network");
+    }
+}
+
+fn first_failure_of(instance: Uuid, failures: PortFailures) -> Result<(), NetworkError> {
+    let own = failures.into_iter().find(|(failed, _)| *failed == instance);
+    own.map_or(Ok(()), |(_, error)| Err(error))
+}
+
+/// Returns whether another host owns the instance, so that a guest still running here must be disconnected.
+fn is_owned_elsewhere(record: &InstanceRecord) -> bool {
+    let has_migrated = record
+        .active_migration()
+        .is_some_and(|migration| migration.is_committed);
+    record.intent.superseded_by.is_some() || has_migrated
 }
 
 /// Returns the interface of the default route.
@@ -617,16 +763,9 @@ pub fn forward_listen_address(open: bool) -> Ipv4Addr {
     }
 }
 
-/// Returns an instance's interface on the host's LAN, if it has one.
-pub fn lan_nic(record: &InstanceRecord) -> Option<LanNic> {
-    let nics = record.spec.networks.iter().zip(&record.macs);
-    let mut lan_nics = nics.filter_map(|(network, mac)| {
-        Some(LanNic {
-            mac: *mac,
-            vlan: network.lan?.vlan,
-        })
-    });
-    lan_nics.next()
+/// Returns whether the instance has an interface on the host's LAN.
+pub fn has_lan_nic(record: &InstanceRecord) -> bool {
+    (record.spec.nic_attachments()).any(|attachment| matches!(attachment, NicAttachment::Lan { .. }))
 }
 
 /// Returns the name of the tap device for the guest with this address.
@@ -636,9 +775,15 @@ pub fn tap_name_for(address: Ipv4Addr) -> String {
 
 /// Returns the names of the tap devices of an instance's guest, or `None` if it has user-mode networking.
 pub fn guest_tap_names(record: &InstanceRecord) -> Option<Vec<String>> {
-    let address = record.launch.as_ref().filter(|launch| launch.has_port)?.address?;
-    let lan_tap = lan_nic(record).map(LanNic::tap_name);
-    Some(std::iter::once(tap_name_for(address)).chain(lan_tap).collect())
+    let launch = record.launch.as_ref()?;
+    let pool_tap = launch.address.filter(|_| launch.has_port).map(tap_name_for);
+    let mut names: Vec<String> = pool_tap.into_iter().collect();
+    names.extend(
+        SwitchPort::of_running_guest(record)
+            .iter()
+            .map(SwitchPort::tap_name),
+    );
+    (!names.is_empty()).then_some(names)
 }
 
 fn other_instance_addresses(id: Uuid, records: &InstanceRecords) -> BTreeSet<Ipv4Addr> {

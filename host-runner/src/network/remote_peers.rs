@@ -1,11 +1,13 @@
 //! The rest of the pool as the firewall and DNS need it: remote hosts and instances, ingress gateways and the
 //! virtual IP.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use api::RemoteInstance;
 use uuid::Uuid;
+
+use super::isolated::IsolatedNetworkId;
 
 /// The cluster state that this host's firewall rules and DNS records depend on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -25,6 +27,8 @@ pub struct ClusterTopology {
     /// IPv6 prefixes of the pool's other hosts. The entire prefix is blocked for instances, because hosts
     /// rotate their IPv6 addresses daily.
     pub host_prefixes6: BTreeSet<Ipv6Addr>,
+    /// For each isolated network, the cluster network addresses of the other hosts that have a guest on it.
+    pub isolated_networks: BTreeMap<IsolatedNetworkId, BTreeSet<Ipv4Addr>>,
 }
 
 /// A port of an ingress gateway and its target.

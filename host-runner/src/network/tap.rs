@@ -18,14 +18,10 @@ pub const SYSCTL_NET: &str = "/proc/sys/net";
 
 /// Creates the tap device for a guest that is about to start, replacing any left by an earlier guest. No
 /// traffic is routed to it before [`connect`].
-pub async fn create(address: InstanceAddress, has_queue_pairs: bool) -> Result<(), NetworkError> {
+pub async fn create(address: InstanceAddress, is_multiqueue: bool) -> Result<(), NetworkError> {
     let InstanceAddress { ipv4: address, ipv6 } = address;
     let tap = tap_name(address);
-    if exists(&tap) {
-        ip_batch(&format!("link delete dev {tap}\n")).await?;
-    }
-    let queues = if has_queue_pairs { " multi_queue" } else { "" };
-    ip_batch(&format!("tuntap add dev {tap} mode tap{queues}\n")).await?;
+    replace(&tap, is_multiqueue).await?;
     for (setting, value) in [
         // The guest treats the entire pool network as on-link, so the tap replies to all its ARP requests.
         ("ipv4/conf", "proxy_arp=1"),
@@ -49,6 +45,16 @@ pub async fn create(address: InstanceAddress, has_queue_pairs: bool) -> Result<(
         write_setting(&path, value)?;
     }
     Ok(())
+}
+
+/// Creates a tap device, replacing any of the same name. The hypervisor must open it with the same
+/// `is_multiqueue` setting.
+pub async fn replace(tap: &str, is_multiqueue: bool) -> Result<(), NetworkError> {
+    if exists(tap) {
+        ip_batch(&format!("link delete dev {tap}\n")).await?;
+    }
+    let queues = if is_multiqueue { " multi_queue" } else { "" };
+    ip_batch(&format!("tuntap add dev {tap} mode tap{queues}\n")).await
 }
 
 /// Routes a guest's addresses to its tap device. Idempotent.
@@ -138,6 +144,17 @@ pub fn write_setting(path: &Path, value: &str) -> Result<(), NetworkError> {
 
 pub fn exists(interface: &str) -> bool {
     Path::new(SYSFS_NET).join(interface).exists()
+}
+
+/// Returns whether an interface exists and is administratively up.
+pub fn is_up(interface: &str) -> bool {
+    super::interfaces::is_up(&Path::new(SYSFS_NET).join(interface))
+}
+
+/// Returns the bridge that an interface is a port of.
+pub fn master(interface: &str) -> Option<String> {
+    let target = fs::read_link(Path::new(SYSFS_NET).join(interface).join("master")).ok()?;
+    Some(target.file_name()?.to_str()?.to_owned())
 }
 
 pub fn list_interfaces() -> BTreeSet<String> {

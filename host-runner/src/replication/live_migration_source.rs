@@ -19,7 +19,7 @@ use super::{ReplicationError, ReplicationManager};
 use crate::compute::error::InstanceError;
 use crate::hypervisor::HypervisorError;
 use crate::hypervisor::qemu::{MigrationSource, PhaseProgress};
-use crate::network::lan_nic;
+use crate::network::has_lan_nic;
 use crate::state::db::{InstanceRecord, MigrationState};
 use crate::storage::disks::DiskFile;
 use crate::sys::blocking::spawn_blocking_thread;
@@ -77,7 +77,7 @@ impl ReplicationManager {
     ) -> Result<MigrationOutcome, ReplicationError> {
         let id = record.id;
         let unsupported = |reason: &str| Ok(MigrationOutcome::Unsupported(reason.to_owned()));
-        if lan_nic(record).is_some() {
+        if has_lan_nic(record) {
             return unsupported("the instance has an address on its host's LAN");
         }
         let hypervisor = record.launch.as_ref().map(|launch| launch.hypervisor.kind);

@@ -23,6 +23,11 @@ impl MacAddress {
         address[1..].copy_from_slice(&random_bytes);
         (!address.starts_with(&Self::QEMU_PREFIX)).then_some(Self(address))
     }
+
+    /// Returns whether a NIC can have this address: it is neither a group address nor all zeros.
+    pub fn is_unicast(self) -> bool {
+        self.0[0] & 1 == 0 && self != Self::default()
+    }
 }
 
 impl fmt::Display for MacAddress {

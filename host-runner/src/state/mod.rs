@@ -7,6 +7,7 @@ mod hardware_validation;
 pub mod mac_address;
 pub mod mac_assignment;
 pub mod manifest;
+mod network_validation;
 pub mod registry;
 pub mod tasks;
 pub mod user_data;

@@ -5,12 +5,13 @@ use std::collections::HashSet;
 
 use api::{
     AffinityTarget, ApiError, Bounds, CloudInitSettings, CreateInstance, DISK_SNAPSHOT_NAME_CHARS_MAX,
-    DiskSpec, ErrorCode, HypervisorRequest, InstanceSpec, Mib, Mobility, NOTE_CHARS_MAX, NetworkSpec,
-    POOL_TEXT_CHARS_MAX, Placement, SCHEDULED_SNAPSHOTS_MAX, SPEC_BOUNDS, STOP_DEADLINE_MS, ScheduleError,
-    SnapshotPolicy, StopInstance, StopMode, TakeSnapshot,
+    DiskSpec, ErrorCode, HypervisorRequest, InstanceSpec, Mib, Mobility, NOTE_CHARS_MAX, POOL_TEXT_CHARS_MAX,
+    Placement, SCHEDULED_SNAPSHOTS_MAX, SPEC_BOUNDS, STOP_DEADLINE_MS, ScheduleError, SnapshotPolicy,
+    StopInstance, StopMode, TakeSnapshot,
 };
 
 use crate::state::hardware_validation::{self, HardwareViolation};
+use crate::state::network_validation;
 use crate::state::user_data::{self, UserDataError};
 
 /// Maximum length of a hostname label (RFC 1123).
@@ -21,7 +22,6 @@ const SSH_KEY_COUNT_BOUNDS: Bounds = Bounds { min: 0, max: 32 };
 /// A 16,384-bit RSA key has about 2,800 characters.
 const SSH_KEY_BYTES_MAX: usize = 8_192;
 const PORT_BOUNDS: Bounds = Bounds { min: 1, max: 65_535 };
-const VLAN_BOUNDS: Bounds = Bounds { min: 1, max: 4_094 };
 
 /// A validation rule that a request violates.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -47,11 +47,13 @@ pub enum ValidationError {
         "QEMU does not support network rate limits; remove the limit or the explicit choice of hypervisor"
     )]
     NetworkLimitUnsupported,
-    /// A network interface is on the wrong network for its position.
-    #[error(
-        "the first network interface must be on the pool's network, and a second one on the host's LAN (`lan`)"
-    )]
-    WrongNetwork,
+    /// A NIC's settings are invalid, or do not fit the rest of the spec.
+    #[error("{field}: {rule}")]
+    InvalidNic {
+        field: &'static str,
+        /// Description of the violated rule.
+        rule: &'static str,
+    },
     /// An enumerated field has an unknown value.
     #[error("{field} has an unknown value; expected: {expected}")]
     UnknownValue {
@@ -104,10 +106,9 @@ impl ValidationError {
             Self::NetworkLimitUnsupported => {
                 ApiError::new(ErrorCode::MalformedRequest, message).with("field", "networks.limit")
             }
-            Self::WrongNetwork => {
-                ApiError::new(ErrorCode::MalformedRequest, message).with("field", "networks.lan")
-            }
-            Self::UnknownValue { field, .. } | Self::Hardware(HardwareViolation { field, .. }) => {
+            Self::InvalidNic { field, .. }
+            | Self::UnknownValue { field, .. }
+            | Self::Hardware(HardwareViolation { field, .. }) => {
                 ApiError::new(ErrorCode::MalformedRequest, message).with("field", *field)
             }
             Self::UserData(UserDataError { line, .. }) => ApiError::new(ErrorCode::MalformedRequest, message)
@@ -133,7 +134,7 @@ pub fn check_name(given: &str) -> Result<(), ValidationError> {
     check_label("name", given)
 }
 
-fn check_label(field: &'static str, given: &str) -> Result<(), ValidationError> {
+pub(super) fn check_label(field: &'static str, given: &str) -> Result<(), ValidationError> {
     let invalid = |rule| {
         Err(ValidationError::InvalidName {
             field,
@@ -156,7 +157,7 @@ fn check_label(field: &'static str, given: &str) -> Result<(), ValidationError> 
     Ok(())
 }
 
-fn check_range(field: &'static str, value: u32, bounds: Bounds) -> Result<(), ValidationError> {
+pub(super) fn check_range(field: &'static str, value: u32, bounds: Bounds) -> Result<(), ValidationError> {
     if bounds.contains(value) {
         return Ok(());
     }
@@ -170,7 +171,7 @@ fn check_range(field: &'static str, value: u32, bounds: Bounds) -> Result<(), Va
 }
 
 /// Checks the length of a list.
-fn check_count<T>(field: &'static str, list: &[T], bounds: Bounds) -> Result<(), ValidationError> {
+pub(super) fn check_count<T>(field: &'static str, list: &[T], bounds: Bounds) -> Result<(), ValidationError> {
     check_range(field, u32::try_from(list.len()).unwrap_or(u32::MAX), bounds)
 }
 
@@ -197,7 +198,7 @@ fn check_ports(spec: &InstanceSpec) -> Result<(), ValidationError> {
     Ok(())
 }
 
-fn check_optional_range(
+pub(super) fn check_optional_range(
     field: &'static str,
     value: Option<u32>,
     bounds: Bounds,
@@ -228,36 +229,6 @@ fn check_disks(disks: &[DiskSpec]) -> Result<(), ValidationError> {
             requests,
             SPEC_BOUNDS.disk_requests_per_second,
         )?;
-    }
-    Ok(())
-}
-
-fn check_networks(spec: &InstanceSpec) -> Result<(), ValidationError> {
-    check_count("networks", &spec.networks, SPEC_BOUNDS.networks)?;
-    for (index, NetworkSpec { limit, lan }) in spec.networks.iter().enumerate() {
-        let (speed, frames) = (limit.mbit_per_second, limit.frames_per_second);
-        check_optional_range(
-            "networks.limit.mbit_per_second",
-            speed,
-            SPEC_BOUNDS.network_mbit_per_second,
-        )?;
-        check_optional_range(
-            "networks.limit.frames_per_second",
-            frames,
-            SPEC_BOUNDS.network_frames_per_second,
-        )?;
-        // Port forwards, DNS names and logins all use the first interface.
-        if lan.is_some() != (index > 0) {
-            return Err(ValidationError::WrongNetwork);
-        }
-        check_optional_range(
-            "networks.lan.vlan",
-            lan.and_then(|lan| lan.vlan).map(u32::from),
-            VLAN_BOUNDS,
-        )?;
-    }
-    if spec.engine == HypervisorRequest::Qemu && spec.limits_network() {
-        return Err(ValidationError::NetworkLimitUnsupported);
     }
     Ok(())
 }
@@ -338,7 +309,7 @@ pub fn check_create(body: &CreateInstance) -> Result<(), ValidationError> {
     check_range("vcpus", spec.vcpus, SPEC_BOUNDS.vcpus)?;
     check_range("memory_mib", spec.memory_mib.0, SPEC_BOUNDS.memory_mib)?;
     check_disks(&spec.disks)?;
-    check_networks(spec)?;
+    network_validation::check(spec)?;
     hardware_validation::check(spec)?;
     super::windows_setup::check(spec)?;
     check_ports(spec)?;
@@ -709,7 +680,7 @@ mod tests {
             |body| body.spec.disks = vec![DiskSpec::new(Mib(0))],
             |body| body.spec.disks = vec![DiskSpec::new(Mib(1)); 9],
             |body| body.spec.networks = Vec::new(),
-            |body| body.spec.networks = vec![NetworkSpec::default(); 3],
+            |body| body.spec.networks = vec![api::NetworkSpec::default(); 9],
             |body| body.spec.ports[0].guest = 0,
             |body| body.spec.ports[0].host = Some(0),
             |body| {
@@ -725,32 +696,6 @@ mod tests {
         for change in changes {
             assert_eq!(error_code_after(change), ErrorCode::OutOfRange);
         }
-    }
-
-    #[test]
-    fn first_nic_uses_pool_network_and_second_uses_lan() {
-        let nic = |lan| NetworkSpec {
-            lan,
-            ..NetworkSpec::default()
-        };
-        let on_lan = |vlan| nic(Some(api::LanNetwork { vlan }));
-        let error_code = |nics| {
-            let mut body = body();
-            body.spec.networks = nics;
-            check_create(&body).err().map(|error| error.to_api().code)
-        };
-        for nics in [
-            vec![nic(None); 2],
-            vec![on_lan(None)],
-            vec![on_lan(None), nic(None)],
-        ] {
-            assert_eq!(error_code(nics), Some(ErrorCode::MalformedRequest));
-        }
-        assert_eq!(
-            error_code(vec![nic(None), on_lan(Some(4_095))]),
-            Some(ErrorCode::OutOfRange)
-        );
-        assert_eq!(error_code(vec![nic(None), on_lan(Some(20))]), None);
     }
 
     #[test]

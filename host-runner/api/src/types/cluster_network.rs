@@ -82,6 +82,9 @@ pub struct PeerAnnouncement {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     pub cpu_models: Vec<String>,
+    /// IDs of the isolated networks that the host's guests are attached to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub isolated_networks: Vec<String>,
     /// Opaque value that changes whenever any other field does.
     pub revision: String,
 }

@@ -311,12 +311,12 @@ pub struct NicHardware {
 /// Position of a NIC on the guest's PCI buses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema, TS)]
 pub struct NicPciAddress {
-    /// Bus number. 0 is the root bus.
+    /// Bus number, 0 to 16. 0 is the root bus.
     pub bus: u8,
-    /// Slot on the bus, 0 to 31.
+    /// Slot on the bus: 0 to 31, or 3 to 30 on the root bus.
     pub slot: u8,
-    /// Number of the physical slot, from which Linux derives a name such as `ens192`. Absent if the bus number
-    /// and slot determine the name.
+    /// Number of the physical slot, from which Linux derives a name such as `ens192`. If present, `bus` and `slot`
+    /// are ignored. Needs the `q35` machine type.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub physical_slot: Option<u16>,
@@ -437,6 +437,11 @@ impl InstanceSpec {
             _ => false,
         };
         self.needs_qemu_hardware() || !has_classic_nics
+    }
+
+    /// Returns whether a NIC is on the pool network. Otherwise the instance has no pool address.
+    pub fn is_on_pool_network(&self) -> bool {
+        self.nic_attachments().next() == Some(NicAttachment::Pool)
     }
 
     /// Returns the network of each NIC, in order.

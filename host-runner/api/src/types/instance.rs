@@ -136,8 +136,8 @@ pub struct NetworkSpec {
     #[serde(default, skip_serializing_if = "NetworkLimit::is_none")]
     #[ts(as = "Option<NetworkLimit>", optional)]
     pub limit: NetworkLimit,
-    /// Attaches the NIC to the host's LAN, which assigns its address. The first NIC is always on the pool
-    /// network.
+    /// Attaches the NIC to the host's LAN, which assigns its address. A NIC without it is on the isolated
+    /// network that `hardware.nics` names, or else on the pool network, which only the first NIC can be.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub lan: Option<LanNetwork>,
@@ -357,6 +357,9 @@ fn disks_from_legacy(size_mib: Mib, limit: DiskLimit) -> Vec<DiskSpec> {
 struct LegacyFieldConflict(&'static str);
 
 impl InstanceSpec {
+    /// Maximum number of NICs of a microVM.
+    pub const MICROVM_NICS_MAX: usize = 2;
+
     /// Creates a minimal spec with one NIC, no disks and defaults for everything else.
     pub fn new(name: impl Into<String>, image: impl Into<String>, vcpus: u32, memory_mib: Mib) -> Self {
         Self {
@@ -407,6 +410,9 @@ impl InstanceSpec {
         match self.engine {
             HypervisorRequest::Auto if self.limits_network() => HypervisorRequest::Microvm,
             HypervisorRequest::Auto if self.needs_qemu_hardware() => HypervisorRequest::Qemu,
+            HypervisorRequest::Auto if self.networks.len() > Self::MICROVM_NICS_MAX => {
+                HypervisorRequest::Qemu
+            }
             requested => requested,
         }
     }

@@ -15,6 +15,7 @@
 mod endpoint_discovery;
 mod error;
 mod ingress;
+mod isolated_networks;
 mod keys;
 mod peer_api;
 mod removed_hosts;
@@ -47,6 +48,7 @@ pub use self::peer_api::{PeerIdentity, PeerRouters};
 pub use self::tls::{PinnedCertificates, client_config_from_der, fingerprint};
 
 use self::endpoint_discovery::{EndpointDiscovery, order_endpoints};
+use self::isolated_networks::PeerNetworks;
 use self::keys::{MeshKeys, WireGuardKey, decode_key};
 use self::peer_api::{PeerConnector, poll_announcements, serve_peers};
 use self::removed_hosts::{RemovedHost, removed_hosts};
@@ -87,6 +89,7 @@ pub struct ClusterNetwork {
     is_enabled: bool,
     /// The instances that each peer last announced.
     announced: Mutex<BTreeMap<Uuid, Vec<RemoteInstance>>>,
+    peer_networks: PeerNetworks,
     /// When each peer last responded.
     responded_at: Mutex<BTreeMap<Uuid, Timestamp>>,
     /// API clients for the peers' agents.
@@ -122,6 +125,7 @@ impl ClusterNetwork {
             services: Arc::clone(services),
             is_enabled: false,
             announced: Mutex::new(announced.unwrap_or_default()),
+            peer_networks: PeerNetworks::load(&paths.runtime_dir),
             responded_at: Mutex::default(),
             clients: Mutex::default(),
             ingress_ports: Mutex::default(),
@@ -232,8 +236,11 @@ impl ClusterNetwork {
                 Err(error) => tracing::warn!(%error, "cannot build the announcement for peers"),
             }
             tokio::time::sleep(ANNOUNCEMENT_DEBOUNCE).await;
-            if events.changed().await.is_err() {
-                return;
+            tokio::select! {
+                changed = events.changed() => if changed.is_err() {
+                    return;
+                },
+                () = self.network.joined_isolated_network() => {}
             }
         }
     }
@@ -247,13 +254,24 @@ impl ClusterNetwork {
         });
         let (instances, services) = (instances.await, self.services.list());
         let cpu_models = self.host_info.announced_cpu_models();
+        let networks = self.network.isolated_networks().await;
+        let isolated_networks: Vec<String> = networks.iter().map(ToString::to_string).collect();
         Ok(PeerAnnouncement {
-            revision: revision(&(host, &pool, &instances, &services, &cpu_models)).unwrap_or_default(),
+            revision: revision(&(
+                host,
+                &pool,
+                &instances,
+                &services,
+                &cpu_models,
+                &isolated_networks,
+            ))
+            .unwrap_or_default(),
             machine: host,
             pool,
             instances,
             services,
             cpu_models,
+            isolated_networks,
         })
     }
 
@@ -411,6 +429,7 @@ impl ClusterNetwork {
                 && subnet.is_some_and(has_valid_address)
                 && addresses.insert(instance.address)
         });
+        self.peer_networks.set(sender, announcement.isolated_networks);
         if let Err(error) = self.services.merge_gossip(announcement.services) {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
@@ -594,6 +613,7 @@ impl MeshReconciler {
             removed_hosts: removed.iter().map(|host| host.address).collect(),
             ingress_routes: self.cluster_network.ingress_routes(&pool),
             virtual_ip: pool.upkeep.and_then(|settings| settings.address),
+            isolated_networks: self.cluster_network.peer_networks.hosts_by_network(&pool),
             ..topology
         };
         (self.cluster_network)

@@ -97,7 +97,12 @@ impl LiveHardware {
         record: &InstanceRecord,
         guest: &mut dyn Guest,
     ) {
+        let previous_links = self.links.clone();
         let links = self.sync_links(record, guest).await;
+        if self.links != previous_links {
+            // The host's end of a NIC outside the pool network follows its link state.
+            context.network.request_reconcile();
+        }
         let cds = self.sync_cds(context, record, guest).await;
         self.problem = links.and(cds).err();
     }

@@ -3,24 +3,24 @@
 
 use api::{
     ApiError, BootProgress, DiskSpec, ErrorCode, FirstBootProgress, HypervisorChoice, HypervisorRequest,
-    NetworkMode, NetworkSpec, PortForward,
+    PortForward,
 };
 
 use super::disk_steps::{self, run_disk_io};
+use super::guest_network::GuestNetwork;
 use super::hardware::CdMedia;
 use super::network_fallback::{self, NetworkFallback};
 use super::{ReconcilerContext, ports};
 use crate::hypervisor::cgroups::{CgroupLimits, CgroupTracker, GuestCgroup};
 use crate::hypervisor::cloud_init::{self, GuestAgentPolicy, SeedDisk};
 use crate::hypervisor::{
-    FailedHypervisor, Guest, GuestDisk, GuestNic, Hypervisor, HypervisorError, LaunchConfig,
-    ServiceMembership, TapDevice, describe,
+    FailedHypervisor, Guest, GuestDisk, Hypervisor, HypervisorError, LaunchConfig, ServiceMembership,
+    describe,
 };
 use crate::images::direct_boot::{self, DirectBootError};
 use crate::images::{BootFiles, KernelFiles};
-use crate::network::{InstanceAddress, MTU, lan_mtu, lan_nic, tap_name_for};
+use crate::network::NetworkError;
 use crate::state::db::{InstanceDbError, InstanceRecord, LaunchRecord};
-use crate::state::mac_address::MacAddress;
 use crate::state::registry::InstanceRecords;
 use crate::storage::disks::Disk;
 use crate::sys::blocking::spawn_blocking_thread;
@@ -154,13 +154,8 @@ impl GuestLauncher<'_> {
         let (context, record) = (self.context, self.record);
         let overhead = (hypervisor.descriptor().memory_overhead)(choice.accelerated);
         let budget = CgroupLimits::new(record.spec.vcpus, record.spec.memory_mib, overhead);
-        let (mut address, mut fallback) = match assign_address(context, record).await {
-            Ok(address) => (address, None),
-            Err(fallback) => (None, Some(fallback)),
-        };
-        if address.is_none() && lan_nic(record).is_some() {
-            return Err(LaunchFailure::Setup(lan_unavailable_error(fallback)));
-        }
+        let network = GuestNetwork::allocate(context, record).await;
+        let mut network = network.map_err(LaunchFailure::Setup)?;
         let mut order = LaunchConfig {
             id: record.id,
             name: record.spec.name.clone(),
@@ -174,7 +169,7 @@ impl GuestLauncher<'_> {
             cloud_init_disk: cloud_init_disk(context, record)
                 .await
                 .map_err(LaunchFailure::Setup)?,
-            nics: network_interfaces(record, address),
+            nics: network.nics(record, choice.accelerated),
             hardware: record
                 .hardware
                 .get(describe(choice.kind).wire_name)
@@ -207,24 +202,20 @@ impl GuestLauncher<'_> {
             hypervisor.prepare(record.id).map_err(LaunchFailure::Hypervisor)?;
             let cleared = disk_steps::clear_switch_marker(&context.files, record.id);
             cleared.map_err(|error| LaunchFailure::Hypervisor(error.into()))?;
-            let Some(ports) = record_launch(context, record, &choice, &order, address, &refused).await?
+            let Some(ports) = record_launch(context, record, &choice, &order, &network, &refused).await?
             else {
                 return Ok(None);
             };
             order.ports = ports;
-            if address.is_some()
-                && let Err(error) = context.network.attach(record.id, choice.kind).await
+            if network.has_taps()
+                && let Err(error) = attach(context, hypervisor, &order).await
             {
-                if lan_nic(record).is_some() {
-                    return Err(LaunchFailure::Setup(ApiError::new(
-                        ErrorCode::NoNetwork,
-                        error.to_string(),
-                    )));
-                }
-                fallback = Some(NetworkFallback::from_setup_error(&error));
-                address = None;
-                order.nics = network_interfaces(record, None);
-                let Some(ports) = record_launch(context, record, &choice, &order, None, &refused).await?
+                let fallback = NetworkFallback::from_setup_error(&error);
+                network = GuestNetwork::without_taps(record, Some(fallback)).map_err(|_| {
+                    LaunchFailure::Setup(ApiError::new(ErrorCode::NoNetwork, error.to_string()))
+                })?;
+                order.nics = network.nics(record, choice.accelerated);
+                let Some(ports) = record_launch(context, record, &choice, &order, &network, &refused).await?
                 else {
                     return Ok(None);
                 };
@@ -232,7 +223,7 @@ impl GuestLauncher<'_> {
             }
             match hypervisor.launch(&order).await {
                 Ok(guest) => {
-                    network_fallback::record(context, record.id, fallback.as_ref());
+                    network_fallback::record(context, record.id, network.fallback.as_ref());
                     return Ok(Some(guest));
                 }
                 Err(HypervisorError::PortTaken { port })
@@ -260,15 +251,16 @@ fn service_membership(context: &ReconcilerContext, record: &InstanceRecord) -> S
     }
 }
 
-/// Builds the error for an instance that has a LAN interface but cannot get a pool address.
-fn lan_unavailable_error(fallback: Option<NetworkFallback>) -> ApiError {
-    let user_mode_configured = || {
-        NetworkFallback::new(
-            "this host uses user-mode networking",
-            "start its agent with `--network pool`, or use another host",
-        )
-    };
-    fallback.unwrap_or_else(user_mode_configured).to_lan_error()
+/// Creates the guest's tap devices as the hypervisor will open them.
+async fn attach(
+    context: &ReconcilerContext,
+    hypervisor: &dyn Hypervisor,
+    order: &LaunchConfig,
+) -> Result<(), NetworkError> {
+    let is_multiqueue: Vec<bool> = (0..order.nics.len())
+        .map(|index| hypervisor.needs_multiqueue_tap(order, index))
+        .collect();
+    context.network.attach(order.id, &is_multiqueue).await
 }
 
 /// Prefixes the last hypervisor's error with the errors of those tried before it.
@@ -293,11 +285,14 @@ async fn record_launch(
     record: &InstanceRecord,
     choice: &HypervisorChoice,
     order: &LaunchConfig,
-    address: Option<InstanceAddress>,
+    network: &GuestNetwork,
     refused: &[u16],
 ) -> Result<Option<Vec<PortForward>>, LaunchFailure> {
     let run = record.intent.run;
-    let previous_address = record.launch.as_ref().and_then(|launch| launch.address);
+    let address = network.address;
+    let previous_address = (record.launch.as_ref())
+        .and_then(|launch| launch.address)
+        .filter(|_| record.spec.is_on_pool_network());
     // A migrated guest keeps its start time. Any resumed guest keeps its boot progress.
     let resumed = record.launch.as_ref().filter(|_| order.restores_state);
     let mut launch = LaunchRecord {
@@ -309,6 +304,7 @@ async fn record_launch(
         address: address.map(|address| address.ipv4).or(previous_address),
         ipv6: address.and_then(|address| address.ipv6),
         has_port: address.is_some(),
+        tap_number: network.tap_number,
         started_at: resumed
             .filter(|_| record.is_incoming())
             .and_then(|launch| launch.started_at),
@@ -424,42 +420,4 @@ async fn guest_disks(
         located.into_iter().zip(&disks).map(disk).collect()
     })
     .await
-}
-
-/// Assigns the instance's pool address. Returns `None` if the host is configured for user-mode networking.
-async fn assign_address(
-    context: &ReconcilerContext,
-    record: &InstanceRecord,
-) -> Result<Option<InstanceAddress>, NetworkFallback> {
-    let cache = &context.start_checks.facts;
-    let facts = cache.current();
-    if facts.network != NetworkMode::Pool {
-        return NetworkFallback::from_host_facts(context).map_or(Ok(None), Err);
-    }
-    let config = cache
-        .cluster_config()
-        .map_err(|error| NetworkFallback::from_setup_error(&error))?;
-    let address = context.network.allocate_address(record, &config, facts.id).await;
-    address
-        .map(Some)
-        .map_err(|error| NetworkFallback::new(error.to_string(), error.remedy()))
-}
-
-fn network_interfaces(record: &InstanceRecord, address: Option<InstanceAddress>) -> Vec<GuestNic> {
-    let nic = |(mac, network): (&MacAddress, &NetworkSpec)| GuestNic {
-        mac: *mac,
-        limit: network.limit,
-        tap: match network.lan {
-            None => address.map(|address| TapDevice {
-                name: tap_name_for(address.ipv4),
-                mtu: MTU,
-            }),
-            Some(_) => lan_nic(record).map(|nic| TapDevice {
-                name: nic.tap_name(),
-                // The interface does not exist yet; it will inherit the MTU of the host's interface.
-                mtu: lan_mtu(),
-            }),
-        },
-    };
-    record.macs.iter().zip(&record.spec.networks).map(nic).collect()
 }

@@ -9,6 +9,7 @@ mod creation;
 mod decide;
 mod disk_steps;
 mod failure;
+mod guest_network;
 mod hardware;
 mod io_readings;
 mod launch;

@@ -5,7 +5,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use api::{ApiError, ErrorCode, NetworkMode};
+use api::{ApiError, ErrorCode, InstanceSpec, NetworkMode, NicAttachment};
 use uuid::Uuid;
 
 use super::ReconcilerContext;
@@ -37,6 +37,14 @@ impl NetworkFallback {
         pool_network_blocker(&facts).map(|(cause, remedy)| Self::new(cause, remedy))
     }
 
+    /// Describes a host that is configured for user-mode networking.
+    pub fn configured() -> Self {
+        Self::new(
+            "this host uses user-mode networking",
+            "start its agent with `--network pool`, or use another host",
+        )
+    }
+
     /// Describes a failed network setup step.
     pub fn from_setup_error(error: &dyn std::error::Error) -> Self {
         let cause = match error.source() {
@@ -47,10 +55,11 @@ impl NetworkFallback {
     }
 
     /// Builds the error for an instance that requires pool networking.
-    pub fn to_lan_error(&self) -> ApiError {
+    pub fn to_error(&self) -> ApiError {
         let Self { cause, remedy } = self;
-        let message =
-            format!("an instance with a LAN interface needs pool networking, but {cause}; {remedy}");
+        let message = format!(
+            "a NIC on the LAN or on an isolated network needs pool networking, but {cause}; {remedy}"
+        );
         ApiError::new(ErrorCode::NoNetwork, message).with("remedy", remedy.as_str())
     }
 
@@ -60,6 +69,14 @@ impl NetworkFallback {
             "this instance uses user-mode networking, with no pool address and no firewall. Cause: {cause}. Remedy: {remedy}, then restart the instance"
         )
     }
+}
+
+/// Returns whether the spec has a connected NIC that only a tap device can serve.
+pub fn needs_taps(spec: &InstanceSpec) -> bool {
+    let mut nics = spec.nic_attachments().enumerate();
+    nics.any(|(index, attachment)| {
+        attachment != NicAttachment::Pool && !spec.hardware().nic(index).disconnected
+    })
 }
 
 fn path(context: &ReconcilerContext, id: Uuid) -> PathBuf {
@@ -82,7 +99,16 @@ pub fn record(context: &ReconcilerContext, id: Uuid, fallback: Option<&NetworkFa
 
 /// Returns the warning to show for a running guest that fell back.
 pub fn warning(context: &ReconcilerContext, record: &InstanceRecord) -> Option<ApiError> {
-    record.launch.as_ref().filter(|launch| !launch.has_port)?;
+    (record.launch.as_ref()).filter(|launch| !launch.has_port && launch.tap_number.is_none())?;
+    if needs_taps(&record.spec) {
+        // The NIC was disconnected at launch.
+        let message = "a NIC on the LAN or on an isolated network has no connection, because pool networking was not \
+                       available when the instance started; check the host with `host-runner doctor`, then restart the instance";
+        return Some(ApiError::new(ErrorCode::NoNetwork, message));
+    }
+    if !record.spec.is_on_pool_network() {
+        return None;
+    }
     let message = fs::read_to_string(path(context, record.id)).ok().or_else(|| {
         // A previous agent recorded no cause, or was configured for user-mode networking.
         let unrecorded = (context.start_checks.facts.current().network == NetworkMode::Pool).then(|| {

@@ -393,6 +393,10 @@ impl Hypervisor for MicrovmDriver {
         check_prerequisites(&self.hardware).err().map(LaunchBlocker::from)
     }
 
+    fn needs_multiqueue_tap(&self, _config: &LaunchConfig, _index: usize) -> bool {
+        true
+    }
+
     async fn find(&self, id: Uuid) -> Result<Option<Box<dyn Guest>>, HypervisorError> {
         if !process::is_locked(&self.files.lock_path(id))? {
             return Ok(None);

@@ -513,7 +513,7 @@ mod tests {
         });
         assert_eq!(
             values(&config, Accelerator::Tcg, "-netdev"),
-            ["tap,id=net,ifname=pond77-1-3,script=no,downscript=no"]
+            ["tap,id=net,ifname=pond77-1-3,script=no,downscript=no,queues=2"]
         );
         assert!(values(&config, Accelerator::Tcg, "-device")[0].contains(",host_mtu=1420,"));
     }

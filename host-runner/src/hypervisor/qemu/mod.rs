@@ -21,9 +21,11 @@ mod guest_os;
 mod hardware;
 mod host_forwards;
 mod hotplug;
+mod links;
 mod machine_type;
 mod migration;
 mod mirror_start;
+mod nic_placement;
 mod nics;
 mod pci_slots;
 mod platform;
@@ -311,6 +313,11 @@ impl Hypervisor for QemuDriver {
             record: serde_json::json!(hardware),
             change: changes.reduce(|first, second| format!("{first}; {second}")),
         })
+    }
+
+    fn needs_multiqueue_tap(&self, config: &LaunchConfig, index: usize) -> bool {
+        let hardware = PinnedHardware::deserialize(&config.hardware);
+        hardware.is_ok_and(|hardware| nics::queue_pairs(config, &hardware, index) > 1)
     }
 
     async fn launch(&self, config: &LaunchConfig) -> Result<Box<dyn Guest>, HypervisorError> {
@@ -652,6 +659,9 @@ impl Guest for QemuGuest {
     async fn resume(&mut self) -> Result<(), HypervisorError> {
         let result = self.qmp().await?.clean_up_and_resume().await;
         self.disconnect_on_timeout(result)?;
+        if let Some(qmp) = &mut self.qmp {
+            qmp.announce_macs().await;
+        }
         Ok(self.pause_marker.clear()?)
     }
 
@@ -743,6 +753,11 @@ impl Guest for QemuGuest {
 
     async fn set_cd_media(&mut self, media: &[Option<PathBuf>]) -> Result<(), HypervisorError> {
         let result = self.qmp().await?.set_cd_media(media).await;
+        self.disconnect_on_timeout(result)
+    }
+
+    async fn set_links(&mut self, is_connected: &[bool]) -> Result<(), HypervisorError> {
+        let result = self.qmp().await?.set_links(is_connected).await;
         self.disconnect_on_timeout(result)
     }
 

@@ -7,7 +7,7 @@ use super::machine_type::Chipset;
 
 /// Lowest slot of a bridge. Firmware numbers buses in slot order, and the bridges that give an imported NIC
 /// its bus number are reserved from this slot upwards, so no other bridge may precede them.
-const FIRST_BRIDGE_SLOT: u8 = 3;
+pub const FIRST_BRIDGE_SLOT: u8 = 3;
 
 /// The slot of each device, by device name.
 pub type PciSlots = BTreeMap<String, u8>;

@@ -87,10 +87,12 @@ pub fn check(
     let instance = |id| find_instance(snapshots, id).map(|(_, instance)| instance);
     let (id, spec) = match (action, instance(id)) {
         (Action::Put(spec), _) => (id, InstanceSpec::clone(spec)),
-        (Action::SetHardware(config), Some(current)) => (
-            id,
-            current.spec.with_hardware_config(HardwareConfig::clone(config)),
-        ),
+        (Action::SetHardware(config), Some(current)) => {
+            let mut spec = current.spec.with_hardware_config(HardwareConfig::clone(config));
+            // Here a default hardware section replaces the current one.
+            spec.hardware.get_or_insert_default();
+            (id, spec)
+        }
         (Action::CloneAs(clone), Some(source)) => {
             // The source's host cannot check the new ID against instances on other hosts.
             if let Some(existing) = instance(*clone) {
@@ -151,7 +153,7 @@ impl ReservedPorts {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum Denial {
     #[error(
-        "a token that is restricted to groups cannot add a LAN interface, which bypasses the firewall; ask an administrator to add it"
+        "a token that is restricted to groups cannot add a LAN interface, connect one, or change its MAC address or VLANs, because it bypasses the firewall; ask an administrator"
     )]
     LanInterface,
     #[error(
@@ -182,14 +184,7 @@ fn check_spec(
     granted: Option<&InstanceSpec>,
     reserved: &ReservedPorts,
 ) -> Result<(), Denial> {
-    let count = |spec: &InstanceSpec, lan| {
-        spec.networks
-            .iter()
-            .filter(|network| network.lan == Some(lan))
-            .count()
-    };
-    let mut lans = spec.networks.iter().filter_map(|network| network.lan);
-    if lans.any(|lan| count(spec, lan) > granted.map_or(0, |granted| count(granted, lan))) {
+    if !(0..spec.networks.len()).all(|index| is_lan_access_granted(spec, granted, index)) {
         return Err(Denial::LanInterface);
     }
     let is_new = |port: &&PortForwardSpec| !granted.is_some_and(|granted| granted.ports.contains(port));
@@ -197,6 +192,28 @@ fn check_spec(
         .iter()
         .filter(is_new)
         .try_for_each(|port| check_port(*port, reserved))
+}
+
+/// Returns whether the NIC at `index` gets no more access to the LAN than it has in `granted`. NICs are
+/// compared by position, because the position determines the MAC address.
+fn is_lan_access_granted(spec: &InstanceSpec, granted: Option<&InstanceSpec>, index: usize) -> bool {
+    let lan_of = |spec: &InstanceSpec| spec.networks.get(index)?.lan;
+    if lan_of(spec).is_none() {
+        return true;
+    }
+    let Some(granted) = granted.filter(|granted| lan_of(granted) == lan_of(spec)) else {
+        return false;
+    };
+    // A spec without a hardware section keeps the current one.
+    if spec.hardware.is_none() {
+        return true;
+    }
+    let (nic, granted) = (spec.hardware().nic(index), granted.hardware().nic(index));
+    let is_granted_mac =
+        |mac: &str| (granted.mac.as_deref()).is_some_and(|own| own.eq_ignore_ascii_case(mac));
+    nic.mac.as_deref().is_none_or(is_granted_mac)
+        && nic.trunk.iter().all(|vlan| granted.trunk.contains(vlan))
+        && (nic.disconnected || !granted.disconnected)
 }
 
 fn check_port(request: PortForwardSpec, reserved: &ReservedPorts) -> Result<(), Denial> {
@@ -294,6 +311,41 @@ mod tests {
             check("networks", lan, json!([{}, {"lan": {}}])),
             Err(Denial::LanInterface)
         );
+    }
+
+    #[test]
+    fn lan_nic_keeps_its_position_mac_trunk_and_link_state() {
+        let router = |networks: serde_json::Value, nic: serde_json::Value| {
+            let mut spec = spec("networks", &networks);
+            spec.hardware_mut().nics = vec![serde_json::from_value(nic).unwrap()];
+            spec
+        };
+        let granted = router(
+            json!([{"lan": {}}]),
+            json!({"mac": "bc:24:11:00:00:0a", "trunk": [20, 30], "disconnected": true}),
+        );
+        let is_allowed =
+            |spec: InstanceSpec| check_spec(&spec, Some(&granted), &ReservedPorts::default()).is_ok();
+        for (nic, expected) in [
+            (
+                json!({"mac": "BC:24:11:00:00:0A", "trunk": [30], "disconnected": true}),
+                true,
+            ),
+            (json!({"mac": "bc:24:11:00:00:0b", "disconnected": true}), false),
+            (json!({"trunk": [40], "disconnected": true}), false),
+            (json!({}), false),
+        ] {
+            assert_eq!(
+                is_allowed(router(json!([{"lan": {}}]), nic.clone())),
+                expected,
+                "{nic}"
+            );
+        }
+        assert!(is_allowed(router(
+            json!([{}]),
+            json!({"isolated_network": "lab"})
+        )));
+        assert!(!is_allowed(router(json!([{}, {"lan": {}}]), json!({}))));
     }
 
     #[test]

@@ -343,6 +343,10 @@ pub struct LaunchRecord {
     /// Whether the guest is attached to the pool's network through its own port.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_port: bool,
+    /// Names the tap devices of the guest's NICs outside the pool network. `None` if it has no such devices,
+    /// or if an earlier release launched it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tap_number: Option<u16>,
     /// When the vCPUs started running. `None` until then.
     pub started_at: Option<Timestamp>,
     /// Boot progress of the guest.
