@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use cargo_metadata::{DependencyKind, MetadataCommand};
 
 /// Each product crate, with the workspace crates that it may use outside its tests.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 11] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 12] = [
     ("database", &[]),
     ("input", &[]),
     ("http-client", &[]),
@@ -15,6 +15,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 11] = [
     ("microvm-api", &[]),
     ("microvm", &["microvm-api"]),
     ("api", &["input", "planner"]),
+    ("vm-formats", &["api", "input"]),
     ("catalogue", &["api", "http-client", "input"]),
     (
         "host-runner",
@@ -26,6 +27,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 11] = [
             "input",
             "planner",
             "microvm-api",
+            "vm-formats",
         ],
     ),
     (

@@ -1,0 +1,62 @@
+//! What the readers return.
+
+use api::{ImportEffect, ImportNote, InstanceSpec, Mib, SourceVm, VmFormat};
+
+use crate::location::ForeignFile;
+
+/// A VM of another hypervisor, and the instance that it would become.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ForeignVm {
+    /// The VM's name on the source.
+    pub name: String,
+    /// Format of the definition.
+    pub format: VmFormat,
+    /// The proposed spec. Unless a note blocks the import, it is valid once every disk has a size.
+    pub spec: InstanceSpec,
+    /// The contents of the spec's disks, in the same order.
+    pub disks: Vec<ForeignDisk>,
+    /// OVMF's variable store. It may be padded, of another OVMF build, or not created yet.
+    pub uefi_variables: Option<ForeignFile>,
+    /// The state of swtpm. It may not be created yet.
+    pub tpm_state: Option<ForeignFile>,
+    /// What changes, what is left behind, and what prevents the import.
+    pub notes: Vec<ImportNote>,
+}
+
+/// A disk of a [`ForeignVm`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ForeignDisk {
+    /// The disk's name on the source, such as `scsi0`.
+    pub subject: String,
+    /// The disk's content. `None` for a blank disk.
+    pub file: Option<ForeignFile>,
+    /// Virtual size, if the definition states it. Otherwise the spec's disk has size 0.
+    pub size_bytes: Option<u64>,
+}
+
+impl ForeignVm {
+    /// Records the virtual size that the disk at `index` was found to have.
+    pub fn set_disk_size(&mut self, index: usize, bytes: u64) {
+        if let (Some(disk), Some(spec)) = (self.disks.get_mut(index), self.spec.disks.get_mut(index)) {
+            disk.size_bytes = Some(bytes);
+            spec.size_mib = Mib::ceil_from_bytes(bytes);
+        }
+    }
+
+    /// Returns whether a note prevents the import.
+    pub fn is_blocked(&self) -> bool {
+        self.notes.iter().any(|note| note.effect == ImportEffect::Blocked)
+    }
+
+    /// Converts the VM to its API representation.
+    pub fn into_source_vm(self, id: String, data_mib: Option<Mib>) -> SourceVm {
+        SourceVm {
+            id,
+            name: self.name,
+            format: self.format,
+            spec: Some(self.spec),
+            data_mib,
+            notes: self.notes,
+        }
+    }
+}
