@@ -300,6 +300,7 @@ async fn send_create(
         start: true,
     };
     power::ensure_awake(app, pending.host).await?;
+    hardware::ensure_driver_cd(app, context, pending.host, pending.spec.hardware()).await?;
     let mut attempts = 0;
     loop {
         attempts += 1;

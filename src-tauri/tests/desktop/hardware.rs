@@ -1,6 +1,8 @@
 //! Tests of the commands that change virtual hardware, and of templates that have a hardware section.
 
-use api::{ErrorCode, Firmware, HardwareConfig, Instance, Mib, NicHardware};
+use api::{
+    CdDrive, ErrorCode, EventBody, Firmware, HardwareConfig, Instance, Mib, NicHardware, VIRTIO_WIN_IMAGE,
+};
 use millpond::contract::{Command, InstanceUpdate, SavedFile, Template};
 use uuid::Uuid;
 
@@ -11,6 +13,15 @@ use crate::harness::{Fixture, create_command, setup, tiny_request_with};
 async fn create_with_pending_change(fixture: &Fixture) -> (Uuid, Instance) {
     let desktop = &fixture.desktop;
     let host = desktop.local_host().await.id;
+    fixture.agent.state().host.hardware = Some(Box::default());
+    let info = fixture.agent.state().host.clone();
+    fixture.agent.emit(EventBody::HostChanged { host: info });
+    desktop
+        .wait_until("the host supports hardware settings", |snapshot| {
+            let mut infos = snapshot.hosts.iter().filter_map(|host| host.info.as_ref());
+            infos.any(|info| info.hardware.is_some())
+        })
+        .await;
     let created: Instance = desktop
         .call(create_command(Some(host)))
         .await
@@ -64,6 +75,46 @@ async fn update_that_restarts_keeps_the_pending_hardware() {
         (spec.name.as_str(), spec.memory_mib, spec.hardware().firmware),
         ("renamed", Mib(512), Some(Firmware::Uefi))
     );
+}
+
+#[tokio::test]
+async fn missing_driver_cd_is_requested_before_it_is_inserted() {
+    let fixture = setup().await;
+    let (host, changed) = create_with_pending_change(&fixture).await;
+    let request = tiny_request_with(|spec| {
+        let image = Some(VIRTIO_WIN_IMAGE.to_owned());
+        spec.hardware_mut().cd_drives = Some(vec![CdDrive { image }]);
+    });
+    let (id, config) = (Uuid::now_v7(), Box::new(request.spec.hardware_config()));
+    let create = Command::InstanceCreate {
+        id,
+        host: Some(host),
+        request,
+    };
+    let insert = Command::HardwareSet {
+        host,
+        instance: changed.id,
+        config,
+    };
+    for (command, path) in [
+        (create, id.to_string()),
+        (insert, format!("{}/hardware", changed.id)),
+    ] {
+        fixture.agent.state().requests.clear();
+        let _: Instance = fixture.desktop.call(command).await.expect("run command");
+        let requests = fixture.agent.state().requests.clone();
+        let lines = requests.into_iter().map(|(line, _)| line);
+        let changes: Vec<_> = lines
+            .filter(|line| line.starts_with("PUT /v1/downloads") || line.starts_with("PUT /v1/instances"))
+            .collect();
+        assert_eq!(
+            changes,
+            [
+                "PUT /v1/downloads/virtio-win".to_owned(),
+                format!("PUT /v1/instances/{path}")
+            ]
+        );
+    }
 }
 
 #[tokio::test]

@@ -362,6 +362,7 @@ fn router(shared: Arc<SharedState>, imports: &MockImports) -> Router {
             "/v1/tasks/{id}",
             get(get_task).delete(async || StatusCode::NO_CONTENT),
         )
+        .route("/v1/downloads/{image}", put(start_download))
         .route("/v1/events", get(get_events))
         .route("/v1/metrics", get(get_metrics))
         .route("/v1/instances/{id}/metrics", get(get_metrics))
@@ -397,11 +398,18 @@ async fn record_request(
     let id = request.headers().get(REQUEST_ID_HEADER);
     let id = id.map(|id| id.to_str().unwrap_or_default().to_owned());
     let line = format!("{} {}", request.method(), request.uri().path());
-    {
+    let supports_hardware = {
         let mut state = shared.state.lock().expect("lock agent state");
         state.requests.push((line, id.unwrap_or_default()));
+        state.host.hardware.is_some()
+    };
+    let mut response = next.run(request).await;
+    // Without the header, clients assume contract 1, which has no hardware section.
+    if supports_hardware {
+        let contract = axum::http::HeaderValue::from(api::CONTRACT);
+        response.headers_mut().insert(api::CONTRACT_HEADER, contract);
     }
-    next.run(request).await
+    response
 }
 
 fn error_response(status: StatusCode, error: ApiError) -> Response {
@@ -454,6 +462,21 @@ async fn execute_plan(
         plans: vec![plan.clone()],
     });
     Json(plan)
+}
+
+/// Accepts a download and never completes it.
+async fn start_download(UrlPath(image): UrlPath<String>) -> Json<api::ImageDownload> {
+    Json(api::ImageDownload {
+        title: image.clone(),
+        image,
+        step: api::DownloadStep::Finding,
+        percent: None,
+        received_mib: Mib::ZERO,
+        total_mib: None,
+        kib_per_second: None,
+        seconds_left: None,
+        problem: None,
+    })
 }
 
 async fn get_metrics(State(shared): State<Arc<SharedState>>) -> Response {

@@ -5,7 +5,7 @@ use std::any::TypeId;
 use std::collections::{BTreeMap, HashSet};
 use std::path::PathBuf;
 
-use api::{ErrorCode, HostSnapshot, SPEC_BOUNDS, SpecBounds};
+use api::{ErrorCode, Hardware, HostSnapshot, SPEC_BOUNDS, SpecBounds, VIRTIO_WIN_IMAGE, windows_spec};
 use millpond::contract::{CommandError, CommandRequest, CommandResults, UiEvent};
 use ts_rs::{Config, TS, TypeVisitor};
 
@@ -14,8 +14,6 @@ const UPDATE_ENV_VAR: &str = "UPDATE_GENERATED";
 
 const HEADER: &str = "// Generated from Rust: src-tauri/src/contract, host-runner/api and host-runner/planner. Do not edit.\n\
     // To regenerate: UPDATE_GENERATED=1 cargo test -p millpond --test desktop typescript\n";
-
-const BOUNDS_DOC: &str = "The ranges that every host accepts. Placement decides whether an instance fits.";
 
 /// Collects TypeScript declarations, sorted by name so that the output is deterministic.
 struct DeclarationCollector {
@@ -43,6 +41,42 @@ impl TypeVisitor for DeclarationCollector {
     }
 }
 
+fn constant(doc: &str, name_and_type: &str, value: &impl serde::Serialize) -> String {
+    let value = serde_json::to_string_pretty(value).expect("serialize constant");
+    format!("/** {doc} */\nexport const {name_and_type} = {value};\n")
+}
+
+/// Returns the declarations of the values that the UI shares with the agent.
+fn constants() -> [String; 4] {
+    let hardware_bounds = BTreeMap::from([
+        ("cd_drives", Hardware::CD_DRIVES),
+        ("devices", Hardware::DEVICES),
+        ("shared_folders", Hardware::SHARED_FOLDERS),
+    ]);
+    [
+        constant(
+            "The ranges that every host accepts. Placement decides whether an instance fits.",
+            "SPEC_BOUNDS: SpecBounds",
+            &SPEC_BOUNDS,
+        ),
+        constant(
+            "The allowed lengths of the hardware section's lists.",
+            "HARDWARE_BOUNDS",
+            &hardware_bounds,
+        ),
+        constant(
+            "Name of the CD image with the VirtIO drivers for Windows.",
+            "VIRTIO_WIN_IMAGE",
+            &VIRTIO_WIN_IMAGE,
+        ),
+        constant(
+            "The smallest guest that Windows 11 accepts, without a name or an installer.",
+            "WINDOWS_PRESET: InstanceSpec",
+            &windows_spec("", "", None, None),
+        ),
+    ]
+}
+
 fn generate_bindings() -> String {
     let mut declarations = DeclarationCollector {
         config: Config::new(),
@@ -56,11 +90,10 @@ fn generate_bindings() -> String {
     declarations.visit::<ErrorCode>();
     declarations.visit::<HostSnapshot>();
     declarations.visit::<SpecBounds>();
-    let bounds = serde_json::to_string_pretty(&SPEC_BOUNDS).expect("serialize bounds");
-    let bounds = format!("/** {BOUNDS_DOC} */\nexport const SPEC_BOUNDS: SpecBounds = {bounds};\n");
+    let constants = constants();
     let types = declarations.by_name.values().map(String::as_str);
     types
-        .chain([bounds.as_str()])
+        .chain(constants.iter().map(String::as_str))
         .fold(HEADER.to_owned(), |file, declaration| file + "\n" + declaration)
 }
 
