@@ -11,6 +11,7 @@ mod hypervisors;
 mod images;
 mod interrupted_launch;
 mod network;
+mod passthrough;
 mod reboots;
 mod saved_state;
 mod watchdog;

@@ -118,6 +118,16 @@ pub enum InstanceError {
     /// A CD drive names an image that is a disk or a kernel.
     #[error("image {image} is not a CD; choose an ISO image")]
     NotACd { image: String },
+    /// The state of a host device or shared folder cannot be saved with the guest's memory.
+    #[error(
+        "cannot save the memory of {name}: it uses a device or shared folder of its host; take a snapshot without memory"
+    )]
+    PassthroughMemory { name: String },
+    /// On another host, the address would refer to an unrelated device.
+    #[error(
+        "{name} uses the device at {address} of this host, so it cannot be migrated or replicated; request the device by model instead"
+    )]
+    TiedToDevice { name: String, address: String },
     /// A disk's source image is a CD or a kernel.
     #[error("image {image} has no disk to copy; put a CD into a CD drive instead")]
     NotADisk { image: String },
@@ -239,6 +249,12 @@ impl InstanceError {
             }
             Self::MacTaken { .. } => {
                 ApiError::new(ErrorCode::ConflictingSpec, message).with("field", "hardware.nics.mac")
+            }
+            Self::PassthroughMemory { .. } => {
+                ApiError::new(ErrorCode::WrongState, message).with("action", "snapshot")
+            }
+            Self::TiedToDevice { .. } => {
+                ApiError::new(ErrorCode::PlacementRule, message.clone()).with("rule", message)
             }
             Self::NotACd { .. } => {
                 ApiError::new(ErrorCode::MalformedRequest, message).with("field", "hardware.cd_drives.image")

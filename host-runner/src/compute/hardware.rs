@@ -38,6 +38,9 @@ impl InstanceManager {
             check_spec(&requested)?;
             check_disk_images_unchanged(current, &requested)?;
             check_macs_free(id, &requested, records)?;
+            if current.intent.replication.is_some() {
+                check_not_tied_to_host(&requested)?;
+            }
             let is_running = current.may_be_running() || current.intent.wanted_running;
             let effective = if is_running {
                 with_live_changes(current, &config, has_image_cd)
@@ -94,6 +97,16 @@ impl InstanceManager {
         }
         Ok(())
     }
+}
+
+/// Checks that an instance may run on another host, as far as its devices are concerned.
+pub fn check_not_tied_to_host(spec: &InstanceSpec) -> Result<(), InstanceError> {
+    spec.hardware().device_address().map_or(Ok(()), |address| {
+        Err(InstanceError::TiedToDevice {
+            name: spec.name.clone(),
+            address: address.to_owned(),
+        })
+    })
 }
 
 fn check_spec(spec: &InstanceSpec) -> Result<(), InstanceError> {

@@ -41,6 +41,10 @@ impl InstanceManager {
                 let name = current.spec.name.clone();
                 return Err(InstanceError::TooManySnapshots { name });
             }
+            if body.memory && current.may_be_running() && current.spec.hardware().has_passthrough() {
+                let name = current.spec.name.clone();
+                return Err(InstanceError::PassthroughMemory { name });
+            }
             let mut record = current.clone();
             let mut requested = SnapshotRecord::requested(snapshot, body.name, clock::now());
             requested.info.without_identity = body.without_identity;

@@ -291,14 +291,14 @@ fn check_guest_user(exists: bool) -> Capability {
         capability(
             CapabilityName::GuestUser,
             CapabilityState::Ok,
-            "each guest's hypervisor runs as the unprivileged user millpond-guest",
+            "each QEMU runs as an unprivileged user of its own, and each microVM as millpond-guest",
             None,
         )
     } else {
         capability(
             CapabilityName::GuestUser,
             CapabilityState::Limited,
-            "the user millpond-guest does not exist, so hypervisors run as root: a guest that escapes gains root on this host",
+            "the user millpond-guest does not exist, so microVMs run as root, as does QEMU in a container with few user IDs: a guest that escapes gains root on this host",
             Some(
                 "create it: `sudo useradd --system --no-create-home --shell /usr/sbin/nologin millpond-guest`, then restart the guests",
             ),

@@ -15,6 +15,7 @@ use super::addresses::local_addresses;
 use super::checks::check_capabilities;
 use super::cluster_config;
 use super::error::read_text;
+use super::hardware_support::with_current_passthrough;
 use super::inspection::{HostInspection, HostProbeSettings};
 use super::proc::{parse_os_name, sanitize};
 use super::sampler::read_memory_info;
@@ -67,7 +68,7 @@ impl HostProbe {
         let memory_offered_mib = allocatable_memory(memory_total, self.settings.memory_cap);
         let hardware_virtualization = inspection.hardware_virtualization();
         let hardware = super::hardware_support::inspect(hardware_virtualization.available).await;
-        Ok(HostInfo {
+        let facts = HostInfo {
             id,
             hostname: hostname()?,
             os: operating_system(),
@@ -105,19 +106,21 @@ impl HostProbe {
             capabilities,
             agent_version: env!("CARGO_PKG_VERSION").to_owned(),
             api_version: API_VERSION.to_owned(),
-        })
+        };
+        Ok(with_current_passthrough(facts, &self.settings.state_dir))
     }
 
-    /// Returns `previous` with the cheap, changeable facts refreshed: host name, addresses, pool membership
-    /// and the draining flag.
+    /// Returns `previous` with the cheap, changeable facts refreshed: host name, addresses, pool membership,
+    /// the draining flag, devices and shared folders.
     pub fn refresh(&self, previous: &HostInfo) -> Result<HostInfo, HostError> {
-        Ok(HostInfo {
+        let facts = HostInfo {
             hostname: hostname()?,
             draining: Some(self.is_draining()),
             pool: self.pool_membership(previous.id, &previous.hostname),
             addresses: local_addresses().into_iter().map(|local| local.address).collect(),
             ..previous.clone()
-        })
+        };
+        Ok(with_current_passthrough(facts, &self.settings.state_dir))
     }
 
     /// Sets whether the host refuses new instances. The flag persists across agent restarts.

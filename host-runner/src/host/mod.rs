@@ -27,6 +27,7 @@ pub use doctor::{render, render_json};
 pub use error::HostError;
 pub(crate) use error::read_text;
 pub use facts::{HostProbe, usable_memory};
+pub use hardware_support::with_current_passthrough;
 pub use info_cache::{HostInfoCache, MergeConfigError};
 pub use inspection::HostProbeSettings;
 pub use kvm_module::load_kvm_module;

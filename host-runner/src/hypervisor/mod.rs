@@ -13,6 +13,7 @@ pub mod firmware_state;
 pub mod instance_dir;
 mod kvm_conflict;
 pub mod microvm;
+pub mod passthrough;
 mod ports;
 mod process;
 pub mod qemu;
@@ -27,7 +28,7 @@ pub use error::HypervisorError;
 pub use ports::{PortReservations, allocate_ports, candidate_ports};
 pub use process::{cap_log, kill_on_agent_exit};
 pub use selection::{FailedHypervisor, Hypervisors, LaunchBlocker};
-pub use user::{GuestUser, guest_user};
+pub use user::{GuestUser, guest_user, unique_guest_user};
 
 use std::path::{Path, PathBuf};
 
@@ -39,6 +40,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use self::cgroups::GuestCgroup;
+use self::passthrough::{GuestPassthrough, GuestUsbDevice};
 use crate::hypervisor::cloud_init::SeedDisk;
 use crate::images::BootFiles;
 use crate::state::mac_address::MacAddress;
@@ -175,6 +177,8 @@ pub struct LaunchConfig {
     pub cd_media: Vec<Option<PathBuf>>,
     /// The CPU models of each other host of the pool that is known to have hardware virtualization.
     pub peer_cpu_models: Vec<Vec<String>>,
+    /// The host's PCI devices and folders that the guest gets.
+    pub passthrough: GuestPassthrough,
     /// The record from [`Hypervisor::resolve_hardware`]; null until one exists.
     pub hardware: Value,
     /// Port forwards.
@@ -371,6 +375,11 @@ pub trait Guest: Send + Sync + std::fmt::Debug {
         Ok(())
     }
 
+    /// Attaches these USB devices of the host, and detaches all others. Idempotent.
+    async fn set_usb_devices(&mut self, _devices: &[GuestUsbDevice]) -> Result<(), HypervisorError> {
+        Ok(())
+    }
+
     /// Presses the virtual power button.
     async fn press_power_button(&mut self) -> Result<(), HypervisorError>;
 
@@ -424,6 +433,7 @@ pub(crate) mod tests {
             restores_state: false,
             requested: Hardware::default(),
             cd_media: Vec::new(),
+            passthrough: GuestPassthrough::default(),
             peer_cpu_models: Vec::new(),
             memory_file: None,
             membership: ServiceMembership::None,

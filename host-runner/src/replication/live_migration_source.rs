@@ -80,6 +80,9 @@ impl ReplicationManager {
         if has_lan_nic(record) {
             return unsupported("the instance has an address on its host's LAN");
         }
+        if record.spec.hardware().has_passthrough() {
+            return unsupported("the guest uses a device or shared folder of its host");
+        }
         let hypervisor = record.launch.as_ref().map(|launch| launch.hypervisor.kind);
         if hypervisor == Some(HypervisorKind::Microvm) {
             return self.migrate_suspended(record, migration).await;

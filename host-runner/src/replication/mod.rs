@@ -624,7 +624,8 @@ fn check_transferable(record: &InstanceRecord) -> Result<(), InstanceError> {
     if record.active_migration().is_some() {
         return Err(InstanceError::Migrating);
     }
-    Ok(())
+    (record.pending_spec().iter().chain([&record.spec]))
+        .try_for_each(crate::compute::hardware::check_not_tied_to_host)
 }
 
 /// Marks internal snapshots for deletion, except those for which `should_retain` returns true.

@@ -2,6 +2,7 @@
 
 pub mod db;
 pub mod device_name;
+pub mod device_validation;
 pub mod events;
 mod hardware_validation;
 pub mod mac_address;

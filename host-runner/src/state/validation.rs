@@ -311,6 +311,7 @@ pub fn check_create(body: &CreateInstance) -> Result<(), ValidationError> {
     check_disks(&spec.disks)?;
     network_validation::check(spec)?;
     hardware_validation::check(spec)?;
+    super::device_validation::check(spec.hardware())?;
     super::windows_setup::check(spec)?;
     check_ports(spec)?;
     check_range(

@@ -44,6 +44,7 @@ mod planning_guide;
 mod pool_dump;
 mod privileges;
 mod recycle_bin;
+mod shared_folders;
 mod shutdown;
 mod simulate;
 mod snapshot_schedules;

@@ -1,5 +1,5 @@
-//! Privilege dropping: if the agent runs as root, QEMU runs as an unprivileged user and the guest still works
-//! fully.
+//! Privilege dropping: if the agent runs as root, QEMU runs as an unprivileged user of its own and the guest
+//! still works fully.
 
 use std::os::unix::fs::MetadataExt as _;
 
@@ -10,34 +10,11 @@ use uuid::Uuid;
 use crate::console::Console;
 use crate::support::{AgentOptions, BOOT_TIMEOUT, TestAgent, eventually, guest_pid, tiny_request};
 
-/// UID of `millpond-guest`, a user that exists only in the agent's mount namespace.
-const GUEST_UID: u32 = 64_123;
+/// The documented range of the IDs that QEMU runs as.
+const QEMU_IDS: std::ops::RangeInclusive<u32> = 2_100_000_000..=2_116_777_215;
 
-/// Returns options that run the agent in a private mount namespace, where `/etc/passwd` contains
-/// `millpond-guest`.
-fn with_guest_user(dir: &std::path::Path) -> AgentOptions {
-    let passwd_path = dir.join("passwd");
-    let mut text = std::fs::read_to_string("/etc/passwd").unwrap();
-    text.retain(|c| c != '\r');
-    let others: Vec<&str> = text
-        .lines()
-        .filter(|line| !line.starts_with("millpond-guest:"))
-        .collect();
-    let line = format!("millpond-guest:x:{GUEST_UID}:{GUEST_UID}::/nonexistent:/usr/sbin/nologin");
-    std::fs::write(&passwd_path, format!("{}\n{line}\n", others.join("\n"))).unwrap();
-    let script = format!(
-        "mount --bind '{}' /etc/passwd && exec \"$@\"",
-        passwd_path.display()
-    );
-    AgentOptions {
-        wrapper: ["unshare", "-m", "sh", "-c", &script, "sh"]
-            .map(str::to_owned)
-            .to_vec(),
-        ..AgentOptions::with_tiny_image()
-    }
-}
-
-fn assert_unprivileged(pid: u32) {
+/// Checks that a process has dropped its privileges, and returns its UID.
+fn assert_unprivileged(pid: u32) -> u32 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let field = |name: &str| -> Vec<&str> {
         let line = status
@@ -45,18 +22,21 @@ fn assert_unprivileged(pid: u32) {
             .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
         line.unwrap().split_whitespace().collect()
     };
-    let uid = GUEST_UID.to_string();
+    let uid = field("Uid")[0];
+    assert!(QEMU_IDS.contains(&uid.parse::<u32>().unwrap()), "{uid}");
     assert_eq!(
         field("Uid"),
-        [&uid; 4],
+        [uid; 4],
         "real, effective, saved and file system UID"
     );
-    assert_eq!(field("Gid"), [&uid; 4]);
+    assert_eq!(field("Gid"), [uid; 4]);
+    assert_eq!(field("Groups"), [uid]);
     for set in ["CapInh", "CapPrm", "CapEff", "CapAmb"] {
         assert_eq!(field(set), ["0000000000000000"], "{set}");
     }
     assert_eq!(field("NoNewPrivs"), ["1"]);
     assert_eq!(field("Seccomp"), ["2"]);
+    uid.parse().unwrap()
 }
 
 #[tokio::test]
@@ -65,8 +45,7 @@ async fn guest_of_root_agent_runs_unprivileged_throughout_its_lifecycle() {
         // A non-root agent has no privileges to drop.
         return;
     }
-    let dir = tempfile::tempdir().unwrap();
-    let mut agent = TestAgent::start(with_guest_user(dir.path())).await;
+    let mut agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
     let id = Uuid::now_v7();
     let mut body = tiny_request("powerless");
     body.spec.disks = vec![DiskSpec::new(Mib(64))];
@@ -75,7 +54,7 @@ async fn guest_of_root_agent_runs_unprivileged_throughout_its_lifecycle() {
         .await
         .expect::<Instance>(StatusCode::CREATED);
     agent.wait_until_ready(id).await;
-    assert_unprivileged(guest_pid(id).unwrap());
+    let uid = assert_unprivileged(guest_pid(id).unwrap());
     let disk = agent
         .state_dir()
         .join("instances")
@@ -91,6 +70,12 @@ async fn guest_of_root_agent_runs_unprivileged_throughout_its_lifecycle() {
     agent.sigkill();
     agent.launch().await;
     agent.wait_until_ready(id).await;
+    let other = Uuid::now_v7();
+    let created = agent.create(other, &tiny_request("neighbour")).await;
+    created.expect::<Instance>(StatusCode::CREATED);
+    agent.wait_for_state(other, RunState::Running).await;
+    assert_ne!(assert_unprivileged(guest_pid(other).unwrap()), uid);
+    agent.delete(other).await;
     let mut console = Console::open_shell(&agent, id).await;
     console.run("echo pre''cious > /data/note; sync").await;
     console.send_input("reboot\n").await;

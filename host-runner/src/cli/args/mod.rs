@@ -2,6 +2,7 @@
 //! and the source of `docs/cli.md`. A renamed command, option or value keeps its released spelling as a hidden
 //! alias.
 
+mod device;
 mod hardware;
 mod instance;
 mod metrics;
@@ -29,6 +30,7 @@ use crate::compute::fencing::guard::GuardArgs;
 use crate::compute::fencing::watchdog::{WatchdogArgs, WatchdogKind};
 use crate::sys::paths::{AgentPaths, PathError, UserEnvironment};
 
+pub use device::{DeviceCommand, FolderCommand};
 pub use hardware::{HardwareCommand, HardwareInstanceArgs, HardwareSetting};
 pub use instance::{
     InstanceCommand, InstanceCreateArgs, InstanceListArgs, InstanceNamesArgs, InstanceStopArgs,
@@ -193,6 +195,16 @@ pub enum Command {
     Task {
         #[command(subcommand)]
         command: TaskCommand,
+    },
+    /// List the USB and PCI devices that instances can use
+    Device {
+        #[command(subcommand)]
+        command: DeviceCommand,
+    },
+    /// Manage the folders of this host that instances can mount (root only)
+    Folder {
+        #[command(subcommand)]
+        command: FolderCommand,
     },
     /// Manage guests while the agent is not running
     Guests {

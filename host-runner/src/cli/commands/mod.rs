@@ -2,7 +2,9 @@
 
 mod client;
 mod connect;
+mod device;
 mod doctor;
+mod folder;
 mod formatting;
 mod guests;
 mod hardware;
@@ -36,6 +38,7 @@ use crate::cli::args::{
 };
 use crate::compute::fencing::guard::{self, GuardArgs};
 use crate::compute::fencing::watchdog::{self, WatchdogArgs};
+use crate::hypervisor::passthrough::FolderError;
 use crate::images::ImageError;
 use crate::server;
 use crate::sys::fs::FileError;
@@ -72,6 +75,10 @@ pub enum CommandError {
     Simulate(#[from] SimulateError),
     #[error(transparent)]
     Image(#[from] ImageError),
+    #[error(transparent)]
+    Folder(#[from] FolderError),
+    #[error("only root can manage shared folders; run this command with sudo")]
+    FoldersNeedRoot,
     #[error("cannot serialize the output as JSON")]
     Json(#[from] serde_json::Error),
     #[error(transparent)]
@@ -97,6 +104,8 @@ pub async fn run(cli: Cli) -> ExitCode {
         Command::SnapshotSchedule { command } => Box::pin(snapshot_schedule::run(&cli.common, command)).await,
         Command::Stack { command } => Box::pin(stack::run(&cli.common, command)).await,
         Command::Task { command } => Box::pin(task::run(&cli.common, command)).await,
+        Command::Device { command } => Box::pin(device::run(&cli.common, command)).await,
+        Command::Folder { command } => folder::run(&cli.common, command),
         Command::Token { command } => token::run(&cli.common, command).await,
         Command::Guests {
             command: GuestsCommand::Stop(shutdown),

@@ -90,7 +90,7 @@ impl LiveHardware {
         self.problem.as_ref()
     }
 
-    /// Applies the spec's link states and CDs. What fails is reported as a problem and retried on the next call.
+    /// Applies the spec's link states, CDs and USB devices. What fails is reported as a problem and retried on the next call.
     pub async fn sync(
         &mut self,
         context: &ReconcilerContext,
@@ -104,7 +104,8 @@ impl LiveHardware {
             context.network.request_reconcile();
         }
         let cds = self.sync_cds(context, record, guest).await;
-        self.problem = links.and(cds).err();
+        let usb = super::passthrough::sync_usb(context, record, guest).await;
+        self.problem = links.and(cds).and(usb).err();
     }
 
     /// Unplugs the disconnected NICs of a guest whose vCPUs are about to run.

@@ -161,6 +161,9 @@ impl GuestLauncher<'_> {
             name: record.spec.name.clone(),
             vcpus: record.spec.vcpus,
             memory: record.spec.memory_mib,
+            passthrough: super::passthrough::acquire(context, record)
+                .await
+                .map_err(LaunchFailure::Setup)?,
             requested: record.spec.hardware().clone(),
             cd_media: CdMedia::resolve(context, record).await.files,
             peer_cpu_models: context.start_checks.facts.peer_cpu_models(),

@@ -16,6 +16,7 @@ mod launch;
 mod migration;
 mod network_fallback;
 mod orphan;
+mod passthrough;
 mod port_forwards;
 mod ports;
 mod readiness_probe;

@@ -17,6 +17,7 @@ use super::hardware::{self, LiveHardware};
 use super::launch::GuestLauncher;
 use super::network_fallback;
 use super::orphan::orphan_instance;
+use super::passthrough;
 use super::port_forwards::PortForwarder;
 use super::reset_backoff::ResetStreak;
 use super::{
@@ -204,6 +205,10 @@ impl InstanceWorker {
             self.start_blocker = Some(error.to_api());
             decision = ReconcileDecision::start_blocked();
         }
+        // Release first, so that a device is free by the time that its instance is reported as stopped.
+        if observed.guest == ObservedGuest::Absent && decision.step != ReconcileStep::Launch {
+            self.release_devices().await;
+        }
         self.update_status(&record, &observed, decision).await;
         if decision.step == ReconcileStep::Idle {
             self.read_io_counters(observed.guest).await;
@@ -273,6 +278,14 @@ impl InstanceWorker {
             .step(&self.context, record, guest.as_mut())
             .await;
         has_changed.then_some(Duration::ZERO)
+    }
+
+    /// Returns the devices of an exited guest to the host, and whether the instance has none left.
+    async fn release_devices(&self) -> bool {
+        let released = passthrough::release(&self.context, self.id).await;
+        released
+            .inspect_err(|error| tracing::warn!(%error, "cannot release the guest's devices"))
+            .is_ok()
     }
 
     /// Reads the I/O counters of a running guest. One that is unresponsive would only delay the next pass.
@@ -726,6 +739,9 @@ impl InstanceWorker {
             return Ok(());
         };
         self.live_hardware.before_run(record, guest.as_mut()).await?;
+        if let Err(error) = passthrough::sync_usb(&self.context, record, guest.as_mut()).await {
+            tracing::info!(%error, "starting the guest without one of its USB devices");
+        }
         // Record the time first: a crash in between then leaves a slightly early timestamp rather than none.
         let started_at = clock::now();
         self.context
@@ -858,7 +874,7 @@ impl InstanceWorker {
     /// Orphans the local disks of a superseded instance whose guest has exited.
     async fn orphan(&mut self, record: &InstanceRecord) -> PassOutcome {
         self.stop_compaction().await;
-        if !self.cgroup.remove(&self.context.limits, self.id) {
+        if !self.release_devices().await || !self.cgroup.remove(&self.context.limits, self.id) {
             return PassOutcome::Requeue(EXIT_RECHECK_DELAY);
         }
         match orphan_instance(&self.context, record).await {
@@ -871,6 +887,9 @@ impl InstanceWorker {
     }
 
     async fn remove(&mut self, record: &InstanceRecord) -> Result<PassOutcome, ApiError> {
+        if !self.release_devices().await {
+            return Ok(PassOutcome::Requeue(RETRY_DELAY));
+        }
         if let Some(launch) = &record.launch {
             self.context.released_ports.record(&record.spec, &launch.ports);
         }

@@ -4,6 +4,7 @@
 //! [`check_can_start`] is pure and runs under the registry lock, so checking and allocating are one atomic
 //! step. Everything else that it depends on is gathered beforehand into [`AdmissionInputs`].
 
+mod devices;
 mod image_binding;
 
 use std::collections::BTreeMap;
@@ -16,7 +17,7 @@ use uuid::Uuid;
 
 use crate::compute::admission::{self, Capacity, MemoryLimits};
 use crate::compute::error::InstanceError;
-use crate::host::HostInfoCache;
+use crate::host::{HostInfoCache, with_current_passthrough};
 use crate::hypervisor::instance_dir::{DiskSpace, InstanceFiles, NewDiskSource, NewDisks};
 use crate::hypervisor::{HypervisorError, Hypervisors};
 use crate::images::downloads::DownloadManager;
@@ -160,7 +161,7 @@ impl AdmissionController {
             Err(error) => return Err(error.into()),
         };
         Ok(AdmissionInputs {
-            facts: self.facts.current(),
+            facts: self.facts_for(spec).await?,
             images,
             usage: self.measure_usage().await?,
             boot,
@@ -174,6 +175,17 @@ impl AdmissionController {
             unavailable_hypervisor,
             disks_are_written: false,
         })
+    }
+
+    /// Returns the host's facts. Cached ones would miss a device that was just plugged in or released.
+    async fn facts_for(&self, spec: &InstanceSpec) -> Result<Arc<HostInfo>, InstanceError> {
+        let facts = self.facts.current();
+        if !spec.hardware().has_passthrough() {
+            return Ok(facts);
+        }
+        let files = self.files.clone();
+        let refresh = move || with_current_passthrough(HostInfo::clone(&facts), files.agent_state_dir());
+        Ok(Arc::new(tokio::task::spawn_blocking(refresh).await?))
     }
 
     /// Returns the verified source images that the spec names for individual disks, by disk index.
@@ -284,6 +296,9 @@ pub fn check_can_start(
     };
     inputs.check_pools_available(spec)?;
     inputs.check_fits(id, spec, records, capacity)?;
+    if let Some(support) = &inputs.facts.hardware {
+        devices::check_devices_free(id, spec, records, &support.devices)?;
+    }
     check_ports_free(id, spec, records)
 }
 

@@ -363,7 +363,7 @@ fn text_tail(text: &str, bytes_max: usize) -> &str {
 /// `user`, if given.
 fn vmm_arguments(config_path: PathBuf, user: Option<GuestUser>) -> Vec<OsString> {
     let mut arguments: Vec<OsString> = vec!["run".into(), "--config".into(), config_path.into()];
-    if let Some(GuestUser { uid, gid, .. }) = user {
+    if let Some(GuestUser { uid, gid }) = user {
         let account = [
             "--uid".to_owned(),
             uid.to_string(),

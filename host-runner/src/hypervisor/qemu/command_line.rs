@@ -14,7 +14,7 @@ use super::hardware::PinnedHardware;
 use super::machine_type::Chipset;
 use super::pci_slots::PciDevice;
 use super::probe::RunAs;
-use super::{boot_order, cpu, display, drives, guest_os, hotplug, nics};
+use super::{boot_order, cpu, display, drives, guest_os, host_devices, hotplug, nics};
 use crate::hypervisor::{CLOCK_PARAMETERS, LaunchConfig};
 
 /// The main QMP socket.
@@ -113,6 +113,7 @@ pub fn pci_devices(config: &LaunchConfig) -> Vec<PciDevice> {
         .chain(drives::pci_devices(config))
         .chain(display::pci_devices(config))
         .chain(hotplug::pci_device(config))
+        .chain(host_devices::slot_names(config).map(PciDevice::new))
         .collect()
 }
 
@@ -157,14 +158,18 @@ pub fn arguments(
     nics::add_nics(&mut line, config);
     line.option("-object", "rng-builtin,id=rng");
     line.device("rng", "virtio-rng-pci,rng=rng");
-    // The balloon is never inflated; free page reporting returns unused memory to the host.
-    line.device(
-        "balloon",
-        "virtio-balloon-pci,free-page-reporting=on,deflate-on-oom=on",
-    );
+    // The balloon is never inflated; free page reporting returns unused memory to the host. A PCI device of
+    // the host may access any page, so all of them stay pinned.
+    if config.passthrough.pci.is_empty() {
+        line.device(
+            "balloon",
+            "virtio-balloon-pci,free-page-reporting=on,deflate-on-oom=on",
+        );
+    }
     drives::add_drives(&mut line, config, host.has_iothread, &host.io_modes);
     display::add_devices(&mut line, config, host.supports_clipboard);
     hotplug::add_root_ports(&mut line, config);
+    host_devices::add_host_devices(&mut line, config);
     line.arguments
 }
 
@@ -595,13 +600,13 @@ mod tests {
     #[test]
     fn privileges_are_dropped_with_supported_option() {
         for (run_as, flag, value) in [
-            (RunAs::RunWith, "-run-with", "user=millpond-guest"),
-            (RunAs::Runas, "-runas", "millpond-guest"),
+            (RunAs::RunWith, "-run-with", "user=2100000007:2100000007"),
+            (RunAs::Runas, "-runas", "2100000007:2100000007"),
         ] {
             let line = build_line(
                 &launch_config(),
                 Accelerator::Tcg,
-                Some((run_as, "millpond-guest")),
+                Some((run_as, "2100000007:2100000007")),
             );
             assert_eq!(option_values(&line, flag), [value]);
             let sandbox = option_values(&line, "-sandbox");

@@ -19,6 +19,7 @@ mod fd_sets;
 mod guest_agent;
 mod guest_os;
 mod hardware;
+mod host_devices;
 mod host_forwards;
 mod hotplug;
 mod links;
@@ -36,6 +37,7 @@ mod tpm;
 mod uefi;
 mod uefi_descriptors;
 mod version;
+mod virtiofs;
 mod windows_installer;
 
 use std::io;
@@ -68,12 +70,14 @@ use self::qmp::{QemuRunState, Qmp};
 pub use self::tpm::has_tpm;
 use self::uefi::UefiSetup;
 pub use self::uefi::{UEFI_INSTALL_HINT, firmware_kinds, has_uefi};
+pub use self::virtiofs::{VIRTIOFSD_INSTALL_HINT, find_virtiofsd};
 use super::disk_full::DiskFullTracker;
+use super::passthrough::GuestUsbDevice;
 use super::process::{self, ProcessHandle, SpawnOptions};
 use super::sockets::GuestSockets;
 use super::{
     Guest, GuestDisk, GuestExitReason, GuestIoCounters, Hypervisor, HypervisorDescriptor, HypervisorError,
-    LaunchBlocker, LaunchConfig, guest_user,
+    LaunchBlocker, LaunchConfig, unique_guest_user,
 };
 use crate::hypervisor::GuestStatus;
 use crate::hypervisor::instance_dir::InstanceFiles;
@@ -331,9 +335,11 @@ impl Hypervisor for QemuDriver {
         ])?;
         let capabilities = probe::capabilities(self.accelerator).await?;
         let hardware = self.pin_hardware(config, &capabilities)?.0;
-        let user = guest_user().map(|user| user.name);
-        let run_as = user.map(|user| (capabilities.run_as, user));
-        let platform = PlatformDevices::prepare(config, &hardware, &self.files.state_dir(config.id)).await?;
+        let user = unique_guest_user();
+        let ids = user.map(|user| format!("{}:{}", user.uid, user.gid));
+        let run_as = ids.as_deref().map(|ids| (capabilities.run_as, ids));
+        let platform =
+            PlatformDevices::prepare(config, &hardware, &self.files.state_dir(config.id), user).await?;
         let (tpm, tpm_socket) = platform.tpm.unzip();
         let tuning = DiskTuning::choose(&capabilities);
         tuning.save(&self.files.runtime_dir(config.id))?;
@@ -347,7 +353,10 @@ impl Hypervisor for QemuDriver {
         let mut arguments = command_line::arguments(config, &hardware, self.accelerator, run_as, &host);
         arguments.extend(platform.arguments);
         arguments.extend(fd_arguments);
-        let fds = fds.into_iter().chain(tpm_socket).collect();
+        let runtime_dir = self.files.runtime_dir(config.id);
+        let (folder_arguments, folder_sockets) = virtiofs::start_daemons(config, &hardware, &runtime_dir)?;
+        arguments.extend(folder_arguments);
+        let fds = fds.into_iter().chain(tpm_socket).chain(folder_sockets).collect();
         let options = SpawnOptions {
             hypervisor: HypervisorKind::Qemu,
             path: Path::new(QEMU_BINARY),
@@ -357,14 +366,17 @@ impl Hypervisor for QemuDriver {
             cgroup: &config.cgroup,
         };
         let root_ports = hotplug::root_port_count(config);
-        record_free_root_ports(&self.files.runtime_dir(config.id), root_ports)?;
+        record_free_root_ports(&runtime_dir, root_ports)?;
         let mut process = process::spawn_with_lock(&options, &self.files.lock_path(config.id), fds)?;
-        tracing::info!(instance = %config.id, pid = process.pid(), user, "QEMU started");
+        tracing::info!(instance = %config.id, pid = process.pid(), user = ids.as_deref(), "QEMU started");
         let swtpm = tpm.map(|tpm| tpm.start(&self.tpm_log_path(config.id), &config.cgroup));
         let (swtpm, started) = match swtpm.transpose() {
             Ok(swtpm) => (swtpm, self.wait_for_qmp(config, &mut process).await),
             Err(error) => (None, Err(error)),
         };
+        let started = started
+            .and_then(|qmp| host_devices::raise_memlock_limit(config, process.pid()).map(|()| qmp))
+            .map_err(|error| virtiofs::with_daemon_log(error, config, &runtime_dir));
         if platform.awaits_key && started.is_ok() {
             let socket = sockets.path(MIGRATION_QMP_SOCKET);
             tokio::spawn(windows_installer::press_key_until_setup_loads(
@@ -566,6 +578,7 @@ impl Guest for QemuGuest {
             return None;
         }
         process::cap_log(&self.stderr_path);
+        virtiofs::cap_logs(&self.runtime_dir);
         let result = match self.qmp().await {
             Ok(qmp) => qmp.status().await,
             Err(error) => Err(error),
@@ -758,6 +771,11 @@ impl Guest for QemuGuest {
 
     async fn set_links(&mut self, is_connected: &[bool]) -> Result<(), HypervisorError> {
         let result = self.qmp().await?.set_links(is_connected).await;
+        self.disconnect_on_timeout(result)
+    }
+
+    async fn set_usb_devices(&mut self, devices: &[GuestUsbDevice]) -> Result<(), HypervisorError> {
+        let result = self.qmp().await?.set_usb_devices(devices).await;
         self.disconnect_on_timeout(result)
     }
 

@@ -15,7 +15,7 @@ use super::hardware::PinnedHardware;
 use super::tpm::{self, Tpm};
 use super::uefi::UefiSetup;
 use super::windows_installer::WindowsInstaller;
-use crate::hypervisor::{HypervisorError, LaunchConfig, guest_user};
+use crate::hypervisor::{GuestUser, HypervisorError, LaunchConfig};
 use crate::sys::blocking::spawn_blocking_thread;
 
 /// The first disk is read, and its storage pool may be unresponsive.
@@ -33,15 +33,16 @@ pub struct PlatformDevices {
 }
 
 impl PlatformDevices {
-    /// Creates the devices' files in the instance directory `dir`.
+    /// Creates the devices' files in the instance directory `dir`, for a QEMU that runs as `user`.
     pub async fn prepare(
         config: &LaunchConfig,
         hardware: &PinnedHardware,
         dir: &Path,
+        user: Option<GuestUser>,
     ) -> Result<Self, HypervisorError> {
         const OPERATION: &str = "prepare the guest's firmware";
         let (config, hardware, dir) = (config.clone(), hardware.clone(), dir.to_owned());
-        let task = spawn_blocking_thread(move || Self::prepare_blocking(&config, &hardware, &dir));
+        let task = spawn_blocking_thread(move || Self::prepare_blocking(&config, &hardware, &dir, user));
         let prepared = timeout(PREPARE_TIMEOUT, task)
             .await
             .map_err(|_| HypervisorError::TimedOut {
@@ -60,6 +61,7 @@ impl PlatformDevices {
         config: &LaunchConfig,
         hardware: &PinnedHardware,
         dir: &Path,
+        user: Option<GuestUser>,
     ) -> Result<Self, HypervisorError> {
         let mut line = CommandLine {
             arguments: Vec::new(),
@@ -69,7 +71,7 @@ impl PlatformDevices {
             uefi.write_variables()?;
             uefi.add_flash(&mut line);
         }
-        let tpm = Tpm::prepare(dir, config.requested.tpm, guest_user())?;
+        let tpm = Tpm::prepare(dir, config.requested.tpm, user)?;
         if let Some((_, socket)) = &tpm {
             tpm::add_tpm(&mut line, socket);
         }

@@ -1,5 +1,5 @@
 //! Keeps a token that is restricted to groups from giving its instances pool-wide resources: LAN interfaces,
-//! and privileged or reserved ports. Performs no I/O.
+//! host devices, shared folders, and privileged or reserved ports. Performs no I/O.
 //!
 //! Resources that an administrator has already granted remain allowed, so the token can still change the rest
 //! of the instance.
@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use api::{
-    ApiError, CloneInstance, CreateInstance, ErrorCode, HardwareConfig, HostSnapshot, Instance, InstanceSpec,
-    PoolToken, PortForwardSpec,
+    ApiError, CloneInstance, CreateInstance, DeviceRequest, ErrorCode, Hardware, HardwareConfig,
+    HostSnapshot, Instance, InstanceSpec, PoolToken, PortForwardSpec, SharedFolderMount,
 };
 use axum::body::Bytes;
 use axum::http::Method;
@@ -157,6 +157,10 @@ enum Denial {
     )]
     LanInterface,
     #[error(
+        "a token that is restricted to groups cannot add a device or shared folder of a host, or make a shared folder writable; ask an administrator"
+    )]
+    Passthrough,
+    #[error(
         "a token that is restricted to groups cannot use host port {0}, which is privileged; set the port's `host` to {FIRST_UNPRIVILEGED_PORT} or higher, or ask an administrator"
     )]
     PrivilegedPort(u16),
@@ -171,6 +175,7 @@ impl Denial {
         let error = ApiError::new(ErrorCode::NotAllowed, self.to_string());
         match self {
             Self::LanInterface => error.with("field", "networks"),
+            Self::Passthrough => error.with("field", "hardware"),
             Self::PrivilegedPort(port) | Self::ReservedPort(port) => {
                 error.with("field", "ports").with("port", u32::from(*port))
             }
@@ -186,6 +191,9 @@ fn check_spec(
 ) -> Result<(), Denial> {
     if !(0..spec.networks.len()).all(|index| is_lan_access_granted(spec, granted, index)) {
         return Err(Denial::LanInterface);
+    }
+    if !is_passthrough_granted(spec, granted) {
+        return Err(Denial::Passthrough);
     }
     let is_new = |port: &&PortForwardSpec| !granted.is_some_and(|granted| granted.ports.contains(port));
     spec.ports
@@ -214,6 +222,23 @@ fn is_lan_access_granted(spec: &InstanceSpec, granted: Option<&InstanceSpec>, in
     nic.mac.as_deref().is_none_or(is_granted_mac)
         && nic.trunk.iter().all(|vlan| granted.trunk.contains(vlan))
         && (nic.disconnected || !granted.disconnected)
+}
+
+/// Returns whether `granted` has each device and shared folder of `spec`, with at least the same access.
+fn is_passthrough_granted(spec: &InstanceSpec, granted: Option<&InstanceSpec>) -> bool {
+    let requested = spec.hardware();
+    let Some(granted) = granted.map(InstanceSpec::hardware) else {
+        return !requested.has_passthrough();
+    };
+    let has_device = |device: &DeviceRequest| {
+        let count = |hardware: &Hardware| hardware.devices.iter().filter(|other| *other == device).count();
+        count(requested) <= count(granted)
+    };
+    let has_folder = |folder: &SharedFolderMount| {
+        (granted.shared_folders.iter())
+            .any(|own| own.name == folder.name && (folder.read_only || !own.read_only))
+    };
+    requested.devices.iter().all(has_device) && requested.shared_folders.iter().all(has_folder)
 }
 
 fn check_port(request: PortForwardSpec, reserved: &ReservedPorts) -> Result<(), Denial> {
@@ -282,6 +307,25 @@ mod tests {
                 "{port}"
             );
         }
+    }
+
+    #[test]
+    fn devices_and_folders_stay_but_cannot_be_added() {
+        let hardware = |gpus: usize, read_only: bool| {
+            let devices = vec![json!({"bus": "pci", "model": "10de:2204"}); gpus];
+            let folders = [json!({"name": "media", "read_only": read_only})];
+            spec(
+                "hardware",
+                &json!({"devices": devices, "shared_folders": folders}),
+            )
+        };
+        let check = |requested, granted| check_spec(&requested, granted, &ReservedPorts::default());
+        let (reader, writer) = (hardware(1, true), hardware(1, false));
+        assert_eq!(check(hardware(1, true), Some(&reader)), Ok(()));
+        assert_eq!(check(hardware(0, true), Some(&writer)), Ok(()));
+        assert_eq!(check(hardware(0, true), None), Err(Denial::Passthrough));
+        assert_eq!(check(hardware(2, true), Some(&reader)), Err(Denial::Passthrough));
+        assert_eq!(check(hardware(1, false), Some(&reader)), Err(Denial::Passthrough));
     }
 
     #[test]
