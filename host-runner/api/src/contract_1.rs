@@ -308,6 +308,18 @@ impl Contract1Response for crate::Task {
     fn to_contract_1(_answer: &mut Value) {}
 }
 
+impl Contract1Response for crate::SourceVm {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
+impl Contract1Response for crate::ImportKey {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
+impl Contract1Response for crate::UploadedFile {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
 impl Contract1Response for StoredReplica {
     fn to_contract_1(_answer: &mut Value) {}
 }

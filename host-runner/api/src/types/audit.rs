@@ -138,6 +138,10 @@ pub enum AuditAction {
     TaskDelete,
     /// Retry a task.
     TaskRetry,
+    /// List the VMs of an import source.
+    ImportScan,
+    /// Import a VM.
+    ImportStart,
     /// A value added in a newer version.
     #[serde(other)]
     Unknown,

@@ -1,5 +1,5 @@
-//! In-process gzip, xz, zstd and bzip2 decompression. All decoders are written in Rust and use bounded
-//! memory.
+//! In-process gzip, xz, zstd, bzip2 and lzop decompression. All decoders are written in Rust and use
+//! bounded memory.
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Read};
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 use super::ImportError;
 use super::error::invalid_input;
 use super::formats::CompressionFormat;
+use super::lzop::LzopReader;
 
 /// Decoder memory limit; sufficient for `xz -9` and `zstd --ultra -22`.
 const MEMORY_MIB_MAX: u32 = 256;
@@ -28,6 +29,7 @@ pub(super) fn decoder_for<'a>(
         CompressionFormat::Xz => Box::new(XzReader::new_mem_limit(compressed, true, MEMORY_MIB_MAX * 1024)),
         CompressionFormat::Zstd => Box::new(ZstdReader::new(compressed)),
         CompressionFormat::Bzip2 => Box::new(MultiBzDecoder::new(compressed)),
+        CompressionFormat::Lzop => Box::new(LzopReader::new(compressed)),
     }
 }
 

@@ -19,7 +19,7 @@ use super::vmdk::{ExtentData, VmdkDescriptor};
 use super::{DISK_BYTES_MAX, DiskFormat, DiskImport, DiskSource, ImportError, base_name, in_use, open_input};
 use super::{archive_disk, truncation, vmdk_extent};
 use crate::images::publish::StagingArea;
-use crate::sys::sparse::{self, SparseCopyError};
+use crate::sys::sparse;
 
 /// Limits nesting, such as a compressed archive that contains a compressed disk.
 const NESTING_DEPTH_MAX: usize = 5;
@@ -94,10 +94,15 @@ pub(super) fn copy(
     step: ImportStep,
     on_progress: ImportCallback<'_>,
 ) -> Result<(), ImportError> {
-    let (file, range) = from.file_range();
-    let is_entire_file =
-        range.start == 0 && file.metadata().is_ok_and(|metadata| metadata.len() == range.end);
-    if is_entire_file && sparse::reflink(file, to.file()) {
+    let is_entire = |file: &&fs::File| {
+        file.metadata()
+            .is_ok_and(|metadata| metadata.len() == from.length())
+    };
+    if from
+        .local_file()
+        .filter(is_entire)
+        .is_some_and(|file| sparse::reflink(file, to.file()))
+    {
         return report_progress(on_progress, step, from.length(), Some(from.length()));
     }
     to.set_length(from.length())?;
@@ -111,31 +116,12 @@ pub(super) fn copy_to(
     (step, total): (ImportStep, u64),
     on_progress: ImportCallback<'_>,
 ) -> Result<(), ImportError> {
-    let (file, range) = from.file_range();
-    let source_start = range.start;
-    let copied = sparse::read_data(file, range, &mut |bytes, offset| {
-        let offset = offset - source_start + start;
-        to.write(bytes, offset)
-            .map_err(|err| CopyFailure::Import(to.write_error(err)))?;
+    let everything = 0..from.length();
+    from.read_ranges(&[everything], &mut |_, bytes, offset| {
+        let offset = offset + start;
+        to.write(bytes, offset).map_err(|err| to.write_error(err))?;
         report_progress(on_progress, step, offset + bytes.len() as u64, Some(total))
-            .map_err(CopyFailure::Import)
-    });
-    copied.map_err(|err| match err {
-        CopyFailure::Import(err) => err,
-        CopyFailure::Sparse(SparseCopyError::Read(err) | SparseCopyError::Write(err)) => from.read_error(err),
-        CopyFailure::Sparse(SparseCopyError::Cancelled) => ImportError::Cancelled,
     })
-}
-
-enum CopyFailure {
-    Sparse(SparseCopyError),
-    Import(ImportError),
-}
-
-impl From<SparseCopyError> for CopyFailure {
-    fn from(err: SparseCopyError) -> Self {
-        Self::Sparse(err)
-    }
 }
 
 /// State of one conversion to raw.
@@ -475,7 +461,7 @@ impl DiskConverter<'_> {
 }
 
 /// Returns the error for a VMDK delta disk, which is not supported.
-fn vmdk_snapshot_error(disk: &str, parent: &str) -> ImportError {
+pub(super) fn vmdk_snapshot_error(disk: &str, parent: &str) -> ImportError {
     invalid_input(
         disk,
         format!("a snapshot (delta disk) of {parent:?}"),
@@ -525,7 +511,7 @@ fn check_declared_format(
 ///
 /// Source: QEMU's `docs/interop/qcow2.txt`, "Header" (incompatible features, bit 2) and "Header extensions"
 /// (0x44415441).
-fn external_data_file(slice: &FileSlice) -> Result<Option<String>, ImportError> {
+pub(super) fn external_data_file(slice: &FileSlice) -> Result<Option<String>, ImportError> {
     const EXTERNAL_DATA_FEATURE: u32 = 1 << 2;
     const DATA_FILE_NAME_EXTENSION: u32 = 0x4441_5441;
     let head = slice.read_vec(0, 64 << 10)?;
@@ -564,7 +550,7 @@ struct ChangeGuard {
 impl ChangeGuard {
     fn new(path: &PathBuf) -> Result<Self, ImportError> {
         let slice = open_input(path)?;
-        if let Some(writer) = in_use::find_writer(slice.file_range().0) {
+        if let Some(writer) = slice.local_file().and_then(in_use::find_writer) {
             return Err(ImportError::InUse {
                 path: path.clone(),
                 writer,

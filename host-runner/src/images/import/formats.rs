@@ -76,6 +76,7 @@ pub(super) enum CompressionFormat {
     Xz,
     Zstd,
     Bzip2,
+    Lzop,
 }
 
 /// Result of format detection.
@@ -106,6 +107,7 @@ impl DetectedFormat {
             Self::Compressed(CompressionFormat::Xz) => "compressed with xz",
             Self::Compressed(CompressionFormat::Zstd) => "compressed with zstd",
             Self::Compressed(CompressionFormat::Bzip2) => "compressed with bzip2",
+            Self::Compressed(CompressionFormat::Lzop) => "compressed with lzop",
             Self::Tar => "a tar archive",
             Self::Zip => "a ZIP archive",
             Self::Cd => "a CD or DVD image",
@@ -171,6 +173,11 @@ const HEADER_SIGNATURES: &[(usize, &[u8], DetectedFormat)] = &[
         4,
         b"\x31\x41\x59\x26\x53\x59",
         DetectedFormat::Compressed(CompressionFormat::Bzip2),
+    ),
+    (
+        0,
+        super::lzop::MAGIC,
+        DetectedFormat::Compressed(CompressionFormat::Lzop),
     ),
     (257, b"ustar", DetectedFormat::Tar),
     (0x8001, b"CD001", DetectedFormat::Cd),

@@ -13,7 +13,7 @@ const ACCESS_MODE_MASK: u32 = 0o3;
 
 /// Returns the name and ID of a process that has the file open for writing. Only root can see other users'
 /// processes.
-pub(super) fn find_writer(file: &File) -> Option<String> {
+pub fn find_writer(file: &File) -> Option<String> {
     let metadata = file.metadata().ok()?;
     let processes = fs::read_dir("/proc").ok()?.flatten();
     processes

@@ -9,17 +9,21 @@ mod archive_disk;
 mod boot_sector;
 mod decompress;
 mod disk;
+mod disk_copier;
 mod el_torito;
 mod error;
 mod file_slice;
 mod formats;
 mod in_use;
+mod lzop;
 mod progress;
 mod qemu_img;
 mod staging_file;
 #[cfg(test)]
 mod tests;
 mod truncation;
+mod unpack;
+mod virtual_disk;
 mod vmdk;
 mod vmdk_extent;
 
@@ -32,18 +36,21 @@ use api::{Image, Mib};
 
 use self::boot_sector::BootLoader;
 use self::error::{input_io_error, invalid_input};
-use self::file_slice::FileSlice;
 use self::qemu_img::QEMU_IMG;
-use self::staging_file::StagingFile;
 use super::ImageStore;
 use super::digest::DigestAlgorithm;
 use super::manifest::{BlobRef, DeviceModel, ImageFirmware, ImageManifest, check_name};
 use super::publish::StagingArea;
 use super::verifier::open_regular;
 
+pub use self::disk_copier::DiskCopier;
 pub use self::error::ImportError;
+pub use self::file_slice::{FileSlice, RangeCallback, RemoteFile};
+pub use self::in_use::find_writer;
 pub use self::progress::{ImportCallback, ImportProgress, ImportStep};
-pub use self::staging_file::check_free_space;
+pub use self::staging_file::{StagingFile, check_free_space};
+pub use self::unpack::{decompress_to, decompressed, tar_members};
+pub use self::virtual_disk::{DeclaredFormat, VirtualDisk};
 
 /// Size limit of a kernel or initrd, which is copied into guest memory.
 const BOOT_FILE_BYTES_MAX: u64 = 1 << 30;

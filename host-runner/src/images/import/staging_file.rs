@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::io::{self, Read};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -43,9 +44,9 @@ fn check_available(stats: &StatVfs, bytes: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// A new sparse file in the staging area.
+/// A sparse file that an import writes to.
 #[derive(Debug)]
-pub(super) struct StagingFile {
+pub struct StagingFile {
     file: File,
     path: PathBuf,
     /// Bytes written since the last free-space check.
@@ -59,7 +60,32 @@ impl StagingFile {
             .write(true)
             .create_new(true)
             .open(&path);
-        let file = created.map_err(|err| ImageError::io("create", &path, err))?;
+        Self::from_opened(created, path)
+    }
+
+    /// Creates a file of `length` bytes, or opens the one that an interrupted import has partly written.
+    pub fn open(path: PathBuf, length: u64) -> Result<Self, ImportError> {
+        let opened = File::options()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(0o600)
+            .open(&path);
+        let target = Self::from_opened(opened, path)?;
+        target.set_length(length)?;
+        Ok(target)
+    }
+
+    /// Creates a nameless file of `length` bytes in `dir`, which even a crash does not leave behind.
+    pub fn temporary(dir: &Path, length: u64) -> Result<Self, ImportError> {
+        let target = Self::from_opened(tempfile::tempfile_in(dir), dir.to_owned())?;
+        target.set_length(length)?;
+        Ok(target)
+    }
+
+    fn from_opened(opened: io::Result<File>, path: PathBuf) -> Result<Self, ImportError> {
+        let file = opened.map_err(|err| ImageError::io("create", &path, err))?;
         let target = Self {
             file,
             path,
@@ -69,7 +95,7 @@ impl StagingFile {
         Ok(target)
     }
 
-    pub(super) fn file(&self) -> &File {
+    pub fn file(&self) -> &File {
         &self.file
     }
 
@@ -78,7 +104,7 @@ impl StagingFile {
     }
 
     /// Wraps a write error with the file's path.
-    pub(super) fn write_error(&self, err: io::Error) -> ImportError {
+    pub fn write_error(&self, err: io::Error) -> ImportError {
         ImportError::Store(ImageError::io("write", &self.path, err))
     }
 
@@ -90,7 +116,7 @@ impl StagingFile {
     ///
     /// # Errors
     /// Also fails with `StorageFull` if the free space drops below the host's reserve.
-    pub(super) fn write(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+    pub fn write(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let written = sparse::write_data(&self.file, bytes, offset)?;
         if self.bytes_since_space_check.fetch_add(written, Ordering::Relaxed) + written
             >= SPACE_CHECK_INTERVAL_BYTES

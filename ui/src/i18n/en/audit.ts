@@ -81,6 +81,8 @@ export const audit = {
   'audit.unavailable': 'The audit log is unavailable.',
   'audit.no_match': 'No loaded entry matches the filter.',
   'audit.task_delete': 'cancelled or dismissed a task for {{subject}}',
+  'audit.import_scan': 'listed the VMs of an import source',
+  'audit.import_start': 'imported {{subject}}',
   'audit.task_retry': 'retried a task for {{subject}}',
   'audit.unknown': 'performed an action unknown to this app version',
 } as const;

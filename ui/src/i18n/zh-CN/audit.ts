@@ -84,6 +84,8 @@ export const audit: InWords<typeof english> = {
   'audit.unavailable': '审计日志不可用。',
   'audit.no_match': '已加载的记录中没有符合筛选条件的项。',
   'audit.task_delete': '取消或忽略了 {{subject}} 的任务',
+  'audit.import_scan': '列出了导入来源中的虚拟机',
+  'audit.import_start': '导入了 {{subject}}',
   'audit.task_retry': '重试了 {{subject}} 的任务',
   'audit.unknown': '执行了当前应用版本无法识别的操作',
 };

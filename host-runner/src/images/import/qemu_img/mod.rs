@@ -8,6 +8,7 @@ mod sandbox;
 
 use std::fmt::Write as _;
 use std::io::{self, Read};
+use std::ops::Range;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::process::{Child, Command, Stdio};
@@ -34,8 +35,8 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 const CPU_TIME_BASE: Duration = Duration::from_secs(600);
 /// One more second of CPU time is allowed per this many input bytes: ten times what decompression takes.
 const BYTES_PER_CPU_SECOND: u64 = 10 << 20;
-/// Limit on stdout and stderr, each.
-const OUTPUT_BYTES_MAX: usize = 1 << 20;
+/// Limit on stdout and stderr, each. The map of 16 GiB in scattered 64 KiB clusters takes half of this.
+const OUTPUT_BYTES_MAX: usize = 64 << 20;
 /// Maximum interval between progress reports.
 const PROGRESS_INTERVAL: Timespec = Timespec {
     tv_sec: 0,
@@ -108,7 +109,53 @@ pub(super) fn inspect(
     Ok(info)
 }
 
-/// Converts a disk into a range of a raw file. The range must contain only zeroes.
+/// A range of a disk, as `qemu-img map` describes it.
+#[derive(Debug, Clone, Copy, Deserialize)]
+pub(super) struct MapEntry {
+    pub(super) start: u64,
+    pub(super) length: u64,
+    /// Position in the backing chain of the file that has the data.
+    pub(super) depth: usize,
+    zero: bool,
+    /// Where the data is in that file. Absent if it is compressed, or if the format's driver does not tell.
+    pub(super) offset: Option<u64>,
+}
+
+/// Returns the parts of `range` that may contain data, in order.
+pub(super) fn map(
+    disk: &SourceDisk,
+    range: &Range<u64>,
+    on_progress: ImportCallback<'_>,
+) -> Result<Vec<MapEntry>, ImportError> {
+    let mut invocation = QemuImgInvocation::new(disk);
+    let node = invocation.block_node(disk);
+    invocation.arguments = vec![
+        "map".into(),
+        "--output=json".into(),
+        format!("--start-offset={}", range.start),
+        format!("--max-length={}", range.end - range.start),
+        format!("json:{node}"),
+    ];
+    let stdout = invocation.run(disk, on_progress, &|_| (0, None))?;
+    let invalid = |reason: &dyn std::fmt::Display| ImportError::ConversionFailed {
+        disk: disk.slice.name().to_owned(),
+        reason: format!("cannot parse the output of `qemu-img map`: {reason}"),
+    };
+    let mut entries: Vec<MapEntry> = serde_json::from_slice(&stdout).map_err(|err| invalid(&err))?;
+    // A gap would silently become zeroes.
+    let end = entries.iter().try_fold(range.start, |position, entry| {
+        position
+            .checked_add(entry.length)
+            .filter(|_| entry.start == position)
+    });
+    if end != Some(range.end) {
+        return Err(invalid(&"it does not cover the requested range"));
+    }
+    entries.retain(|entry| !entry.zero);
+    Ok(entries)
+}
+
+/// Converts a range of a disk into the same range of a raw file. Zeroes are not written.
 pub(super) fn convert(
     disk: &SourceDisk,
     output: &StagingFile,
@@ -122,7 +169,9 @@ pub(super) fn convert(
         length,
     };
     let mut invocation = QemuImgInvocation::new(disk);
-    let node = invocation.block_node(disk);
+    let disk_node = invocation.block_node(disk);
+    let node =
+        json!({ "driver": "raw", "read-only": true, "offset": start, "size": length, "file": disk_node });
     let target = invocation.add_connection(DiskExport::Target(range));
     invocation.arguments = ["convert", "-n", "--target-is-zero", "--target-image-opts"]
         .map(str::to_owned)
@@ -434,7 +483,7 @@ impl Drop for ChildGuard {
 
 /// Appends the available bytes of a pipe to `buffer`. Returns `false` at end of file.
 fn read_available(pipe: Option<&mut impl Read>, buffer: &mut Vec<u8>) -> bool {
-    let mut chunk = [0; 4096];
+    let mut chunk = [0; 16 << 10];
     match pipe.map(|pipe| pipe.read(&mut chunk)) {
         Some(Ok(read @ 1..)) => {
             buffer.extend_from_slice(chunk.get(..read).unwrap_or_default());
