@@ -56,6 +56,7 @@ use crate::sys::fs::FileError;
 use crate::sys::lockfile::{self, LockError};
 use crate::sys::paths::{AgentPaths, PathError};
 use crate::sys::runtime_dir::RuntimeDir;
+use crate::vm_import::VmImporter;
 
 /// Time that background tasks get at shutdown to finish their current step.
 const TASK_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -403,6 +404,7 @@ fn build_api_state(
     Ok(server::ApiState {
         audit: AuditLog::new(state_dir),
         backups: Arc::new(BackupManager::open(state_dir, &instances, &replication, &leases)),
+        vm_imports: VmImporter::open(&instances, tasks, stop),
         plan_executor,
         auto_balancer: Arc::new(auto_balancer),
         pool_view,
@@ -457,6 +459,7 @@ fn spawn_background_tasks(
     tasks.spawn(Arc::clone(&api.plan_executor).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.services).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.backups).run(stop.clone()));
+    tasks.spawn(Arc::clone(&api.vm_imports).run());
     tasks.spawn(Arc::clone(&api.auto_balancer).run(stop.clone()));
     if config.manages_pool_network() {
         let path = config.paths.runtime_dir.join(POOL_SOCKET);

@@ -27,3 +27,4 @@ mod services;
 pub mod state;
 pub mod storage;
 pub mod sys;
+mod vm_import;

@@ -14,7 +14,7 @@ use std::fs;
 use std::path::Path;
 
 /// The agent's top-level modules. Each may import only those before it.
-const DOMAINS: [&str; 18] = [
+const DOMAINS: [&str; 19] = [
     "sys",
     "state",
     "storage",
@@ -23,6 +23,7 @@ const DOMAINS: [&str; 18] = [
     "hypervisor",
     "host",
     "compute",
+    "vm_import",
     "cluster",
     "replication",
     "backup",

@@ -208,7 +208,7 @@ impl InstanceManager {
         }
     }
 
-    fn admit_new(
+    pub(super) fn admit_new(
         &self,
         id: Uuid,
         body: &CreateInstance,

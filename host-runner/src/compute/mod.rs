@@ -5,6 +5,7 @@ pub mod admission;
 pub mod error;
 pub(crate) mod fencing;
 pub(crate) mod hardware;
+mod imported;
 pub mod manager;
 pub mod metrics;
 pub mod reconciler;

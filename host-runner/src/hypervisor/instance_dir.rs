@@ -297,7 +297,12 @@ impl InstanceFiles {
 
     /// Like [`resolve_disk_dir`](Self::resolve_disk_dir), but creates the directory if necessary. Its name is
     /// recorded first, so that removing `dir` always finds it.
-    fn ensure_disk_dir(&self, id: Uuid, dir: &Path, storage: Option<&str>) -> Result<PathBuf, FileError> {
+    pub(crate) fn ensure_disk_dir(
+        &self,
+        id: Uuid,
+        dir: &Path,
+        storage: Option<&str>,
+    ) -> Result<PathBuf, FileError> {
         if let Some(storage) = storage {
             let mut names = read_pool_dir_names(dir)?;
             if !names.contains_key(storage) {
@@ -424,6 +429,16 @@ impl InstanceFiles {
             self.unstage(id);
         }
         result
+    }
+
+    /// Like [`stage`](Self::stage), but renames a directory that already has the instance's complete disks.
+    pub(crate) fn stage_from(&self, id: Uuid, from: &Path) -> Result<(), FileError> {
+        let (staged, lock) = (self.staging_dir(id), from.join(LOCK_FILE));
+        self.remove_instance_dir(&staged)?;
+        open_private_file(&lock).map_err(file_error("create", &lock))?;
+        sync_dir(from)?;
+        rename(from, &staged)?;
+        sync_dir(&self.state)
     }
 
     /// Undoes [`stage`](Self::stage).
@@ -781,7 +796,7 @@ fn write_disk(path: &Path, disk: &NewDisk, on_progress: ProgressCallback<'_>) ->
 }
 
 /// Returns the path of a disk that has no backing layers.
-fn raw_disk_path(dir: &Path, index: usize) -> PathBuf {
+pub(crate) fn raw_disk_path(dir: &Path, index: usize) -> PathBuf {
     dir.join(format!("{}.raw", device_name("disk", index)))
 }
 

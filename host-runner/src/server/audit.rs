@@ -1,7 +1,7 @@
 //! Audit middleware and the endpoint that reads the audit log. Requests that change something or give access
 //! to a guest are recorded with their caller and outcome.
 
-use api::{ApiError, AuditAction, AuditEntry, AuditPage, AuditQuery, ErrorCode};
+use api::{ApiError, AuditAction, AuditEntry, AuditPage, AuditQuery, ErrorCode, TaskKind};
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::Method;
 use axum::middleware::Next;
@@ -16,7 +16,7 @@ use super::extract::QueryParams;
 use super::pool_api::OnBehalfOf;
 use super::request_id::RequestId;
 use crate::server::audit_log::AuditLog;
-use crate::state::tasks::requester;
+use crate::state::tasks::{TaskKey, requester};
 use crate::sys::clock::now;
 
 /// Returns a page of the host's audit log, newest entries first.
@@ -65,6 +65,7 @@ pub async fn record_request(State(api): State<ApiState>, request: Request, next:
         .path()
         .split('/')
         .nth(3)
+        .filter(|_| action != AuditAction::ImportScan)
         .unwrap_or_default()
         .to_owned();
     let name_before = subject_name(&api, &name_or_id).await;
@@ -115,6 +116,13 @@ async fn subject_name(api: &ApiState, name_or_id: &str) -> Option<String> {
     }
     if let Some(entry) = api.instances.task_log.get(id) {
         return Some(entry.task.target.name);
+    }
+    if let Some(task) = api
+        .instances
+        .task_log
+        .latest(&TaskKey::for_id(TaskKind::VmImport, id))
+    {
+        return Some(task.target.name);
     }
     if let Some(service) = api.services.list().into_iter().find(|service| service.id == id) {
         return Some(service.spec.name);
@@ -191,6 +199,8 @@ fn audit_action(method: &Method, route: &str) -> Option<AuditAction> {
         ("DELETE", "stacks/{name}") => AuditAction::StackEnd,
         ("DELETE", "tasks/{id}") => AuditAction::TaskDelete,
         ("POST", "tasks/{id}/retry") => AuditAction::TaskRetry,
+        ("POST", "imports/scan") => AuditAction::ImportScan,
+        ("PUT", "imports/{id}") => AuditAction::ImportStart,
         ("PUT", "door") => AuditAction::DoorOpen,
         ("DELETE", "door") => AuditAction::DoorClose,
         ("PUT", "link") => AuditAction::HostLink,
@@ -211,7 +221,9 @@ mod tests {
     fn every_mutating_route_is_audited_unless_exempt() {
         // A dry run, upload chunks (the request that starts the upload is audited), and the desktop app's
         // automatic updates.
-        const EXEMPT: [(&str, &str); 4] = [
+        const EXEMPT: [(&str, &str); 6] = [
+            ("post", "/v1/imports/uploads/{upload}/{file}"),
+            ("delete", "/v1/imports/uploads/{upload}"),
             ("post", "/v1/stacks/{name}/plan"),
             ("post", "/v1/downloads/{image}/file"),
             ("put", "/v1/pool"),

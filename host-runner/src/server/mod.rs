@@ -46,6 +46,7 @@ mod storage_pools;
 mod tasks;
 mod tokens;
 mod upgrade;
+mod vm_imports;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,6 +79,7 @@ use crate::scheduler::executor::PlanExecutor;
 use crate::server::audit_log::AuditLog;
 use crate::services::ServiceManager;
 use crate::state::events::EventLog;
+use crate::vm_import::VmImporter;
 
 pub use listener::serve;
 pub use openapi::document;
@@ -86,6 +88,8 @@ pub use socket::{AgentSocket, SocketAccess, SocketError};
 /// Time limit from the start of a request to its response headers. It covers reading the request body, but
 /// not event streams or console sessions.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// The same for requests that wait for the management tools of another hypervisor.
+const IMPORT_REQUEST_TIMEOUT: Duration = Duration::from_secs(170);
 
 /// Limit on concurrent event streams. It is far below the connection limit, so that open streams cannot
 /// starve other requests.
@@ -104,6 +108,7 @@ pub struct ApiState {
     pub ha: Arc<HaManager>,
     pub services: Arc<ServiceManager>,
     pub backups: Arc<BackupManager>,
+    pub vm_imports: Arc<VmImporter>,
     pub plan_executor: Arc<PlanExecutor>,
     pub pool_view: Arc<PoolView>,
     pub auto_balancer: Arc<AutoBalancer>,
@@ -190,6 +195,11 @@ fn endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(downloads::list))
         .routes(routes!(downloads::download, downloads::cancel))
         .routes(routes!(downloads::upload_chunk))
+        .routes(routes!(vm_imports::scan))
+        .routes(routes!(vm_imports::key))
+        .routes(routes!(vm_imports::start))
+        .routes(routes!(vm_imports::uploaded_files, vm_imports::delete_upload))
+        .routes(routes!(vm_imports::upload_chunk))
         .routes(routes!(storage_pools::list, storage_pools::add))
         .routes(routes!(storage_pools::remove))
         .routes(routes!(handlers::instances))
@@ -343,11 +353,17 @@ async fn method_not_allowed(request: Request) -> ErrorResponse {
 }
 
 async fn enforce_timeout(request: Request, next: Next) -> Response {
-    if let Ok(response) = tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await {
+    let is_import = request.uri().path().starts_with("/v1/imports/");
+    let timeout = if is_import {
+        IMPORT_REQUEST_TIMEOUT
+    } else {
+        REQUEST_TIMEOUT
+    };
+    if let Ok(response) = tokio::time::timeout(timeout, next.run(request)).await {
         return response;
     }
-    let deadline_ms = u32::try_from(REQUEST_TIMEOUT.as_millis()).unwrap_or(u32::MAX);
-    let message = format!("the request timed out after {} s", REQUEST_TIMEOUT.as_secs());
+    let deadline_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
+    let message = format!("the request timed out after {} s", timeout.as_secs());
     ErrorResponse::from(ApiError::new(ErrorCode::TimedOut, message).with("deadline_ms", deadline_ms))
         .into_response()
 }

@@ -79,7 +79,7 @@ pub async fn retry(State(api): State<ApiState>, PathId(id): PathId) -> Result<St
     } = find(&api, id)?;
     let refusal = || {
         let reason = "only a failed, interrupted or cancelled download, replication, migration, backup, restore, \
-            snapshot or plan that has not been dismissed can be retried";
+            snapshot, import or plan that has not been dismissed can be retried";
         wrong_state("retry", reason)
     };
     let subject = Uuid::parse_str(&key.subject).ok();
@@ -110,6 +110,7 @@ pub async fn retry(State(api): State<ApiState>, PathId(id): PathId) -> Result<St
             })
             .await?;
         }
+        (TaskKind::VmImport, Some(instance), _) => api.vm_imports.retry(instance).await?,
         (TaskKind::Plan, Some(plan), _) => {
             api.plan_executor.retry(plan)?;
             api.instances.task_log.dismiss(id);
@@ -158,6 +159,9 @@ async fn dismiss(api: &ApiState, entry: &TaskEntry) -> Result<(), ErrorResponse>
         _ => {}
     }
     api.instances.task_log.dismiss(task.id);
+    if task.kind == TaskKind::VmImport {
+        api.vm_imports.prune().await;
+    }
     Ok(())
 }
 

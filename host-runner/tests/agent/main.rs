@@ -57,3 +57,5 @@ mod thaw;
 mod tiny_linux;
 mod uefi;
 mod userland;
+mod vm_import;
+mod windows;

@@ -4,6 +4,7 @@
 
 mod device;
 mod hardware;
+mod import;
 mod instance;
 mod metrics;
 mod plan;
@@ -32,6 +33,9 @@ use crate::sys::paths::{AgentPaths, PathError, UserEnvironment};
 
 pub use device::{DeviceCommand, FolderCommand};
 pub use hardware::{HardwareCommand, HardwareInstanceArgs, HardwareSetting};
+pub use import::{
+    ImportCommand, ImportListArgs, ImportNetwork, ImportSourceArgs, ImportStartArgs, SourceAddress,
+};
 pub use instance::{
     InstanceCommand, InstanceCreateArgs, InstanceListArgs, InstanceNamesArgs, InstanceStopArgs,
     PortForwardArg, TargetArgs,
@@ -168,6 +172,11 @@ pub enum Command {
     Hardware {
         #[command(subcommand)]
         command: HardwareCommand,
+    },
+    /// Import VMs from Proxmox VE, libvirt, ESXi or files
+    Import {
+        #[command(subcommand)]
+        command: ImportCommand,
     },
     /// Show the recorded CPU, memory, disk and network usage of a host or an instance
     Metrics(MetricsArgs),

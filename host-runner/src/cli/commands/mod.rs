@@ -9,6 +9,7 @@ mod formatting;
 mod guests;
 mod hardware;
 mod image;
+mod import;
 mod instance;
 mod lookup;
 mod metrics;
@@ -51,6 +52,7 @@ pub use self::simulate::SimulateError;
 pub use client::RequestError;
 pub use connect::ConnectError;
 pub use guests::GuestsError;
+pub use import::ImportCommandError;
 pub use lookup::LookupError;
 pub use text_file::TextFileError;
 
@@ -76,6 +78,8 @@ pub enum CommandError {
     #[error(transparent)]
     Image(#[from] ImageError),
     #[error(transparent)]
+    Import(#[from] ImportCommandError),
+    #[error(transparent)]
     Folder(#[from] FolderError),
     #[error("only root can manage shared folders; run this command with sudo")]
     FoldersNeedRoot,
@@ -99,6 +103,7 @@ pub async fn run(cli: Cli) -> ExitCode {
         Command::Doctor(options) => doctor::run(&cli.common, &options).await,
         Command::Instance { command } => Box::pin(instance::run(&cli.common, command)).await,
         Command::Hardware { command } => Box::pin(hardware::run(&cli.common, command)).await,
+        Command::Import { command } => Box::pin(import::run(&cli.common, command)).await,
         Command::Metrics(args) => Box::pin(metrics::run(&cli.common, args)).await,
         Command::Service { command } => Box::pin(service::run(&cli.common, command)).await,
         Command::SnapshotSchedule { command } => Box::pin(snapshot_schedule::run(&cli.common, command)).await,

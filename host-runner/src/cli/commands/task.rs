@@ -119,7 +119,7 @@ fn format_details(task: &Task) -> String {
 }
 
 /// Returns an enum value as the API spells it.
-fn wire_name(value: impl Serialize) -> String {
+pub(super) fn wire_name(value: impl Serialize) -> String {
     let value = serde_json::to_value(value).unwrap_or_default();
     value.as_str().unwrap_or_default().to_owned()
 }

@@ -294,7 +294,7 @@ mod tests {
             dir.path(),
             "qemu-img create -f vmdk base.vmdk 1M
             qemu-img create -f vmdk -b base.vmdk -F vmdk delta.vmdk
-            qemu-img create -f qcow2 -u -b loop.qcow2 -F qcow2 loop.qcow2 1M
+            qemu-img create -f qcow2 -u -b loop.qcow2 -F qcow2 new.qcow2 1M; mv new.qcow2 loop.qcow2
             qemu-img create -f qcow2 -o data_file=data.raw external.qcow2 1M
             qemu-img create -f vpc child.vhd 1M
             printf '\\004' | dd of=child.vhd bs=1 seek=63 conv=notrunc

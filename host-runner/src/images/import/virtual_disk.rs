@@ -100,7 +100,7 @@ impl VirtualDisk {
             match &extent.data {
                 ExtentData::Zeroes => {}
                 ExtentData::Sparse { file } => {
-                    parts.push((range, DiskPart::SparseExtent(resolve(slice, file)?)))
+                    parts.push((range, DiskPart::SparseExtent(resolve(slice, file)?)));
                 }
                 ExtentData::Flat { file, start } => {
                     let file = resolve(slice, file)?;

@@ -183,14 +183,18 @@ impl TaskEntry {
                 ImageDownload | ImageUpload | ImageSave | Backup | Plan => true,
                 // A handover can be abandoned only while the destination does not respond.
                 Migration => !is_handing_over || task.error.is_some(),
+                // Once the instance is being created, there is nothing left to undo.
+                TaskKind::VmImport => !task.steps.iter().any(|step| step.kind == TaskStepKind::Import),
                 _ => false,
             };
+        // An import stays interrupted only if it needs its password again.
+        let can_retry_import = task.kind == TaskKind::VmImport && task.state != TaskState::Interrupted;
         task.can_retry = (task.state.is_failure() || task.state == TaskState::Cancelled)
             && !task.dismissed
-            && matches!(
+            && (matches!(
                 task.kind,
                 ImageDownload | Replication | Migration | Backup | Restore | Snapshot | Plan
-            );
+            ) || can_retry_import);
         if task.state != TaskState::Running && !task.can_retry {
             self.download = None;
         }

@@ -1,0 +1,296 @@
+//! Opens the disks and firmware state that a VM's definition refers to.
+
+use std::collections::BTreeMap;
+
+use api::{ImportEffect, ImportTopic, Mib, SourceVm};
+use sha2::{Digest as _, Sha256};
+use vm_formats::{Compression, DiskFormat, ForeignFile, Location};
+
+use super::digests::hex;
+use super::error::VmImportError;
+use super::folder::{file_name, parent};
+use super::host::{FileInfo, FileKind, SourceHost};
+use super::inventory::{DiskPlace, FoundVm, ListedVm, note};
+use super::volumes::Volumes;
+use crate::images::{DeclaredFormat, FileSlice, VirtualDisk, find_writer};
+
+/// Why a VM's files are opened.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// Nothing on the source is changed, and slow lookups are avoided.
+    Scan,
+    Copy,
+}
+
+/// The content of a disk, or of a file with firmware state.
+#[derive(Debug)]
+pub enum Content {
+    Disk(VirtualDisk),
+    /// A disk that has to be decompressed before it can be opened.
+    Compressed(FileSlice, DeclaredFormat),
+    VmaDevice(u8),
+    /// A volume that a scan has left unopened.
+    Unopened,
+}
+
+/// What an import copies.
+#[derive(Debug)]
+pub struct VmContents {
+    /// In the order of the spec's disks. `None` for a blank disk.
+    pub disks: Vec<Option<Content>>,
+    pub uefi_variables: Option<Content>,
+    pub tpm_state: Option<Content>,
+}
+
+/// Opens the files of one VM, and remembers them in order to detect changes.
+pub struct VmFiles<'a> {
+    host: &'a dyn SourceHost,
+    place: DiskPlace,
+    purpose: Purpose,
+    /// By path.
+    opened: BTreeMap<String, FileInfo>,
+    volumes: Volumes<'a>,
+}
+
+/// Describes a listed VM for the API, after checking that its files are there.
+pub fn describe(host: &dyn SourceHost, listed: ListedVm) -> Result<SourceVm, VmImportError> {
+    let mut found = match listed {
+        ListedVm::Found(found) => *found,
+        ListedVm::Unreadable(vm) => return Ok(*vm),
+    };
+    let mut files = VmFiles::new(host, &found, Purpose::Scan);
+    files.open_all(&mut found)?;
+    Ok(found
+        .vm
+        .into_source_vm(found.id, files.data_bytes().map(Mib::ceil_from_bytes)))
+}
+
+impl<'a> VmFiles<'a> {
+    pub fn new(host: &'a dyn SourceHost, found: &FoundVm, purpose: Purpose) -> Self {
+        Self {
+            host,
+            place: found.place.clone(),
+            purpose,
+            opened: BTreeMap::new(),
+            volumes: Volumes::new(host),
+        }
+    }
+
+    /// Opens everything that the VM refers to. Adds the disk sizes and any problems to `found`.
+    pub fn open_all(&mut self, found: &mut FoundVm) -> Result<VmContents, VmImportError> {
+        let vm = &mut found.vm;
+        // A running VM's files may be locked, which would only add confusing notes.
+        let is_blocked = vm.is_blocked();
+        let mut disks = Vec::new();
+        for (index, disk) in vm.disks.clone().into_iter().enumerate() {
+            let opened = disk
+                .file
+                .map(|file| self.open(&file, disk.size_bytes.is_some()))
+                .transpose();
+            match &opened {
+                Ok(Some(Content::Disk(opened))) => vm.set_disk_size(index, opened.size()),
+                Err(error) if !is_blocked => {
+                    let message = error.explanation();
+                    vm.notes.push(note(
+                        ImportEffect::Blocked,
+                        ImportTopic::Disk,
+                        &disk.subject,
+                        &message,
+                    ));
+                }
+                _ => {}
+            }
+            disks.push(opened.ok().flatten());
+        }
+        let mut open_state = |file: Option<&ForeignFile>, topic, what: &str, consequence: &str| {
+            let opened = self.open(file?, true);
+            // A scan has promised such a volume without opening it.
+            let is_promised = matches!(
+                (&self.place, &file?.location),
+                (DiskPlace::Hypervisor { .. }, Location::ProxmoxVolume(_))
+            );
+            vm.notes.push(match &opened {
+                Ok(_) => note(ImportEffect::Kept, topic, "", &format!("The {what} is copied.")),
+                Err(error) if is_promised => note(ImportEffect::Blocked, topic, "", &error.explanation()),
+                Err(error) => {
+                    let message = format!("The {what} is not copied: {}. {consequence}", error.explanation());
+                    note(ImportEffect::Dropped, topic, "", &message)
+                }
+            });
+            opened.ok()
+        };
+        let contents = VmContents {
+            disks,
+            uefi_variables: open_state(
+                vm.uefi_variables.as_ref(),
+                ImportTopic::UefiVariables,
+                "UEFI variable store",
+                "The firmware starts without the guest's boot entries.",
+            ),
+            tpm_state: open_state(
+                vm.tpm_state.as_ref(),
+                ImportTopic::Tpm,
+                "TPM state",
+                "The guest gets an empty TPM, so have any BitLocker recovery key ready.",
+            ),
+        };
+        self.host.check_connection()?;
+        Ok(contents)
+    }
+
+    fn open(&mut self, file: &ForeignFile, is_size_known: bool) -> Result<Content, VmImportError> {
+        let is_on_hypervisor = matches!(self.place, DiskPlace::Hypervisor { .. });
+        let reference = match &file.location {
+            Location::VmaDevice(device) => return Ok(Content::VmaDevice(*device)),
+            Location::Relative(path) | Location::Absolute(path) => path.clone(),
+            Location::ProxmoxVolume(volume) if is_on_hypervisor => match self.purpose {
+                Purpose::Copy => self.volumes.activate_proxmox(volume)?,
+                // Finding the path takes a second.
+                Purpose::Scan if is_size_known => return Ok(Content::Unopened),
+                Purpose::Scan => self.volumes.proxmox_path(volume)?,
+            },
+            Location::LibvirtVolume { pool, volume } if is_on_hypervisor => {
+                self.volumes.libvirt_path(pool, volume)?
+            }
+            other => other.file_name().unwrap_or_default().to_owned(),
+        };
+        let count = self.opened.len();
+        let slice = self.open_file(None, &reference)?;
+        if matches!(self.place, DiskPlace::Folder { .. }) && self.opened.len() == count {
+            let reason = format!(
+                "two disks have the file name {}; rename one of them",
+                file_name(&reference)
+            );
+            return Err(VmImportError::Source(reason));
+        }
+        let declared = match file.format {
+            Some(DiskFormat::Raw) => DeclaredFormat::Raw,
+            Some(_) => DeclaredFormat::Container,
+            // As on the hypervisor itself. Otherwise a guest could name a backing file in its own first sector.
+            None if is_on_hypervisor => DeclaredFormat::Raw,
+            None => DeclaredFormat::Unknown,
+        };
+        if let Location::OvfFile {
+            compression: Compression::Gzip,
+            ..
+        } = file.location
+        {
+            return Ok(Content::Compressed(slice, declared));
+        }
+        self.open_disk(slice, declared).map(Content::Disk)
+    }
+
+    /// Opens a disk, with the files that it refers to.
+    pub fn open_disk(
+        &mut self,
+        slice: FileSlice,
+        declared: DeclaredFormat,
+    ) -> Result<VirtualDisk, VmImportError> {
+        VirtualDisk::open(slice, declared, &mut |referrer, name| {
+            self.open_file(Some(referrer.name()), name)
+        })
+    }
+
+    /// Opens the file that the definition, or else the file `referrer`, calls `reference`.
+    pub fn open_file(&mut self, referrer: Option<&str>, reference: &str) -> Result<FileSlice, VmImportError> {
+        let not_found = || VmImportError::unreadable(reference, rustix::io::Errno::NOENT);
+        let info = match &self.place {
+            DiskPlace::Ova { members } => {
+                let member = members
+                    .iter()
+                    .find(|member| member.name() == file_name(reference));
+                return member.cloned().ok_or_else(not_found);
+            }
+            DiskPlace::Vma { .. } => return Err(not_found()),
+            DiskPlace::Folder { folder, .. } => folder.find(self.host, referrer, reference)?,
+            DiskPlace::Hypervisor { .. } if reference.starts_with('/') => self.host.stat(reference)?,
+            DiskPlace::Hypervisor { folder } => self.host.stat(&format!(
+                "{}/{reference}",
+                referrer.map_or(folder.as_str(), parent)
+            ))?,
+        };
+        if !matches!(info.kind, FileKind::File | FileKind::BlockDevice) {
+            return Err(VmImportError::Source(format!(
+                "{} is neither a file nor a block device",
+                info.path
+            )));
+        }
+        let slice = self.host.open(&info)?;
+        if let Some(writer) = slice.local_file().and_then(find_writer) {
+            let reason = format!(
+                "{} is in use: {writer} has it open for writing; stop that first",
+                info.path
+            );
+            return Err(VmImportError::Source(reason));
+        }
+        self.opened.insert(info.path.clone(), info);
+        Ok(slice)
+    }
+
+    /// Opens the OVF manifest, if there is one.
+    pub fn open_manifest(&mut self) -> Result<Option<FileSlice>, VmImportError> {
+        let name = match &self.place {
+            DiskPlace::Folder { manifest, .. } => manifest.clone(),
+            DiskPlace::Ova { members } => (members.iter().map(FileSlice::name))
+                .find(|name| {
+                    !name.starts_with('.') && matches!(name.rsplit_once('.'), Some((_, "mf" | "MF")))
+                })
+                .map(str::to_owned),
+            _ => None,
+        };
+        match name.map(|name| self.open_file(None, &name)).transpose() {
+            Err(error) if error.is_not_found() => Ok(None),
+            opened => opened,
+        }
+    }
+
+    fn has_block_device(&self) -> bool {
+        self.opened
+            .values()
+            .any(|file| file.kind == FileKind::BlockDevice)
+    }
+
+    /// Returns the amount of data that the source stores, if known.
+    fn data_bytes(&self) -> Option<u64> {
+        match &self.place {
+            DiskPlace::Ova { members } => Some(members.iter().map(FileSlice::length).sum()),
+            DiskPlace::Vma { archive } => Some(archive.length()),
+            _ if self.opened.is_empty() || self.has_block_device() => None,
+            _ => Some(
+                self.opened
+                    .values()
+                    .map(|file| file.allocated)
+                    .fold(0, u64::saturating_add),
+            ),
+        }
+    }
+
+    /// Returns a value that changes with the VM's data. A block device has no modification time, so the VM's
+    /// last start stands in for it.
+    pub fn fingerprint(&self, found: &FoundVm) -> String {
+        let regular = |file: &FileInfo| {
+            if file.kind == FileKind::File {
+                file.stamp.clone()
+            } else {
+                String::new()
+            }
+        };
+        let stamps = self
+            .opened
+            .values()
+            .flat_map(|file| [file.path.clone(), regular(file)]);
+        let last_start = self.has_block_device().then(|| found.last_start.clone());
+        let parts: Vec<String> = stamps.chain([found.stamp.clone()]).chain(last_start).collect();
+        hex(&Sha256::digest(parts.join("\0")))
+    }
+
+    /// Fails if a file has been written to since it was opened.
+    pub fn check_unchanged(&self) -> Result<(), VmImportError> {
+        for file in self.opened.values().filter(|file| file.kind == FileKind::File) {
+            if self.host.stat(&file.path)?.stamp != file.stamp {
+                return Err(VmImportError::Changed(format!("{} was written to", file.path)));
+            }
+        }
+        Ok(())
+    }
+}

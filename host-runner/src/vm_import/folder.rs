@@ -1,0 +1,67 @@
+//! Confines the files that a definition refers to to the definition's own folder.
+//!
+//! A definition or disk from a stranger can name any path, directly, through a symbolic link or as a backing
+//! file. The import would copy that file into a disk that the stranger's guest then reads.
+
+use super::error::VmImportError;
+use super::host::{FileInfo, FileKind, SourceHost};
+
+/// Returns the folder part of a path.
+pub fn parent(path: &str) -> &str {
+    path.rsplit_once('/').map_or("", |(parent, _)| parent)
+}
+
+/// Returns the last component of a Unix or Windows path.
+pub fn file_name(path: &str) -> &str {
+    path.rsplit(['/', '\\']).next().unwrap_or(path)
+}
+
+/// A folder on a source.
+#[derive(Debug, Clone)]
+pub struct Folder {
+    /// Without symbolic links or a trailing slash.
+    real_path: String,
+}
+
+impl Folder {
+    /// Returns the folder that contains `file`.
+    pub fn containing(host: &dyn SourceHost, file: &str) -> Result<Self, VmImportError> {
+        let folder = host.stat(&format!("{}/", parent(file)))?;
+        Ok(Self {
+            real_path: folder.real_path.trim_end_matches('/').to_owned(),
+        })
+    }
+
+    fn contains(&self, path: &str) -> bool {
+        path.strip_prefix(&self.real_path)
+            .is_some_and(|rest| rest.starts_with('/'))
+    }
+
+    /// Finds the file that `reference` names, relative to `referrer` if given. A reference that leads
+    /// elsewhere was written on another host, and means the file of that name in this folder.
+    pub fn find(
+        &self,
+        host: &dyn SourceHost,
+        referrer: Option<&str>,
+        reference: &str,
+    ) -> Result<FileInfo, VmImportError> {
+        let is_plain = !reference.contains('\\') && reference.split('/').all(|part| part != "..");
+        let path = if is_plain && self.contains(reference) {
+            reference.to_owned()
+        } else if is_plain && !reference.starts_with('/') {
+            format!("{}/{reference}", referrer.map_or(self.real_path.as_str(), parent))
+        } else {
+            format!("{}/{}", self.real_path, file_name(reference))
+        };
+        let file = host.stat(&path)?;
+        if !self.contains(&file.real_path) {
+            let reason =
+                format!("{path} is a link to a file outside the VM's folder; copy the file into the folder");
+            return Err(VmImportError::Source(reason));
+        }
+        if file.kind != FileKind::File {
+            return Err(VmImportError::Source(format!("{path} is not a regular file")));
+        }
+        Ok(file)
+    }
+}
