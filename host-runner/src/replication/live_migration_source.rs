@@ -66,6 +66,32 @@ impl<E: Into<ReplicationError>> From<E> for MigrationAbort {
 }
 
 impl ReplicationManager {
+    /// Returns why the guest could not keep using its LAN address on `destination`, if it has one.
+    async fn lan_obstacle(
+        &self,
+        record: &InstanceRecord,
+        destination: Uuid,
+    ) -> Result<Option<&'static str>, ReplicationError> {
+        if !has_lan_nic(record) {
+            return Ok(None);
+        }
+        let hypervisor = record.launch.as_ref().map(|launch| launch.hypervisor.kind);
+        if hypervisor != Some(HypervisorKind::Qemu) {
+            return Ok(Some("a microVM cannot announce its new location to the LAN"));
+        }
+        let host = self
+            .client(destination)?
+            .host(&RequestContext::generate())
+            .await?;
+        if host.hardware.is_none() {
+            return Ok(Some(
+                "the destination's agent is too old to take over a LAN address",
+            ));
+        }
+        let is_same_lan = self.mesh.is_on_same_lan(destination).await;
+        Ok((!is_same_lan).then_some("the instance has a LAN address, and the destination is on another LAN"))
+    }
+
     /// Sends the running guest to the host that has a replica of its disks.
     ///
     /// # Errors
@@ -77,8 +103,8 @@ impl ReplicationManager {
     ) -> Result<MigrationOutcome, ReplicationError> {
         let id = record.id;
         let unsupported = |reason: &str| Ok(MigrationOutcome::Unsupported(reason.to_owned()));
-        if has_lan_nic(record) {
-            return unsupported("the instance has an address on its host's LAN");
+        if let Some(obstacle) = self.lan_obstacle(record, migration.destination).await? {
+            return unsupported(obstacle);
         }
         if record.spec.hardware().has_passthrough() {
             return unsupported("the guest uses a device or shared folder of its host");

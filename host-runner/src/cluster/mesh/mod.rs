@@ -19,6 +19,7 @@ mod isolated_networks;
 mod keys;
 mod peer_api;
 mod removed_hosts;
+mod same_lan;
 mod tls;
 mod virtual_ip_ports;
 mod wireguard;

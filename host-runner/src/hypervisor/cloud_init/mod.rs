@@ -21,7 +21,7 @@ use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use api::CloudInitSettings;
+use api::{CloudInitSettings, NicAttachment};
 use fatfs::{FileSystem, FormatVolumeOptions, FsOptions, format_volume};
 use serde_json::{Value, json};
 use sha_crypt::{PasswordHasher as _, ShaCrypt};
@@ -102,6 +102,8 @@ struct SeedInputs<'a> {
     id: Uuid,
     name: &'a str,
     macs: &'a [MacAddress],
+    /// The network of each NIC.
+    attachments: &'a [NicAttachment<'a>],
     shell: &'static str,
     guest_agent: GuestAgentPolicy,
     settings: &'a CloudInitSettings,
@@ -139,10 +141,12 @@ pub fn ensure_seed_disk(
             password
         }
     };
+    let attachments: Vec<_> = record.spec.nic_attachments().collect();
     let inputs = SeedInputs {
         id: record.id,
         name: &record.spec.name,
         macs: &record.macs,
+        attachments: &attachments,
         shell: login_shell(&record.spec.image),
         guest_agent,
         settings,
@@ -251,7 +255,10 @@ fn seed_files(inputs: SeedInputs<'_>, password_hash: &str) -> SeedFiles {
             "vendor-data",
             format!("#cloud-config-archive\n{}\n", vendor_data(inputs, password_hash)),
         ),
-        ("network-config", network_config(inputs.macs).to_string()),
+        (
+            "network-config",
+            network_config(inputs.macs, inputs.attachments).to_string(),
+        ),
     ]
 }
 
@@ -332,10 +339,15 @@ fn cloud_config(inputs: SeedInputs<'_>, password_hash: &str) -> Value {
 
 /// Builds the network configuration. NICs are matched by MAC address and keep their kernel names, because a
 /// name assigned by cloud-init lasts only as long as cloud-init keeps running.
-fn network_config(macs: &[MacAddress]) -> Value {
+fn network_config(macs: &[MacAddress], attachments: &[NicAttachment<'_>]) -> Value {
     let nic_entry = |(index, mac): (usize, &MacAddress)| {
         let mut settings = json!({ "match": { "macaddress": mac.to_string() }, "dhcp4": true });
-        if index == 0 {
+        let attachment = attachments.get(index);
+        if matches!(attachment, Some(NicAttachment::Isolated(_))) {
+            // The network may have no DHCP server, so booting must not wait for an address.
+            settings["optional"] = true.into();
+        }
+        if attachment == Some(&NicAttachment::Pool) {
             // Otherwise systemd-resolved does not search the pool's domain, and cannot resolve other
             // instances by their short names.
             settings["dhcp4-overrides"] = json!({ "use-domains": true });
@@ -556,5 +568,23 @@ mod tests {
             .permissions()
             .mode();
         assert_eq!(mode & 0o777, 0o600);
+    }
+
+    #[test]
+    fn dhcp_settings_follow_each_nics_network() {
+        let lan = NicAttachment::Lan {
+            vlan: None,
+            trunk: &[],
+        };
+        let config = network_config(
+            &[MacAddress::default(); 2],
+            &[lan, NicAttachment::Isolated("lab")],
+        );
+        let nics = &config["ethernets"];
+        assert_eq!(nics["card0"]["dhcp-identifier"], "mac");
+        assert_eq!(
+            (&nics["card0"]["optional"], &nics["card1"]["optional"]),
+            (&Value::Null, &json!(true))
+        );
     }
 }
