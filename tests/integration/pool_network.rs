@@ -2,6 +2,7 @@
 //! interfaces and the fallback to user-mode networking.
 
 mod host_networks;
+mod switched_nics;
 
 use std::collections::BTreeSet;
 use std::process::Command;
