@@ -47,4 +47,5 @@ mod stack_scripts;
 mod stacks;
 mod systemd_host;
 mod tasks;
+mod tpm;
 mod wake_on_lan;

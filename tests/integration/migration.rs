@@ -16,7 +16,7 @@ use crate::cluster_setup::{CLUSTER_TIMEOUT, can_ping, form_cluster, wait_for_pee
 use crate::guest_console::{press_until_any, run_in_guest};
 
 /// Starts two hosts on one cluster network.
-async fn start_two_hosts() -> (AgentHost, AgentHost) {
+pub async fn start_two_hosts() -> (AgentHost, AgentHost) {
     let (atlas, borea) = (AgentHost::new(), AgentHost::new());
     atlas.netns.connect(&borea.netns).expect("hosts are connected");
     form_cluster(&[&atlas, &borea]).await;
@@ -40,7 +40,7 @@ pub async fn start_two_hosts_with_instance() -> (AgentHost, AgentHost, Uuid, Str
     (atlas, borea, id, address.to_string())
 }
 
-async fn wait_for_instance(
+pub async fn wait_for_instance(
     host: &AgentHost,
     id: Uuid,
     description: &str,

@@ -47,7 +47,7 @@ impl DebianRootfs {
             name: "clean",
             suite,
             packages: "openssh-server,sudo,iproute2,ca-certificates",
-            cached_packages: "busybox-static dnsmasq-base nftables passt qemu-system-x86 qemu-utils ovmf restic xz-utils zstd",
+            cached_packages: "busybox-static dnsmasq-base nftables passt qemu-system-x86 qemu-utils ovmf restic swtpm xz-utils zstd",
         }
     }
 

@@ -1,22 +1,22 @@
-//! Importing and booting a UEFI-only disk image. The test builds the disk byte by byte.
+//! Importing and booting a UEFI-only disk image, with and without Secure Boot. The test builds the disk byte by byte.
 
 use std::io::Write as _;
 use std::process::Command;
 
-use api::{DiskSpec, Instance, Mib};
-use hyper::StatusCode;
+use api::{DiskSpec, Firmware, Instance, Mib, RunState, StopInstance};
+use hyper::{Method, StatusCode};
 use uuid::Uuid;
 
 use crate::boot_loader::import_image;
 use crate::console::Console;
 use crate::support::{AgentOptions, TestAgent, tiny_request};
 
-const SECTOR_BYTES: usize = 512;
+pub const SECTOR_BYTES: usize = 512;
 /// First sector of the EFI system partition.
-const PARTITION_START: usize = 64;
+pub const PARTITION_START: usize = 64;
 
-/// Builds an EFI application that writes to the first serial port and halts.
-fn efi_application() -> Vec<u8> {
+/// Builds an EFI application that runs `prologue`, writes to the first serial port and halts.
+fn efi_application(prologue: &[u8]) -> Vec<u8> {
     const CODE: [u8; 23] = [
         0x48, 0x8d, 0x35, 0x10, 0, 0, 0, // lea rsi, message
         0x66, 0xba, 0xf8, 0x03, // mov dx, 0x3f8
@@ -56,14 +56,13 @@ fn efi_application() -> Vec<u8> {
         put(offset, &value.to_le_bytes());
     }
     put(0xc8, b".text");
-    put(0x200, &CODE);
-    put(0x200 + CODE.len(), b"STARTED BY UEFI\r\n\0");
+    put(0x200, &[prologue, &CODE, b"STARTED BY UEFI\r\n\0"].concat());
     image
 }
 
 /// Builds a 1 MiB disk with one FAT partition that has the application at the default boot path,
 /// `EFI/BOOT/BOOTX64.EFI`.
-fn uefi_disk() -> Vec<u8> {
+pub fn uefi_disk(prologue: &[u8]) -> Vec<u8> {
     let mut disk = vec![0; 1 << 20];
     let mut put = |sector: usize, offset: usize, bytes: &[u8]| {
         let offset = sector * SECTOR_BYTES + offset;
@@ -106,7 +105,7 @@ fn uefi_disk() -> Vec<u8> {
         ];
         put(root + sector, 0, &entries.concat());
     }
-    put(root + 3, 0, &efi_application());
+    put(root + 3, 0, &efi_application(prologue));
     disk
 }
 
@@ -116,7 +115,7 @@ async fn imported_vmdk_boots_with_uefi() {
     let (raw, vmdk) = (dir.path().join("disk"), dir.path().join("disk.vmdk"));
     std::fs::File::create(&raw)
         .unwrap()
-        .write_all(&uefi_disk())
+        .write_all(&uefi_disk(&[]))
         .unwrap();
     let converted = Command::new("qemu-img")
         .args(["convert", "-O", "vmdk"])
@@ -140,4 +139,38 @@ async fn imported_vmdk_boots_with_uefi() {
         .await
         .read_until("STARTED BY UEFI")
         .await;
+}
+
+#[tokio::test]
+async fn unsigned_loader_boots_only_after_secure_boot_is_turned_off() {
+    let agent = TestAgent::start(AgentOptions::default()).await;
+    let disk = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&disk, uefi_disk(&[])).unwrap();
+    import_image(disk.path(), &agent.state_dir());
+    let (id, mut body) = (Uuid::now_v7(), tiny_request("signed-only"));
+    body.spec.image = "by-itself".into();
+    (body.spec.memory_mib, body.spec.disks) = (Mib(256), vec![DiskSpec::new(Mib(1))]);
+    body.spec.hardware_mut().firmware = Some(Firmware::SecureBoot);
+    agent
+        .create(id, &body)
+        .await
+        .expect::<Instance>(StatusCode::CREATED);
+    let output = Console::open(&agent, id).await.read_until("Access Denied").await;
+    assert!(!output.contains("STARTED BY UEFI"), "{output}");
+
+    agent.stop_instance(id, &StopInstance::force()).await;
+    body.spec.hardware_mut().firmware = Some(Firmware::Uefi);
+    let config = serde_json::to_vec(&body.spec.hardware_config()).unwrap();
+    let changed = agent
+        .call(Method::PUT, &format!("/v1/instances/{id}/hardware"), config)
+        .await;
+    changed.expect::<Instance>(StatusCode::OK);
+    agent.start_instance(id).await;
+    agent.wait_for_state(id, RunState::Running).await;
+    Console::open(&agent, id)
+        .await
+        .read_until("STARTED BY UEFI")
+        .await;
+    let instance = serde_json::to_string(&agent.instance(id).await).unwrap();
+    assert!(instance.contains("Secure Boot was turned off"), "{instance}");
 }
