@@ -18,7 +18,7 @@ pub enum InstanceCommand {
     ///
     /// A catalogue image is downloaded first if the host does not have it. Your SSH keys are authorized to
     /// log in.
-    Create(InstanceCreateArgs),
+    Create(Box<InstanceCreateArgs>),
     /// Start instances
     Start(InstanceNamesArgs),
     /// Shut down instances, forcing them off after one minute

@@ -28,7 +28,7 @@ const DEFAULT_MEMORY_MIN: Mib = Mib(128);
 pub async fn run(common: &CommonArgs, command: InstanceCommand) -> Result<ExitCode, CommandError> {
     match command {
         InstanceCommand::List(args) => list(common, args).await,
-        InstanceCommand::Create(args) => create(common, args).await,
+        InstanceCommand::Create(args) => create(common, *args).await,
         InstanceCommand::Start(args) => {
             let agent = AgentClient::connect(common, &args.target).await?;
             for instance in agent.resolve_instances(&args.names).await? {

@@ -578,6 +578,7 @@ impl Guest for QemuGuest {
             return None;
         }
         process::cap_log(&self.stderr_path);
+        process::cap_log(&self.runtime_dir.join(tpm::LOG_FILE));
         virtiofs::cap_logs(&self.runtime_dir);
         let result = match self.qmp().await {
             Ok(qmp) => qmp.status().await,
