@@ -22,15 +22,19 @@ use crate::storage::disks::{DiskFile, LayerFormat};
 
 const BACKING_SUFFIX: &str = ".backing";
 
-/// Returns a disk's root node and, if the disk has a limit, its throttle group. The active layer is in fd set
-/// `fdset`.
-pub fn disk_node(name: &str, disk: &GuestDisk, fdset: i64, mode: IoMode) -> (Value, Option<Value>) {
+/// Returns a disk's nodes from bottom to top and, if the disk has a limit, its throttle group. The active layer
+/// is in fd set `fdset`.
+///
+/// Add each node on its own, so that QEMU keeps it until it is deleted. QEMU 7.2 aborts if `blockdev-reopen`
+/// drops the last reference to a node that is in an I/O thread.
+pub fn disk_nodes(name: &str, disk: &GuestDisk, fdset: i64, mode: IoMode) -> (Vec<Value>, Option<Value>) {
     let mut node = active_layer_node(&disk.chain, fdset, mode).unwrap_or(Value::Null);
     if disk.limit.is_none() {
         node["node-name"] = name.into();
-        return (node, None);
+        return (vec![node], None);
     }
-    node["node-name"] = layer_name(name, 0).into();
+    let layer = layer_name(name, 0);
+    node["node-name"] = layer.as_str().into();
     // 0 means unlimited. QEMU allows a burst of 100 ms by default.
     let limits = json!({
         "bps-total": u64::from(disk.limit.mib_per_second.unwrap_or(0)) << 20,
@@ -39,10 +43,10 @@ pub fn disk_node(name: &str, disk: &GuestDisk, fdset: i64, mode: IoMode) -> (Val
     let group = format!("{name}-limit");
     let throttle = json!({
         "driver": "throttle", "node-name": name, "throttle-group": group,
-        "discard": "unmap", "detect-zeroes": "unmap", "file": node,
+        "discard": "unmap", "detect-zeroes": "unmap", "file": layer,
     });
     let group = json!({ "qom-type": "throttle-group", "id": group, "limits": limits });
-    (throttle, Some(group))
+    (vec![node, throttle], Some(group))
 }
 
 /// Returns the writable active layer with its backing chain.

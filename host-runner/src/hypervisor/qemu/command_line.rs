@@ -571,12 +571,12 @@ mod tests {
         assert_eq!(parsed(&config, "-blockdev")[0]["driver"], "raw");
         assert!(parsed(&config, "-object").is_empty());
         config.disks[0].limit.mib_per_second = Some(20);
-        let (node, group) = (&parsed(&config, "-blockdev")[0], &parsed(&config, "-object")[0]);
+        let (node, group) = (&parsed(&config, "-blockdev")[1], &parsed(&config, "-object")[0]);
         assert_eq!(
             (&node["node-name"], &node["driver"]),
             (&"disk".into(), &"throttle".into())
         );
-        assert_eq!(node["file"]["file"]["filename"], "/dev/fdset/0");
+        assert_eq!(node["file"], parsed(&config, "-blockdev")[0]["node-name"]);
         assert_eq!(node["throttle-group"], group["id"]);
         assert_eq!(
             group["limits"],

@@ -65,12 +65,14 @@ pub fn add_drives(line: &mut CommandLine, config: &LaunchConfig, has_iothread: b
     for ((index, (disk, port)), fdset) in config.disks.iter().zip(ports.disks).enumerate().zip(0..) {
         let name = device_name("disk", index);
         let mode = io_modes.get(index).copied().unwrap_or_default();
-        let (node, limit) = block_nodes::disk_node(&name, disk, fdset, mode);
+        let (nodes, limit) = block_nodes::disk_nodes(&name, disk, fdset, mode);
         if let Some(group) = limit {
             line.option("-object", group.to_string());
         }
-        // JSON syntax, so that a comma in a path needs no escaping.
-        line.option("-blockdev", node.to_string());
+        for node in nodes {
+            // JSON syntax, so that a comma in a path needs no escaping.
+            line.option("-blockdev", node.to_string());
+        }
         let drive = format!(
             "drive={name}{}",
             boot_property(config, BootDeviceKind::Disk, index)

@@ -28,7 +28,7 @@ use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::block_nodes::active_layer;
+use super::block_nodes::{active_layer, root_node};
 use super::command_line::MIGRATION_QMP_SOCKET;
 use super::disk_tuning::DiskTuning;
 use super::mirror_start::PauseMarker;
@@ -449,7 +449,8 @@ impl MigrationSource {
         const OPERATION: &str = "mirror the guest's disk";
         let disk = device_name("disk", index);
         let nodes = self.qmp.nodes_in_use(OPERATION, &[&disk]).await?;
-        let (top, _) = require_node(OPERATION, &disk, active_layer(&nodes, &disk))?;
+        // QEMU mirrors only root nodes, so the mirror of a throttled disk is subject to the disk's limit.
+        let top = require_node(OPERATION, &disk, root_node(&nodes, &disk))?;
         let target = format!("{MIRROR_TARGET_PREFIX}{disk}");
         let node = json!({
             "driver": "nbd", "node-name": target, "export": disk, "discard": "unmap",

@@ -368,11 +368,13 @@ impl Qmp {
                 chain: vec![file.clone()],
                 limit,
             };
-            let (node, limit) = block_nodes::disk_node(name, &disk, fdset, mode);
+            let (nodes, limit) = block_nodes::disk_nodes(name, &disk, fdset, mode);
             if let Some(group) = limit {
                 self.execute(OPERATION, "object-add", group).await?;
             }
-            self.execute(OPERATION, "blockdev-add", node).await?;
+            for node in nodes {
+                self.execute(OPERATION, "blockdev-add", node).await?;
+            }
         }
         let mut device = json!({ "driver": "virtio-blk-pci", "id": format!("{name}-plugged"), "drive": name, "bus": port });
         if tuning.has_iothread {
