@@ -6,14 +6,17 @@ use api::{
     PortForwardSpec, PromoteReplica, ReplicationConfig, RestoreInstance, RunState, Schedule, SnapshotPolicy,
     StopInstance, TakeSnapshot,
 };
+use serde_json::json;
+use support::label_reader::{cd_image, cd_key, disk_image, disk_key};
 use support::{ExecTarget, Process, host_runner, run, wait_until_async};
+use tokio::io::AsyncWriteExt as _;
 use uuid::Uuid;
 
 use crate::agent_host::{
     AgentHost, BOOT_TIMEOUT, SETTLE_TIMEOUT, add_shared_storage, read_marker, write_marker,
 };
 use crate::cluster_setup::{CLUSTER_TIMEOUT, can_ping, form_cluster, wait_for_peers};
-use crate::guest_console::{press_until_any, run_in_guest};
+use crate::guest_console::{press_until_any, read_until, run_in_guest};
 
 /// Starts two hosts on one cluster network.
 pub async fn start_two_hosts() -> (AgentHost, AgentHost) {
@@ -217,6 +220,16 @@ fn cloud_init_settings() -> CloudInitSettings {
     }
 }
 
+fn import_image(host: &AgentHost, name: &str, contents: &[u8]) {
+    let file = host.netns.dir().join("system.raw");
+    std::fs::write(&file, contents).expect("image file is written");
+    let mut import = host.netns.command(host_runner().expect("agent binary is built"));
+    import
+        .args(["image", "import", "--name", name, "--disk"])
+        .arg(&file);
+    run(import.arg("--state-dir").arg(host.agent.state_dir())).expect("image is imported");
+}
+
 /// Creates an instance that boots from its own disk, with the full device set of such guests, and runs
 /// `program` as its boot sector.
 async fn create_boot_sector_instance(
@@ -229,13 +242,7 @@ async fn create_boot_sector_instance(
     let mut disk = vec![0; 1 << 20];
     disk[..program.len()].copy_from_slice(program);
     disk[510..512].copy_from_slice(&[0x55, 0xaa]);
-    let file = host.netns.dir().join("system.raw");
-    std::fs::write(&file, disk).expect("disk image is written");
-    let mut import = host.netns.command(host_runner().expect("agent binary is built"));
-    import
-        .args(["image", "import", "--name", name, "--disk"])
-        .arg(&file);
-    run(import.arg("--state-dir").arg(host.agent.state_dir())).expect("image is imported");
+    import_image(host, name, &disk);
     let spec = |spec: &mut InstanceSpec| {
         (spec.image, spec.first_boot) = (name.to_owned(), first_boot);
         (spec.memory_mib, spec.disks) = (memory, vec![DiskSpec::new(Mib(64))]);
@@ -276,6 +283,66 @@ async fn cloud_guest_migrates_live_and_clipboard_guest_still_migrates() {
             assert!(before.snapshots[0].memory_mib.is_some(), "{}", atlas.agent.log());
             assert_eq!(after.started_at, before.started_at, "{}", atlas.agent.log());
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn guest_without_image_migrates_live_with_disks_on_every_bus_and_an_inserted_cd() {
+    const BUSES: [&str; 4] = ["scsi", "virtio", "sata", "ide"];
+    let (atlas, borea) = start_two_hosts().await;
+    for bus in BUSES {
+        import_image(&atlas, bus, &disk_image(&format!("{bus} disk")));
+    }
+    for host in [&atlas, &borea] {
+        import_image(host, "tools", &cd_image("tools CD"));
+    }
+    let hardware = json!({
+        "machine_type": "i440fx", "smbios_uuid": Uuid::now_v7(), "cd_drives": [{}],
+        "disks": BUSES.map(|bus| json!({ "bus": bus, "image": bus })),
+    });
+    let id = atlas.create_instance_with("imported", |spec| {
+        spec.image.clear();
+        spec.disks = vec![DiskSpec::new(Mib(1)); BUSES.len()];
+        spec.disks[1].limit.mib_per_second = Some(100);
+        spec.hardware = Some(serde_json::from_value(hardware).expect("hardware is valid"));
+    });
+    let id = id.await;
+    let is_running = |instance: &Instance| instance.state == RunState::Running;
+    let before = wait_for_instance(&atlas, id, "the instance is running", is_running).await;
+    let mut console = atlas
+        .client
+        .console(&atlas.context, id)
+        .await
+        .expect("console opens");
+    read_until(&mut console, "scsi disk").await;
+    let mut config = before.spec.hardware_config();
+    config.hardware.cd_drives = Some(vec![api::CdDrive {
+        image: Some("tools".to_owned()),
+    }]);
+    let inserted = atlas.client.set_hardware(&atlas.context, id, &config).await;
+    inserted.expect("CD is inserted");
+
+    migrate(&atlas, &borea, id).await;
+    let after = wait_for_instance(
+        &borea,
+        id,
+        "the instance is running on the destination",
+        is_running,
+    )
+    .await;
+    assert_eq!(after.started_at, before.started_at, "{}", atlas.agent.log());
+    let mut console = borea
+        .client
+        .console(&borea.context, id)
+        .await
+        .expect("console opens");
+    // The first reads after a change of medium report that change.
+    let keys = (0..)
+        .zip(BUSES)
+        .map(|(index, bus)| (disk_key(index), format!("{bus} disk")));
+    for (key, label) in keys.chain([(cd_key(0).repeat(4), "tools CD".to_owned())]) {
+        console.write_all(key.as_bytes()).await.expect("key is sent");
+        read_until(&mut console, &label).await;
     }
 }
 

@@ -9,6 +9,7 @@ mod debian_rootfs;
 mod exec_target;
 mod guests;
 pub mod https_server;
+pub mod label_reader;
 mod record;
 mod security_key;
 mod ssh_agent;

@@ -22,6 +22,7 @@ mod disk_full_pause;
 mod disk_provisioning;
 mod doc_examples;
 mod downloads;
+mod drives;
 mod events;
 mod filters;
 mod full_disk;

@@ -48,7 +48,7 @@ pub async fn take_snapshot(agent: &TestAgent, id: Uuid, name: &str) -> DiskSnaps
     take_snapshot_with(agent, id, json!({ "name": name })).await
 }
 
-async fn take_snapshot_with(agent: &TestAgent, id: Uuid, body: serde_json::Value) -> DiskSnapshot {
+pub async fn take_snapshot_with(agent: &TestAgent, id: Uuid, body: serde_json::Value) -> DiskSnapshot {
     let (snapshot, body) = (Uuid::now_v7(), body.to_string());
     // The request is idempotent: sending it twice creates one snapshot.
     for _ in 0..2 {

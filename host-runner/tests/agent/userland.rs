@@ -20,8 +20,10 @@ const DEBIAN: DebianRootfs = DebianRootfs {
 };
 
 /// Tests to run in the chroot. They cover boot, console, networking, stop, a killed hypervisor, adoption
-/// after an agent restart, and privilege dropping.
-const CHROOT_TESTS: [&str; 4] = [
+/// after an agent restart, privilege dropping, CD changes, and snapshots with direct I/O.
+const CHROOT_TESTS: [&str; 6] = [
+    "drives::cds_change_while_the_guest_runs_and_outlast_the_agent_and_a_rollback",
+    "snapshots::rotating_snapshots_keep_the_open_chain_short_and_the_data_intact",
     "lifecycle::guest_boots_serves_http_stops_and_is_deleted",
     "lifecycle::restarted_agent_adopts_running_guest",
     "lifecycle::killed_hypervisor_fails_instance_which_can_start_again",
@@ -57,8 +59,8 @@ fn guest_lifecycle_works_on_debian_13() {
         eprintln!("skipped: building and entering a Debian 13 chroot requires root");
         return;
     }
-    let test_sources =
-        ["lifecycle", "privileges", "support"].map(|name| format!("host-runner/tests/agent/{name}.rs"));
+    let test_sources = ["drives", "lifecycle", "privileges", "snapshots", "support"]
+        .map(|name| format!("host-runner/tests/agent/{name}.rs"));
     let inputs = TestInputs::default()
         .programs(["host-runner"])
         .files([file!()])
