@@ -3,10 +3,12 @@
 
 use std::error::Error;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use support::{cpio_archive, extract_vmlinux, host_runner};
+
+use crate::tools_guest::{self, blob_path};
 
 /// The first line that init writes to the console.
 pub const INIT_MARKER: &str = "GUEST-INIT";
@@ -23,9 +25,7 @@ while true; do /bin/busybox sleep 1000; done
 /// `dir`.
 pub fn prepare(dir: &Path) -> Result<(), Box<dyn Error>> {
     let state = support::tiny_image_state()?;
-    let manifest = fs::read_to_string(state.join("images/manifests/tiny-linux.json"))?;
-    let manifest: serde_json::Value = serde_json::from_str(&manifest)?;
-    let image = fs::read(blob_path(&state, &manifest, "kernel")?)?;
+    let image = fs::read(blob_path(&state, "tiny-linux", "kernel")?)?;
     import_kernel(dir, &extract_vmlinux(&image)?)?;
     let root = tempfile::tempdir()?;
     for name in ["bin", "dev", "proc"] {
@@ -34,7 +34,7 @@ pub fn prepare(dir: &Path) -> Result<(), Box<dyn Error>> {
     fs::copy("/bin/busybox", root.path().join("bin/busybox"))?;
     fs::write(root.path().join("init"), INIT)?;
     fs::write(dir.join("initrd"), cpio_archive(root.path())?)?;
-    crate::tools::prepare(dir, &fs::read(blob_path(&state, &manifest, "initrd")?)?)
+    tools_guest::prepare(dir, crate::tools::INIT)
 }
 
 /// Stores the kernel through the agent's image import, so that it is sparse as in production.
@@ -50,15 +50,6 @@ fn import_kernel(dir: &Path, kernel: &[u8]) -> Result<(), Box<dyn Error>> {
             .arg("--state-dir")
             .arg(&state),
     )?;
-    let manifest = fs::read_to_string(state.join("images/manifests/bench.json"))?;
-    let blob = blob_path(&state, &serde_json::from_str(&manifest)?, "kernel")?;
+    let blob = blob_path(&state, "bench", "kernel")?;
     Ok(fs::rename(blob, dir.join("vmlinux"))?)
-}
-
-/// Returns the path of the blob that holds one part of an image.
-fn blob_path(state: &Path, manifest: &serde_json::Value, part: &str) -> Result<PathBuf, Box<dyn Error>> {
-    let digest = manifest[part]["sha256"]
-        .as_str()
-        .ok_or_else(|| format!("the image has no {part}"))?;
-    Ok(state.join(format!("images/blobs/sha256-{digest}")))
 }

@@ -12,6 +12,8 @@ mod in_lab;
 mod qemu;
 mod throughput;
 mod tools;
+#[path = "../tools_guest.rs"]
+mod tools_guest;
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
