@@ -117,6 +117,19 @@ it('recovers only instances that have a complete replica on a connected host', (
   expect(unrecoverable.map(({ spec }) => spec.name)).toEqual(['files']);
 });
 
+it('migrates live between CPUs of one vendor if the destination supports the named model', () => {
+  const web = buildInstance({ number: 9, host: 3, name: 'web', mib: 512, snapshots: [] });
+  const base = hostNamed('borea');
+  const hardware = { firmware: [], tpm: false, cpu_models: ['host', 'x86-64-v3'], devices: [], shared_folders: [] };
+  const hostWith = (cpu: string) => (base.host ? { ...base, host: { ...base.host, hardware, hardware_virtualization: { available: true, reason: '' }, cpu_model: cpu } } : base);
+  const isLive = (model: string, destinationCpu: string) => {
+    const running = { ...web, wanted_running: true, cpu_model: model, engine: { kind: 'qemu' as const, accelerated: true, reason: '' } };
+    return migrationRestartReason(running, hostWith('AMD EPYC 7443P'), hostWith(destinationCpu)) === undefined;
+  };
+  expect(isLive('x86-64-v3', 'AMD EPYC 7302P')).toBe(true);
+  expect([isLive('host', 'AMD EPYC 7302P'), isLive('EPYC-Milan-v1', 'AMD EPYC 7302P'), isLive('x86-64-v3', 'Intel(R) Xeon(R)')]).toEqual([false, false, false]);
+});
+
 it('migrates a running instance live unless its CPU or clipboard prevents it', () => {
   const [source, destination] = [hostNamed('borea'), hostNamed('workbench')];
   const web = buildInstance({ number: 9, host: 3, name: 'web', mib: 512, snapshots: [] });

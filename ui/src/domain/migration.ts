@@ -1,6 +1,6 @@
 // Rules for migrating and replicating instances: eligible destinations, replica placement and downtime.
 
-import type { Instance, InstanceMigration, PoolHost } from '../api/generated/contract';
+import type { HostInfo, Instance, InstanceMigration, PoolHost } from '../api/generated/contract';
 import type { I18n } from '../i18n/useI18n';
 import { totalDiskMib } from './limits';
 import { describeMissingClusterNetwork } from './clusterNetwork';
@@ -137,7 +137,18 @@ export function estimateDowntimeMs({ engine, spec }: Instance): number | undefin
 
 /** Whether the instance's display has a shared clipboard, which prevents QEMU from migrating or saving guest memory. */
 export function hasClipboard({ has_screen: hasScreen, spec }: Instance): boolean {
-  return hasScreen === true && !spec.first_boot;
+  return hasScreen === true && !spec.first_boot && spec.image !== '' && !spec.hardware?.tpm && spec.hardware?.os !== 'windows';
+}
+
+const HOST_DEPENDENT_CPU_MODELS = ['host', 'max'];
+const CPU_VENDORS = ['Intel', 'AMD', 'Hygon'];
+
+/** Whether a guest under KVM can continue on the destination's CPU: the same one, or one of the same vendor that supports the guest's model. */
+function isCpuCompatible({ engine, cpu_model: model }: Instance, source: HostInfo, destination: HostInfo): boolean {
+  if (source.cpu_model === destination.cpu_model) return true;
+  if (engine?.kind !== 'qemu' || model === undefined || HOST_DEPENDENT_CPU_MODELS.includes(model)) return false;
+  const hasSameVendor = CPU_VENDORS.some((vendor) => source.cpu_model.includes(vendor) && destination.cpu_model.includes(vendor));
+  return hasSameVendor && destination.hardware?.cpu_models.includes(model) === true;
 }
 
 /**
@@ -152,7 +163,7 @@ export function migrationRestartReason(instance: Instance, source: PoolHost, des
   if (!sourceInfo || !destinationInfo) return undefined;
   const isEmulated = !sourceInfo.hardware_virtualization.available;
   if (isEmulated !== !destinationInfo.hardware_virtualization.available) return { key: 'migration.restart.cpu' };
-  return isEmulated || sourceInfo.cpu_model === destinationInfo.cpu_model ? undefined : { key: 'migration.restart.cpu' };
+  return isEmulated || isCpuCompatible(instance, sourceInfo, destinationInfo) ? undefined : { key: 'migration.restart.cpu' };
 }
 
 /** Splits a failed host's instances with disks by whether they can start from a replica on another host. */
