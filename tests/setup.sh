@@ -107,6 +107,10 @@ missing_packages() {
   has iptables || echo iptables
   # A bootable ISO image that shows a menu.
   [ -e /usr/lib/grub-rescue/grub-rescue-cdrom.iso ] || echo grub-rescue-pc
+  # A real source for VM imports, without its system service, and the EFI partition of its guest.
+  has libvirtd || printf '%s\n' libvirt-daemon libvirt-daemon-driver-qemu
+  has virsh || echo libvirt-clients
+  has mformat || echo mtools
   has mkfs.ext4 || echo e2fsprogs
   has strip || echo binutils
   [ "$goal" = test ] && return

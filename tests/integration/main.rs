@@ -26,6 +26,7 @@ mod desktop_user;
 mod disaster_recovery;
 mod failover;
 mod firewalls;
+mod foreign_vms;
 mod guest_console;
 mod ingress;
 mod lab;
