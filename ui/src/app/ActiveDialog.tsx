@@ -51,6 +51,9 @@ const ManualFailoverDialog = onDemand(async () => (await import('../features/mig
 const SaveImageDialog = onDemand(async () => (await import('../features/instances/SaveImageDialog')).SaveImageDialog);
 const SendFileDialog = onDemand(async () => (await import('../features/instances/SendFileDialog')).SendFileDialog);
 const ImportTemplateDialog = onDemand(async () => (await import('../features/create-instance/ImportTemplateDialog')).ImportTemplateDialog);
+const ImportSourceDialog = onDemand(async () => (await import('../features/import/SourceDialog')).SourceDialog);
+const ImportReviewDialog = onDemand(async () => (await import('../features/import/ReviewDialog')).ReviewDialog);
+const ImportResumeDialog = onDemand(async () => (await import('../features/import/ResumeDialog')).ResumeDialog);
 const AutomationDialog = onDemand(async () => (await import('../features/plans/AutomationDialog')).AutomationDialog);
 const CapacitySimulationDialog = onDemand(async () => (await import('../features/plans/CapacitySimulationDialog')).CapacitySimulationDialog);
 const NewInstanceDialog = onDemand(async () => (await import('../features/create-instance/NewInstanceDialog')).NewInstanceDialog);
@@ -159,6 +162,12 @@ export function ActiveDialog() {
       return <RecycleBinDialog />;
     case 'add_image':
       return <AddImageDialog key={dialog.source} source={dialog.source} />;
+    case 'import_source':
+      return <ImportSourceDialog key={dialog.file} file={dialog.file} />;
+    case 'import_review':
+      return <ImportReviewDialog key={dialog.vms.join()} vms={dialog.vms} host={dialog.host} />;
+    case 'import_resume':
+      return <ImportResumeDialog key={dialog.id} host={dialog.host} id={dialog.id} name={dialog.name} />;
     case 'palette':
       return <CommandPalette />;
     case 'automation':

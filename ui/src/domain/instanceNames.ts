@@ -54,7 +54,8 @@ export function defaultCloneName(name: string, taken: ReadonlySet<string>): stri
   return firstUnusedName(withSuffix(name, '-copy'), (candidate) => taken.has(candidate));
 }
 
-function firstUnusedName(name: string, isTaken: (name: string) => boolean): string {
+/** Returns `name`, or the first unused of `name-2`, `name-3` and so on. */
+export function firstUnusedName(name: string, isTaken: (name: string) => boolean): string {
   let candidate = name;
   for (let number = 2; isTaken(candidate); number += 1) candidate = withSuffix(name, `-${String(number)}`);
   return candidate;

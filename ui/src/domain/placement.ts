@@ -109,6 +109,14 @@ export function isIsolatedHost(id: string, hosts: ReadonlyMap<string, PoolHost>)
   return host !== undefined && joinStateOf(host) !== 'linked' && [...hosts.values()].some((other) => joinStateOf(other) === 'linked');
 }
 
+/** Why a host is ruled out before placement: it shares no cluster network with the instance's host, or cannot import the VM. */
+export type HostExclusion = 'no_route' | 'agent_outdated' | 'files_elsewhere';
+
+/** Describes an exclusion in the style of a refusal. */
+export function describeExclusion(exclusion: HostExclusion): Message {
+  return { key: exclusion === 'no_route' ? 'placement_result.unlinked' : `import.excluded.${exclusion}` };
+}
+
 /** How well a host suits the item being dragged. */
 export type PlacementFit = 'best' | 'fits' | 'refused';
 

@@ -12,10 +12,13 @@ export type TasksTab = (typeof TASKS_TABS)[number];
 export const SECTIONS = ['pool', 'instances', 'hosts', 'services', 'storage', 'images', 'network', 'backups', 'ha', 'tasks', 'settings'] as const;
 export type Section = (typeof SECTIONS)[number];
 
+/** What the Pool page can show beside the map. */
+export type PoolPanel = 'plan' | 'simulation' | 'import';
+
 /** A page and its arguments. Without `tab`, a page shows its first tab. */
 export type Route =
-  /** `panel` is shown beside the map. Plans and simulations are held in memory, so it is not part of the address. */
-  | { readonly page: 'pool'; readonly panel?: 'plan' | 'simulation' }
+  /** `panel` is shown beside the map. Its content is held in memory, so it is not part of the address. */
+  | { readonly page: 'pool'; readonly panel?: PoolPanel }
   | { readonly page: 'instance'; readonly id: string; readonly tab?: InstanceTab }
   | { readonly page: 'host'; readonly id: string; readonly tab?: HostTab }
   /** `subject` is the task to select, or the host whose audit log to show. It requires `tab`. */
@@ -32,7 +35,7 @@ export function sectionOf({ page }: Route): Section {
 }
 
 /** Returns the panel beside the map, if the route shows one. */
-export function poolPanelOf(route: Route): 'plan' | 'simulation' | undefined {
+export function poolPanelOf(route: Route): PoolPanel | undefined {
   return route.page === 'pool' ? route.panel : undefined;
 }
 

@@ -12,6 +12,7 @@ import { zhCN } from './zh-CN';
 /** For each enumeration, the message keys that a value requires, or the reason why no key is derived from its values. */
 const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string[]) | string>> = {
   ActivityKind: (kind) => [`activity.${kind}`],
+  AfterImport: (then) => [`import.then.${then}`, `import.then.${then}.line`],
   AuditAction: (action) => [`audit.${action}`],
   CapabilityName: (name) => [`capability.${name}`, `capability.${name}.lacks`, `capability.${name}.fix`],
   CapabilityState: (state) => [`host.capability.${state}`],
@@ -24,6 +25,9 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   HaObstacle: (cause) => [`problem.ha_unavailable.${cause}`],
   HaState: (state) => [`ha.${state}`],
   HypervisorKind: (engine) => [`instance.engine.${engine}`, `refusal.no_engine.${engine}`],
+  ImportEffect: (effect) => [`import.effect.${effect}`],
+  ImportSourceKind: (kind) => [`import.kind.${kind}`],
+  ImportTopic: (topic) => [`import.topic.${topic}`],
   InstallMethod: (method) => [`install.way.${method}`],
   InstallStep: (step) => [`install.step.${step}`],
   InstanceAction: (action) => [`action.${action}`, `action.${action}.title`],
@@ -56,6 +60,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   TermName: (term) => [`placement.term.${term}`, `placement.term.${term}.detail`, `placement.reason.${term}`],
   ThemeChoice: (theme) => [`top.theme.${theme}`],
   TokenRight: (right) => [`tokens.rights.${right}`],
+  VmFormat: (format) => [`import.format.${format}`],
 
   AddHostOutcome: 'each variant is a dialog step',
   AffinityKind: 'appears in inventories only; not displayed',

@@ -1,13 +1,16 @@
-// Drag-and-drop placement: previews where the dragged item fits, and starts or migrates it on drop.
+// Drag-and-drop placement: previews where the dragged item fits, and starts, migrates or imports it on drop.
 
-import type { StackTemplate, Template } from '../api/generated/contract';
+import type { PlacementPreview, StackTemplate, Template } from '../api/generated/contract';
 import { capacityFingerprint } from '../domain/pool';
 import { excludeHosts } from '../domain/simulatedCapacity';
 import { previewHostFor, type StackPlacement } from '../domain/stacks';
 import { hostsWithoutRouteFrom } from '../domain/simulation';
-import { resolveDrop, describeRefusal, type DropTarget } from '../domain/placement';
+import { resolveDrop, describeExclusion, describeRefusal, type DropTarget, type HostExclusion } from '../domain/placement';
+import { uuidV7 } from '../domain/uuid';
+import type { ImportableVm } from '../domain/vmImport';
 import type { Platform } from '../platform';
 import { IDLE_DRAG, type DragSource, type DragStore, type LiftedItem, type LiftedInstance, type LiftedStack, selectStackPreview, AUTO_PLACE_TARGET, OUTSIDE_TARGET } from './dragStore';
+import type { ImportController } from './imports';
 import { showCommandError, type InstanceActions } from './instances';
 import type { PoolStore } from './pool';
 import type { StackController } from './stacks';
@@ -19,6 +22,7 @@ import { toInstanceRequest } from './view';
 export interface DragController {
   readonly lift: (template: Template, by: LiftedItem['by'], source?: DragSource) => void;
   readonly liftStack: (template: StackTemplate, by: LiftedItem['by']) => void;
+  readonly liftVm: (vm: ImportableVm, by: LiftedItem['by']) => void;
   readonly setTarget: (target: DropTarget) => void;
   /** Drops the item on the current target. */
   readonly drop: () => Promise<DropResult>;
@@ -34,6 +38,7 @@ export const PREVIEW_REFRESH_MS = 250;
 /** Outcome of a drop, for the caller to announce. */
 export type DropResult =
   | { readonly kind: 'started'; readonly host: string }
+  | { readonly kind: 'review' }
   | { readonly kind: 'refused' }
   | { readonly kind: 'cancelled' };
 
@@ -47,11 +52,14 @@ interface Dependencies {
   readonly simulation: Pick<SimulationController, 'store' | 'answers'>;
   /** Called when an existing instance is dropped on a host. */
   readonly requestMigration: (instance: string, host: string) => void;
+  readonly imports: Pick<ImportController, 'excludedHosts' | 'placementRequest'>;
+  /** Called when a VM of an import source is dropped on a host, or with null for automatic placement. */
+  readonly reviewImport: (vm: string, host: string | null) => void;
   /** Returns a host's display name. */
   readonly getHostName: (host: string) => string;
 }
 
-export function createDragController({ platform, pool, drag, toasts, instances, stacks, simulation, requestMigration, getHostName }: Dependencies): DragController {
+export function createDragController({ platform, pool, drag, toasts, instances, stacks, simulation, imports, reviewImport, requestMigration, getHostName }: Dependencies): DragController {
   // The current drag's first preview request. A drop waits for it to finish.
   let pendingPreview: Promise<unknown> = Promise.resolve();
   // Fingerprint of the pool capacity on which the latest preview is based.
@@ -68,7 +76,8 @@ export function createDragController({ platform, pool, drag, toasts, instances, 
 
   const loadPreview = (lifted: LiftedItem) => {
     previewedCapacity = capacityFingerprint(pool.getState().pool);
-    return lifted.kind === 'stack' ? loadStackPreview(lifted) : loadInstancePreview(lifted);
+    if (lifted.kind === 'stack') return loadStackPreview(lifted);
+    return lifted.importedVm === undefined ? loadInstancePreview(lifted) : loadImportPreview(lifted);
   };
 
   const loadStackPreview = (lifted: LiftedStack) => {
@@ -84,6 +93,16 @@ export function createDragController({ platform, pool, drag, toasts, instances, 
     const { source } = lifted;
     const excludedHosts = source ? hostsWithoutRouteFrom(pool.getState().pool, source.from, simulation.store.getState().on) : [];
     const preview = source ? excludeHosts(simulation.answers(response, source.instance), excludedHosts) : response;
+    showPreview(lifted, preview, new Map(excludedHosts.map((host) => [host, 'no_route'])));
+  };
+
+  const loadImportPreview = async (lifted: LiftedInstance) => {
+    const request = imports.placementRequest([{ id: uuidV7(), spec: lifted.request.spec, host: null }], false);
+    const [preview] = await platform.call('import_place', { request });
+    if (preview && drag.getState().lifted === lifted) showPreview(lifted, preview, imports.excludedHosts());
+  };
+
+  const showPreview = (lifted: LiftedInstance, preview: PlacementPreview, excludedHosts: ReadonlyMap<string, HostExclusion>) => {
     const resultsByHost = new Map(preview.verdicts.map((result) => [result.machine, result]));
     drag.setState({ preview, resultsByHost, excludedHosts });
     void loadReserveViolations(lifted);
@@ -144,6 +163,24 @@ export function createDragController({ platform, pool, drag, toasts, instances, 
     return started ? { kind: 'started', host } : { kind: 'refused' };
   };
 
+  /** A VM that does not fit may still do so with another network, storage pool or size, so the review is offered. */
+  const dropVm = (vm: string, preview: PlacementPreview, target: DropTarget): DropResult => {
+    const outcome = resolveDrop(preview, target);
+    const host = target.kind === 'machine' ? target.id : null;
+    const exclusion = imports.excludedHosts().get(host ?? '');
+    if (host === null || (!exclusion && outcome.kind !== 'refused')) {
+      reviewImport(vm, host);
+      return { kind: 'review' };
+    }
+    const hostName = getHostName(host);
+    const refusals = outcome.kind === 'refused' ? outcome.refusals.map((refusal) => describeRefusal(refusal, hostName)) : [];
+    toasts.getState().show(
+      { kind: 'refused', title: { key: 'import.refused', values: { host: hostName } }, reasons: exclusion ? [describeExclusion(exclusion)] : refusals },
+      exclusion ? {} : { action: { label: { key: 'import.refused.review' }, run: () => reviewImport(vm, host) } },
+    );
+    return { kind: 'refused' };
+  };
+
   const drop = async (): Promise<DropResult> => {
     const { lifted, target } = drag.getState();
     if (!lifted) return { kind: 'cancelled' };
@@ -156,6 +193,7 @@ export function createDragController({ platform, pool, drag, toasts, instances, 
     const { preview } = drag.getState();
     if (!preview || drag.getState().lifted !== lifted) return { kind: 'cancelled' };
     drag.setState(IDLE_DRAG);
+    if (lifted.importedVm !== undefined) return dropVm(lifted.importedVm, preview, target);
     const { source } = lifted;
     const isSimulating = simulation.store.getState().on;
     // Dropping an instance on its own host does nothing, except in a simulation, where it cancels the simulated
@@ -196,6 +234,10 @@ export function createDragController({ platform, pool, drag, toasts, instances, 
   return {
     lift: (template, by, source) => startDrag({ kind: 'instance', template, request: toInstanceRequest(template), by, source }),
     liftStack: (template, by) => startDrag({ kind: 'stack', template, by }),
+    liftVm: ({ id, name, spec }, by) => {
+      const template = { id: spec.hardware?.os ?? '', title: name, name_prefix: spec.name, spec, catalogue: null };
+      startDrag({ kind: 'instance', template, request: toInstanceRequest(template), by, source: undefined, importedVm: id });
+    },
     setTarget: (target) => {
       const current = drag.getState().target;
       const isSameTarget =

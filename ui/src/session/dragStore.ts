@@ -4,7 +4,7 @@ import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
 import type { InstanceRequest, PlacementPreview, ReserveViolation, StackTemplate, Template, PlacementResult } from '../api/generated/contract';
 import { previewHostFor, type StackPreviewResult, type StackPlacement } from '../domain/stacks';
-import type { DropTarget } from '../domain/placement';
+import type { DropTarget, HostExclusion } from '../domain/placement';
 
 /** An existing instance that is being dragged, and its current host. */
 export interface DragSource {
@@ -12,7 +12,7 @@ export interface DragSource {
   readonly from: string;
 }
 
-/** An instance template from the template list, or an existing instance, being dragged. */
+/** An instance template from the template list, an existing instance or a VM to import, being dragged. */
 export interface LiftedInstance {
   readonly kind: 'instance';
   readonly template: Template;
@@ -20,6 +20,8 @@ export interface LiftedInstance {
   readonly by: 'pointer' | 'keyboard';
   /** Undefined when dragging a template to create a new instance. */
   readonly source: DragSource | undefined;
+  /** The ID of the VM on the open import source, if one is being dragged. */
+  readonly importedVm?: string;
 }
 
 /** A stack template being dragged. */
@@ -47,8 +49,8 @@ export interface DragState {
   readonly preview: PlacementPreview | undefined;
   /** The results in `preview`, keyed by host ID. */
   readonly resultsByHost: ReadonlyMap<string, PlacementResult>;
-  /** Hosts excluded from placement because they share no cluster network with the dragged instance's host. */
-  readonly excludedHosts: readonly string[];
+  /** Hosts excluded from placement before it is evaluated, with the reason. */
+  readonly excludedHosts: ReadonlyMap<string, HostExclusion>;
   /** Hosts on which the instance would use capacity reserved for failover; empty until loaded. */
   readonly reserveViolations: ReadonlyMap<string, ReserveViolation>;
   /** Placement results for a dragged stack, which does not use the fields above. */
@@ -69,7 +71,7 @@ export const IDLE_DRAG: Omit<DragState, 'landings'> = {
   lifted: undefined,
   preview: undefined,
   resultsByHost: NO_RESULTS,
-  excludedHosts: [],
+  excludedHosts: new Map(),
   reserveViolations: NO_RESERVE_VIOLATIONS,
   survey: undefined,
   target: OUTSIDE_TARGET,

@@ -7,6 +7,7 @@ import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
 import type { InstallStatus, InitialState, Settings } from '../api/generated/contract';
 import { hostDisplayName } from '../domain/displayNames';
+import { isVmFile } from '../domain/vmImport';
 import type { Platform } from '../platform';
 import { createActivityStore, type ActivityStore } from './activity';
 import { watchHealthAlerts } from './alerts';
@@ -14,6 +15,7 @@ import { createBackupMonitor, type BackupMonitor } from './backupMonitor';
 import { createRestoreTracker, type RestoreTracker } from './backups';
 import { createDragStore, type DragStore } from './dragStore';
 import { createDragController, type DragController } from './dragController';
+import { createImportController, type ImportController } from './imports';
 import { createInstanceActions, type InstanceActions } from './instances';
 import { createLayoutController, type LayoutController } from './layout';
 import { createPlanController, type PlanController } from './plans';
@@ -61,6 +63,7 @@ export interface Session {
   /** Simulated migrations. */
   readonly simulation: SimulationController;
   readonly uploads: UploadController;
+  readonly imports: ImportController;
   /** The latest progress report of an agent installation on a host that is being added. */
   readonly installProgress: UseBoundStore<StoreApi<{ readonly status: InstallStatus | undefined }>>;
   /** Whether the pool could recover from the failure of any single host. */
@@ -103,7 +106,9 @@ export function startSession(platform: Platform, settings: Settings, initialStat
     if (simulation.store.getState().on) simulation.setDestination(id, to);
     else view.getState().openDialog({ kind: 'migrate', id, to });
   };
-  const dragActions = createDragController({ platform, pool: feed.store, drag, toasts, instances, stacks, simulation, requestMigration, getHostName });
+  const imports = createImportController({ platform, pool: feed.store, tasks, toasts, view });
+  const reviewImport = (vm: string, host: string | null) => view.getState().openDialog({ kind: 'import_review', vms: [vm], host });
+  const dragActions = createDragController({ platform, pool: feed.store, drag, toasts, instances, stacks, simulation, imports, reviewImport, requestMigration, getHostName });
   const plans = createPlanController({ platform, pool: feed.store, view });
   const recovery = watchRecovery(platform, feed.store);
   const alerts = watchHealthAlerts({ platform, pool: feed.store, getHostName });
@@ -114,8 +119,9 @@ export function startSession(platform: Platform, settings: Settings, initialStat
   const handleFileDrop = (path: string, instanceId: string | undefined) => {
     const { dialog, openDialog } = view.getState();
     // Do not replace an open dialog, which would discard the user's input.
-    if (dialog && dialog.kind !== 'add_image') return;
+    if (dialog && dialog.kind !== 'add_image' && dialog.kind !== 'import_source') return;
     if (instanceId !== undefined && !dialog) void uploads.start(instanceId, path);
+    else if (dialog?.kind === 'import_source' || (!dialog && isVmFile(path))) openDialog({ kind: 'import_source', file: path });
     else if (isTemplateFile(path)) void openTemplateFile({ platform, toasts, view }, path);
     else openDialog({ kind: 'add_image', source: path });
   };
@@ -170,11 +176,13 @@ export function startSession(platform: Platform, settings: Settings, initialStat
     plans,
     simulation,
     uploads,
+    imports,
     installProgress,
     recovery: recovery.store,
     dispose: () => {
       unsubscribe();
       tasks.dispose();
+      imports.dispose();
       dragActions.dispose();
       plans.dispose();
       simulation.dispose();

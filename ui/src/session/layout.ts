@@ -33,7 +33,7 @@ export function createLayoutController({ zoom }: Pick<Platform, 'zoom'>, setting
   };
 }
 
-/** Whether the details panel is visible. Even when collapsed, it appears for a plan or a simulation. */
+/** Whether the details panel is visible. Even when collapsed, it appears for a plan, a simulation or an import. */
 export function isDetailsPanelVisible(collapsed: boolean, route: Route): boolean {
   return !collapsed || poolPanelOf(route) !== undefined;
 }

@@ -110,6 +110,12 @@ export type OpenDialog =
   /** Configure automatic rebalancing and power saving. */
   | { readonly kind: 'automation' }
   | { readonly kind: 'what_if' }
+  /** Choose where to import VMs from. `file` is a VM file that was dropped on the window. */
+  | { readonly kind: 'import_source'; readonly file?: string }
+  /** Review and start the import of VMs of the open source. Without `host`, they are placed automatically. */
+  | { readonly kind: 'import_review'; readonly vms: readonly string[]; readonly host: string | null }
+  /** Repeat the request of the import that creates the instance `id`. */
+  | { readonly kind: 'import_resume'; readonly host: string; readonly id: string; readonly name: string }
   /** Import a template from a file. */
   | { readonly kind: 'template_file' }
   | { readonly kind: 'new_instance'; readonly template: Template | undefined; readonly image?: string };

@@ -1,3 +1,4 @@
+import { ImportVmsButton } from '../../components/ImportVmsButton';
 import { InstanceTable } from '../../features/list/InstanceTable';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -13,9 +14,12 @@ export function InstancesPage() {
       title={i18n.t('nav.instances')}
       fill
       actions={
-        <Button icon="bin" onClick={() => session.view.getState().openDialog({ kind: 'recycle_bin' })}>
-          {i18n.t('recycle_bin.title')}
-        </Button>
+        <>
+          <ImportVmsButton />
+          <Button icon="bin" onClick={() => session.view.getState().openDialog({ kind: 'recycle_bin' })}>
+            {i18n.t('recycle_bin.title')}
+          </Button>
+        </>
       }
     >
       <InstanceTable />

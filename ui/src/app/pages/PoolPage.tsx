@@ -1,3 +1,4 @@
+import type { PoolPanel } from '../../domain/route';
 import { AttentionCard } from '../../features/attention/AttentionCard';
 import { MapCard } from '../../features/map/MapCard';
 import { PoolActions } from '../../features/overview/PoolActions';
@@ -17,14 +18,13 @@ import { onDemand } from '../onDemand';
 import { useIsMapOnly } from '../useIsMapOnly';
 import styles from './PoolPage.module.css';
 
+const ImportTray = onDemand(async () => (await import('../../features/import/ImportTray')).ImportTray);
 const LatestPlanCard = onDemand(async () => (await import('../../features/plans/LatestPlanCard')).LatestPlanCard);
 const PlanPanel = onDemand(async () => (await import('../../features/plans/PlanPanel')).PlanPanel);
 const SimulationPanel = onDemand(async () => (await import('../../features/plans/SimulationPanel')).SimulationPanel);
 
-type PoolPanel = 'plan' | 'simulation' | undefined;
-
 /** The home page: the pool's summary, the map with the template dock, and a details panel. */
-export function PoolPage({ panel }: { panel: PoolPanel }) {
+export function PoolPage({ panel }: { panel: PoolPanel | undefined }) {
   const session = useSession();
   const i18n = useI18n();
   const isMapOnly = useIsMapOnly();
@@ -43,20 +43,22 @@ export function PoolPage({ panel }: { panel: PoolPanel }) {
   );
 }
 
-/** Shows what needs attention. That gives way to a plan or a simulation, and all of them to the placement of a drag. */
-function DetailsPanel({ panel }: { panel: PoolPanel }) {
+/** Shows what needs attention. That gives way to a plan, a simulation or an import, and all of them to the placement of a drag. */
+function DetailsPanel({ panel }: { panel: PoolPanel | undefined }) {
   const session = useSession();
   const i18n = useI18n();
   const isCollapsed = session.settings.store(({ settings }) => settings.panel_folded);
   const isVisible = session.view(({ route }) => isDetailsPanelVisible(isCollapsed, route));
   const isDragging = session.drag((state) => state.lifted !== undefined);
+  const holdsDraggedItem = session.drag(({ lifted }) => lifted?.kind === 'instance' && lifted.importedVm !== undefined);
   if (!isVisible) return null;
   return (
     <aside className={styles.side} aria-label={i18n.t('side.region')}>
       {/* Hidden rather than unmounted, so that the scroll position survives a drag. */}
-      <div key={panel} className={panel ? styles.panel : styles.cards} data-covered={isDragging} inert={isDragging}>
+      <div key={panel} className={panel ? styles.panel : styles.cards} data-covered={isDragging} inert={isDragging && !holdsDraggedItem}>
         {panel === 'plan' && <PlanPanel />}
         {panel === 'simulation' && <SimulationPanel />}
+        {panel === 'import' && <ImportTray />}
         {panel === undefined && (
           <>
             <FirstRunGuide />

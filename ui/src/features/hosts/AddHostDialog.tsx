@@ -13,6 +13,7 @@ import type {
   HostSuggestion,
   PoolHost,
 } from '../../api/generated/contract';
+import { Fingerprint, FingerprintInstructions } from '../../components/Fingerprint';
 import { describeError } from '../../domain/errors';
 import { formatList } from '../../domain/format';
 import { canJoinHosts, unaddedPeerNames } from '../../domain/clusterNetwork';
@@ -27,7 +28,6 @@ import { Disclosure, Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { useCloseDialog } from '../../session/useCloseDialog';
 import styles from './AddHostDialog.module.css';
-import { Fingerprint, FingerprintInstructions } from './Fingerprint';
 import {
   ADD_HOST_STEPS,
   requestFromForm,

@@ -1,6 +1,7 @@
 import { useState } from 'react';
 
 import type { AddHostOutcome, ApiError, LoginChallenge, PoolHost } from '../../api/generated/contract';
+import { Fingerprint, FingerprintInstructions } from '../../components/Fingerprint';
 import { describeError } from '../../domain/errors';
 import { describeHostConnection } from '../../domain/health';
 import { useI18n } from '../../i18n/useI18n';
@@ -12,7 +13,6 @@ import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
 import { NO_CREDENTIALS, withSecret } from './addHostFlow';
-import { Fingerprint, FingerprintInstructions } from './Fingerprint';
 import styles from './Host.module.css';
 import { LoginChallengeForm, shortLogin } from './LoginChallengeForm';
 import { SshKeyHelp } from './SshKeyHelp';

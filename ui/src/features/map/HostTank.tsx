@@ -10,7 +10,7 @@ import { createHostNamer, splitNameSuffix, templateDisplayTitle } from '../../do
 import { NO_INSTANCES } from '../../domain/pool';
 import { hypervisorOverheadMib, allocatedMemoryMib } from '../../domain/capacity';
 import { describeRefusalBriefly, membersOnHost, describeMembers } from '../../domain/stacks';
-import { placementFitOf, describePlacementResult } from '../../domain/placement';
+import { placementFitOf, describeExclusion, describePlacementResult } from '../../domain/placement';
 import { tickMarks, tankHeight, fillLevel, type MapScale } from '../../domain/mapLayout';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Icon } from '../../primitives/Icon';
@@ -38,7 +38,7 @@ export const HostTank = memo(function HostTank({ id, scale, maxAllocatableMib }:
   const instances = session.pool((state) => state.pool.instances.get(id) ?? NO_INSTANCES);
   const fit = session.drag((state) => {
     const result = state.resultsByHost.get(id);
-    return state.excludedHosts.includes(id) ? 'refused' : result && placementFitOf(result, state.preview?.best ?? null);
+    return state.excludedHosts.has(id) ? 'refused' : result && placementFitOf(result, state.preview?.best ?? null);
   });
   const stackPreview = useStackPreview(id);
   const isTargeted = session.drag((state) => state.target.kind === 'machine' && state.target.id === id);
@@ -203,7 +203,7 @@ function TankCaption({ host, name, allocatedMib, scale }: { host: PoolHost; name
   const draggedMib = session.drag(selectDraggedMemoryMib);
   const stackPreview = useStackPreview(host.id);
   const isSourceHost = useIsSourceHost(host.id);
-  const isOutsideClusterNetwork = session.drag((state) => state.excludedHosts.includes(host.id));
+  const exclusion = session.drag((state) => state.excludedHosts.get(host.id));
   const { memoryDeltaMib } = usePlannedChanges(host.id);
   const freeMib = (host.usage?.memory_free_mib ?? 0) - memoryDeltaMib;
   const extraMib = memoryDeltaMib + stackPreview.memoryMib + (result?.refusals.length === 0 && !isSourceHost ? draggedMib : 0);
@@ -236,8 +236,8 @@ function TankCaption({ host, name, allocatedMib, scale }: { host: PoolHost; name
       <p className={styles.words}>
         {result && isSourceHost ? (
           i18n.t('placement_result.home')
-        ) : isOutsideClusterNetwork ? (
-          i18n.t('placement_result.unlinked')
+        ) : exclusion ? (
+          i18n.format(describeExclusion(exclusion))
         ) : resultText ? (
           overheadMib > 0 ? i18n.t('placement_result.overhead', { verdict: resultText, overhead: overheadMib }) : resultText
         ) : stackPreview.fit ? (

@@ -1,5 +1,6 @@
 import { useShallow } from 'zustand/react/shallow';
 
+import { ImportVmsButton } from '../../components/ImportVmsButton';
 import { createHostNamer } from '../../domain/displayNames';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -34,6 +35,7 @@ export function PoolActions() {
     <>
       {hostIds.length > 1 && <MenuButton label={i18n.t('overview.simulate')} icon="shield" actions={simulations} />}
       {hostIds.length > 1 && <MenuButton label={i18n.t('overview.rebalance')} icon="migrate" actions={rebalancing} />}
+      <ImportVmsButton />
       <Button icon="plus" title={i18n.t('map.add.line')} onClick={() => openDialog({ kind: 'add_host' })}>
         {i18n.t('map.add')}
       </Button>

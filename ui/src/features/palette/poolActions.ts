@@ -15,7 +15,7 @@ export function listPoolActions(session: Session, i18n: I18n): Command[] {
   return [...startActions(session, i18n), ...setupActions(session, i18n), ...simulationActions(session, i18n), ...planActions(session, i18n)];
 }
 
-function startActions({ templates, stacks, instances, view }: Session, i18n: I18n): Command[] {
+function startActions({ templates, stacks, instances, imports, view }: Session, i18n: I18n): Command[] {
   const { openDialog } = view.getState();
   return [
     { ...titled(i18n, 'templates.new', 'palette.also.new'), icon: 'plus', run: () => openDialog({ kind: 'new_instance', template: undefined }) },
@@ -29,6 +29,7 @@ function startActions({ templates, stacks, instances, view }: Session, i18n: I18
       const description = i18n.find(`stacks.template.${template.name}.line`);
       return { title, keywords: [keywords, description].join(' '), detail: description, icon: 'play', run: () => openDialog({ kind: 'start_stack', template }) };
     }),
+    { ...titled(i18n, 'import.open', 'palette.also.import'), icon: 'down', run: imports.open },
     { ...titled(i18n, 'templates.import'), icon: 'down', run: () => openDialog({ kind: 'template_file' }) },
     { ...titled(i18n, 'recycle_bin.title', 'palette.also.deleted'), icon: 'bin', run: () => openDialog({ kind: 'recycle_bin' }) },
   ];

@@ -3,7 +3,7 @@ import { useEffect } from 'react';
 import { formatScore } from '../../domain/format';
 import { createHostNamer, templateDisplayTitle } from '../../domain/displayNames';
 import { describeStackPreview, stackTitle } from '../../domain/stacks';
-import { isIsolatedHost, describePlacementResult } from '../../domain/placement';
+import { isIsolatedHost, describeExclusion, describePlacementResult } from '../../domain/placement';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { useSession, type Session } from '../../session';
 import { type DragState, selectTargetHost, selectStackPreview, selectDraggedMemoryMib } from '../../session/dragStore';
@@ -73,6 +73,8 @@ function describeInstanceTarget(state: DragState, session: Session, i18n: I18n):
       : i18n.t('drag.over_auto_place', { host: getHostName(bestHostId) });
   }
   const { id } = state.target;
+  const exclusion = state.excludedHosts.get(id);
+  if (exclusion) return i18n.t('drag.over', { host: getHostName(id), verdict: i18n.format(describeExclusion(exclusion)) });
   const result = state.resultsByHost.get(id);
   if (!result) return getHostName(id);
   const freeMib = hosts.get(id)?.usage?.memory_free_mib ?? 0;

@@ -3,7 +3,7 @@ import { compareLoadToMean, compareScores, resourceLoads, roundingRemainder, rou
 import { formatList, formatMib, formatPartOfTotal, formatScore, formatPercent, formatScoreDelta, formatWeight } from '../../domain/format';
 import { createHostNamer, templateDisplayTitle } from '../../domain/displayNames';
 import { hypervisorOverheadMib } from '../../domain/capacity';
-import { isIsolatedHost, describeRefusal, describePlacementResult } from '../../domain/placement';
+import { isIsolatedHost, describeExclusion, describeRefusal, describePlacementResult } from '../../domain/placement';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Icon } from '../../primitives/Icon';
 import { Notice } from '../../primitives/Panel';
@@ -22,17 +22,17 @@ export function PlacementPanel() {
   const targetId = session.drag(selectTargetHost);
   const result = session.drag((state) => (targetId === undefined ? undefined : state.resultsByHost.get(targetId)));
   const host = session.pool((state) => (targetId === undefined ? undefined : state.pool.hosts.get(targetId)));
-  const isOutsideClusterNetwork = session.drag((state) => targetId !== undefined && state.excludedHosts.includes(targetId));
+  const exclusion = session.drag((state) => state.excludedHosts.get(targetId ?? ''));
   if (lifted?.kind !== 'instance') return null;
   const templateTitle = templateDisplayTitle(lifted.template, i18n);
   return (
     <section className={styles.panel} aria-label={i18n.t('placement.region')}>
       {preview === undefined && <p className={styles.quiet}>{i18n.t('drag.asking')}</p>}
-      {preview && !(result && host) && !isOutsideClusterNetwork && <h2>{i18n.t('placement.title_none')}</h2>}
-      {host && isOutsideClusterNetwork && (
+      {preview && !(result && host) && !exclusion && <h2>{i18n.t('placement.title_none')}</h2>}
+      {host && exclusion && (
         <>
           <h2>{i18n.t('placement.title_not', { host: createHostNamer(i18n).within(host) })}</h2>
-          <p>{i18n.t('migration.no_cluster_network')}</p>
+          <p>{exclusion === 'no_route' ? i18n.t('migration.no_cluster_network') : i18n.format(describeExclusion(exclusion))}</p>
         </>
       )}
       {preview && result && host && (

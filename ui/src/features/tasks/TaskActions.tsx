@@ -11,7 +11,7 @@ import type { TaskRow } from './useTaskRows';
 
 function blockerOf({ task, isLive }: TaskRow, action: TaskAction): MessageKey | undefined {
   if (!isLive) return 'blocked.link';
-  if (action === 'retry' && !task.can_retry) return 'task.retry.blocked';
+  if (action === 'retry' && !task.can_retry && task.kind !== 'vm_import') return 'task.retry.blocked';
   if (action !== 'cancel' || task.can_cancel) return undefined;
   return task.kind === 'replication' || task.kind === 'disk_copy' ? `task.cancel.blocked.${task.kind}` : 'task.cancel.blocked';
 }
@@ -26,7 +26,8 @@ export function TaskActions({ row }: { row: TaskRow }) {
   const run = (action: TaskAction) => {
     if (isBusy) return;
     setIsBusy(true);
-    void session.tasks.control(row, action).finally(() => setIsBusy(false));
+    const request = action === 'retry' && task.kind === 'vm_import' ? session.imports.retry(row) : session.tasks.control(row, action);
+    void request.finally(() => setIsBusy(false));
   };
   return (
     <span className={styles.actions}>

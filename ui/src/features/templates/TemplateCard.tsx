@@ -10,8 +10,8 @@ import { useI18n } from '../../i18n/useI18n';
 import { TemplateTile } from '../../primitives/TemplateTile';
 import { useSession } from '../../session';
 import type { LiftedItem } from '../../session/dragStore';
+import { useDraggable } from '../../session/useDraggable';
 import styles from './TemplateDock.module.css';
-import { useDraggable } from './useDraggable';
 
 /** ID of the element that tells screen reader users how to drag a card. */
 export const DRAG_HELP_ID = 'template-drag-help';
@@ -27,7 +27,7 @@ export function InstanceTemplateCard({ template, isDetailed, onMenu }: { templat
       title={templateDisplayTitle(template, i18n)}
       resources={i18n.t(isDetailed && disk > 0 ? 'templates.spec_disk' : 'templates.spec', { vcpus: template.spec.vcpus, memory: template.spec.memory_mib, disk })}
       description={isDetailed ? i18n.find(`template.${template.id}.line`) : undefined}
-      matchesDrag={(lifted) => lifted.kind === 'instance' && lifted.template.id === template.id}
+      matchesDrag={(lifted) => lifted.kind === 'instance' && lifted.importedVm === undefined && lifted.template.id === template.id}
       onDragStart={(inputMethod) => session.dragController.lift(template, inputMethod)}
       onMenu={onMenu}
     />

@@ -1,3 +1,4 @@
+import { ImportVmsButton } from '../../components/ImportVmsButton';
 import { useI18n } from '../../i18n/useI18n';
 import { Card } from '../../primitives/Page';
 import { useSession } from '../../session';
@@ -17,6 +18,8 @@ export function FirstRunGuide() {
         <li>{i18n.t('welcome.3')}</li>
       </ol>
       <p className={styles.line}>{i18n.t('welcome.keyboard')}</p>
+      <p className={styles.line}>{i18n.t('import.welcome')}</p>
+      <ImportVmsButton />
     </Card>
   );
 }

@@ -34,6 +34,7 @@ import { stacks } from './stacks';
 import { start } from './start';
 import { storage } from './storage';
 import { tasks } from './tasks';
+import { vmImport } from './vmImport';
 
 /**
  * The English message catalogue, one file per area. Keys are flat; `_one` and `_other` are the plural forms of one key.
@@ -74,6 +75,7 @@ export const en = {
   ...plans,
   ...activity,
   ...tasks,
+  ...vmImport,
   ...palette,
   ...errors,
 } as const;

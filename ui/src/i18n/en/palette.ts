@@ -58,6 +58,7 @@ export const palette = {
   'palette.also.restart': 'power restart node updates upgrades maintenance',
   'palette.also.sleep': 'power sleep node',
   'palette.also.off': 'power off poweroff shutdown switch turn node',
+  'palette.also.import': 'proxmox pve vmware esxi vsphere libvirt kvm hyper-v hyperv virtualbox ova ovf vmx vhdx vzdump migrate convert v2v',
   'palette.also.new': 'server vm guest create add launch',
   'palette.also.add_storage': 'datastore directory folder shared NAS NFS SMB CIFS',
   'palette.also.add_host': 'node join cluster pool',

@@ -1,5 +1,5 @@
-import { useI18n } from '../../i18n/useI18n';
-import styles from './AddHostDialog.module.css';
+import { useI18n } from '../i18n/useI18n';
+import styles from './Fingerprint.module.css';
 
 /** Shows an SSH fingerprint in groups of eight characters. Copying it yields one unbroken string. */
 export function Fingerprint({ label, type, fingerprint }: { label: string; type: string; fingerprint: string }) {

@@ -1,11 +1,11 @@
-// Pointer and keyboard drag handling for template cards.
+// Pointer and keyboard drag handling for cards that are dropped on the map.
 
 import { useEffect, useRef, type KeyboardEvent, type PointerEvent } from 'react';
 
-import type { DropTarget } from '../../domain/placement';
-import { useI18n } from '../../i18n/useI18n';
-import { useSession } from '../../session';
-import { IDLE_DRAG, type LiftedItem, AUTO_PLACE_TARGET } from '../../session/dragStore';
+import type { DropTarget } from '../domain/placement';
+import { useI18n } from '../i18n/useI18n';
+import { useSession } from '.';
+import { IDLE_DRAG, type LiftedItem, AUTO_PLACE_TARGET } from './dragStore';
 
 /** Distance the pointer must travel before a press counts as a drag instead of a click, in CSS pixels. */
 const DRAG_THRESHOLD_PX = 4;
