@@ -186,7 +186,11 @@ export class AppPage {
 
   /** Drags a template over a host without dropping it. */
   async dragOver(template: string, hostName: string): Promise<void> {
-    const from = await boundingBoxOf(this.templateCard(template));
+    await this.dragElementOver(this.templateCard(template), hostName);
+  }
+
+  async dragElementOver(card: Locator, hostName: string): Promise<void> {
+    const from = await boundingBoxOf(card);
     const to = await boundingBoxOf(this.hostButton(hostName));
     await this.page.mouse.move(from.x + 40, from.y + 20);
     await this.page.mouse.down();

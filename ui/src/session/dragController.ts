@@ -14,7 +14,7 @@ import type { ImportController } from './imports';
 import { showCommandError, type InstanceActions } from './instances';
 import type { PoolStore } from './pool';
 import type { StackController } from './stacks';
-import type { ToastStore } from './toasts';
+import { offerAction, type ToastStore } from './toasts';
 import type { SimulationController } from './simulation';
 import { toInstanceRequest } from './view';
 
@@ -174,10 +174,9 @@ export function createDragController({ platform, pool, drag, toasts, instances, 
     }
     const hostName = getHostName(host);
     const refusals = outcome.kind === 'refused' ? outcome.refusals.map((refusal) => describeRefusal(refusal, hostName)) : [];
-    toasts.getState().show(
-      { kind: 'refused', title: { key: 'import.refused', values: { host: hostName } }, reasons: exclusion ? [describeExclusion(exclusion)] : refusals },
-      exclusion ? {} : { action: { label: { key: 'import.refused.review' }, run: () => reviewImport(vm, host) } },
-    );
+    const title = { key: 'import.refused', values: { host: hostName } } as const;
+    if (exclusion) toasts.getState().show({ kind: 'refused', title, reasons: [describeExclusion(exclusion)] });
+    else offerAction(toasts, { kind: 'refused', title, reasons: refusals }, { label: { key: 'import.refused.review' }, run: () => reviewImport(vm, host) });
     return { kind: 'refused' };
   };
 

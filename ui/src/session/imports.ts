@@ -9,7 +9,7 @@ import { findExcludedHosts, importPhaseOf, importTasksByInstance, isSameSource, 
 import { toCommandRefused, type Platform } from '../platform/platform';
 import type { PoolStore } from './pool';
 import type { TaskFeed } from './tasks';
-import type { ToastStore } from './toasts';
+import { offerAction, type ToastStore } from './toasts';
 import type { ViewStore } from './view';
 
 /** Files on this computer, and the host to upload them to. */
@@ -125,7 +125,7 @@ export function createImportController({ platform, pool, tasks, toasts, view }: 
       if (!isCurrent()) return;
       store.setState({ upload: undefined, listing, started });
       if (poolPanelOf(view.getState().route) === 'import') return;
-      toasts.getState().show({ kind: 'said', message: { key: 'import.upload.done' } }, { durationMs: DONE_TOAST_DURATION_MS, action: { label: { key: 'import.show' }, run: showTray } });
+      offerAction(toasts, { kind: 'said', message: { key: 'import.upload.done' } }, { label: { key: 'import.show' }, run: showTray }, DONE_TOAST_DURATION_MS);
     } catch (thrown) {
       if (isCurrent()) update({ isRunning: false, error: toCommandRefused(thrown, '').error });
     }
@@ -153,7 +153,7 @@ export function createImportController({ platform, pool, tasks, toasts, view }: 
     for (const [id, { task }] of importTasksByInstance(state.tasks)) {
       if (task.state !== 'succeeded' || previous.tasks.get(task.id)?.task.state !== 'running') continue;
       const action = { label: { key: 'attention.open.instance' }, run: () => view.getState().navigate({ page: 'instance', id }) } as const;
-      toasts.getState().show({ kind: 'said', message: { key: 'import.done.toast', values: { name: task.target.name } } }, { durationMs: DONE_TOAST_DURATION_MS, action });
+      offerAction(toasts, { kind: 'said', message: { key: 'import.done.toast', values: { name: task.target.name } } }, action, DONE_TOAST_DURATION_MS);
       discardImportedUpload();
     }
   });

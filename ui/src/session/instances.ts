@@ -3,7 +3,7 @@ import { losesData } from '../domain/actions';
 import { uuidV7 } from '../domain/uuid';
 import { CommandRefused, type Platform } from '../platform';
 import type { DragStore } from './dragStore';
-import type { ToastStore } from './toasts';
+import { offerAction, type ToastStore } from './toasts';
 import type { ViewStore } from './view';
 
 /** Instance operations shared by menus, keyboard shortcuts, buttons and drag and drop. */
@@ -43,16 +43,8 @@ export function showCommandError(toasts: ToastStore, thrown: unknown): void {
   toasts.getState().show({ kind: 'error', error, host, requestId });
 }
 
-function offerToOpen(toasts: ToastStore, name: string, open: () => void): void {
-  const { show, dismiss } = toasts.getState();
-  const run = () => {
-    dismiss(toast);
-    open();
-  };
-  const toast = show(
-    { kind: 'said', message: { key: 'map.created', values: { name } } },
-    { durationMs: CREATED_TOAST_DURATION_MS, action: { label: { key: 'attention.open.instance' }, run } },
-  );
+function offerToOpen(toasts: ToastStore, name: string, run: () => void): void {
+  offerAction(toasts, { kind: 'said', message: { key: 'map.created', values: { name } } }, { label: { key: 'attention.open.instance' }, run }, CREATED_TOAST_DURATION_MS);
 }
 
 export function createInstanceActions({ platform, toasts, view, drag, showList, getSuspendedHostName }: Dependencies): InstanceActions {

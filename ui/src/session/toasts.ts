@@ -61,3 +61,13 @@ export function createToastStore(): ToastStore {
     dismiss: (id) => set(({ toasts }) => ({ toasts: toasts.filter((toast) => toast.id !== id) })),
   }));
 }
+
+/** Shows a toast with an action, and dismisses it when the action is chosen. */
+export function offerAction(toasts: ToastStore, body: ToastBody, { label, run }: NonNullable<Toast['action']>, durationMs = ERROR_DURATION_MS): void {
+  const { show, dismiss } = toasts.getState();
+  const dismissAndRun = () => {
+    dismiss(id);
+    run();
+  };
+  const id = show(body, { durationMs, action: { label, run: dismissAndRun } });
+}

@@ -6,6 +6,7 @@ import type { AddHostOutcome, ApiError, PoolSnapshot, StackTemplate } from '../a
 import type { HostTab, InstanceTab, Route } from '../domain/route';
 import { listServices } from '../domain/services';
 import { defaultSchedule } from '../domain/schedule';
+import { SOURCE_FINGERPRINT, SOURCE_PASSWORD } from '../platform/testing/imports';
 import { TEMPLATES, TINY } from '../platform/testing/scenes';
 import type { ScriptedPlatform } from '../platform/testing/scripted';
 import { POSTGRESQL, SPARK } from '../platform/testing/stacks';
@@ -500,6 +501,19 @@ export const VIEWS: Readonly<Record<string, View>> = {
       return waitForElement('main time');
     },
   },
+  'import: source': { scene: 'importing', open: ({ session }) => showDialog(session, { kind: 'import_source' }) },
+  'import: files': {
+    scene: 'importing',
+    open: async ({ session }) => {
+      await showDialog(session, { kind: 'import_source', file: '/home/admin/vms' });
+      await waitForElement('dialog [type="checkbox"]');
+    },
+  },
+  'import: host key': { scene: 'importing', open: ({ session }) => logInToImportSource(session, undefined) },
+  'import: changed host key': { scene: 'importing', open: ({ session }) => logInToImportSource(session, 'SHA256:uNiVztksCsDhcc0u9e8BrWXfdoEqgR8ZDqsQ3pvEyJk') },
+  'import: tray': { scene: 'importing', open: ({ session }) => showImportTray(session) },
+  'import: review': { scene: 'importing', open: ({ session }) => reviewImport(session, ['103']) },
+  'import: review of several': { scene: 'importing', open: ({ session }) => reviewImport(session, ['100', '101', '104', '105']) },
   'task drawer': {
     scene: 'office',
     open: ({ session }) => {
@@ -545,6 +559,29 @@ function openSnapshotDialog({ session }: Stage, kind: 'rollback' | 'clone' | 'de
   return showDialog(session, kind === 'save_image' ? { kind, id, snapshot: undefined } : { kind, id, snapshot });
 }
 
+const IMPORT_SERVER = { address: 'pve.example', port: 22, user: 'root' };
+
+/** Submits the source form, which leads to a question about the host key. */
+async function logInToImportSource(session: Session, knownFingerprint: string | undefined): Promise<void> {
+  await session.settings.update({ import_servers: knownFingerprint === undefined ? [] : [{ kind: 'proxmox', ...IMPORT_SERVER, fingerprint: knownFingerprint }] });
+  await showDialog(session, { kind: 'import_source' });
+  fillField(i18next.t('import.address'), IMPORT_SERVER.address);
+  fillField(i18next.t('import.password'), SOURCE_PASSWORD);
+  await clickAndWait('dialog [type="submit"][aria-disabled="false"]', 'dialog code');
+}
+
+async function showImportTray({ imports, pool }: Session): Promise<void> {
+  const server = { ...IMPORT_SERVER, fingerprint: SOURCE_FINGERPRINT };
+  await imports.show(await imports.scan(pool.getState().pool.order[0] ?? '', { kind: 'proxmox', server }));
+  await waitForElement('aside li[aria-label] > div > [data-tone="ok"]');
+}
+
+async function reviewImport(session: Session, vms: readonly string[]): Promise<void> {
+  await showImportTray(session);
+  await showDialog(session, { kind: 'import_review', vms, host: null });
+  await waitForElement('dialog fieldset > [data-tone="ok"]');
+}
+
 /** Returns the UI to the pool overview. */
 export function resetView({ session, platform }: Stage): void {
   const { navigate, openDialog, showTaskDrawer } = session.view.getState();
@@ -553,6 +590,7 @@ export function resetView({ session, platform }: Stage): void {
   document.body.dispatchEvent(new PointerEvent('pointerdown', { bubbles: true }));
   session.drag.setState(IDLE_DRAG);
   session.simulation.discard();
+  session.imports.close();
   for (const { id } of session.toasts.getState().toasts) session.toasts.getState().dismiss(id);
   openDialog(undefined);
   showTaskDrawer(false);

@@ -641,11 +641,24 @@ export const SCENES: Readonly<Record<string, () => PoolSnapshot>> = {
   classroom: classroomScene,
   seven: sevenHostsScene,
   office: officeScene,
+  importing: importingScene,
   infrastructure: () => withInfrastructure(officeScene()),
   thousand: () => buildLargePool(50, 20),
   fifty: () => buildLargePool(50, 4),
   large: () => buildLargePool(200, 20),
 };
+
+/** The office, where the agent of the last host is too old to import VMs. */
+function importingScene(): PoolSnapshot {
+  const office = officeScene();
+  const machines = office.machines.map((machine, index) => {
+    if (!machine.host) return machine;
+    const host: HostInfo = { ...machine.host, hardware: { firmware: ['bios', 'uefi', 'secure_boot'], tpm: true, cpu_models: [], devices: [], shared_folders: [] } };
+    if (index === office.machines.length - 1) delete host.hardware;
+    return { ...machine, host };
+  });
+  return { ...office, machines };
+}
 
 /** A small business: four linked hosts with HA, where the important instances are replicated. */
 function officeScene(): PoolSnapshot {

@@ -44,13 +44,14 @@ import { DEFAULT_SETTINGS } from '../../session/settings';
 import { ScriptedBackupJobs } from './backupJobs';
 import { BACKUP_STATUS, DAMAGED_REPOSITORY, listBackupRecords, listStoredBackups, LOST_HOST_BACKUPS } from './backups';
 import { previewBatch } from './batch';
+import { isImportCommand, ScriptedImports } from './imports';
 import { buildMetricsCharts } from './metrics';
 import { listDisksAtStake, generatePlan, checkRecovery, findReserveViolations } from './plans';
 import { predictRecovery } from './recovery';
 import { fixtureId, buildInstance, buildHost, buildStorage, TEMPLATES, withAllocations } from './scenes';
 import { applySnapshotAction, applySnapshotPolicy, completePendingSnapshots } from './snapshots';
 import { findHostGroup, listStackMemberIds, buildStackSecrets, buildRoleService, STACK_TEMPLATES, planStackPlacement, withServices } from './stacks';
-import { applyTaskAction, sceneTasks } from './tasks';
+import { applyTaskAction, buildImportTask, sceneTasks } from './tasks';
 
 /** Default settings with the light theme and English text. */
 export const TEST_SETTINGS: Settings = { ...DEFAULT_SETTINGS, theme: 'light', language: 'en' };
@@ -124,6 +125,16 @@ export class ScriptedPlatform implements Platform {
   /** Hosts with backups enabled; initially only the first host. */
   private readonly backupHosts: Set<string>;
   private readonly backupJobs = new ScriptedBackupJobs();
+  readonly imports = new ScriptedImports({
+    pool: () => this.pool,
+    place: (spec, pool) => previewPlacement({ name_prefix: '', spec }, pool),
+    startTask: (machine, instance, name) => {
+      const task = buildImportTask(this.tasks.length, instance, name);
+      this.tasks = [...this.tasks, { machine, task }];
+      return task;
+    },
+    toError: (error) => this.toError(error),
+  });
   /** Addresses passed to `openInBrowser`. */
   readonly openedAddresses: string[] = [];
   private recycleBin: readonly RecycleBinItem[];
@@ -253,6 +264,7 @@ export class ScriptedPlatform implements Platform {
   }
 
   private handleCommand(command: Command): Results[CommandName] {
+    if (isImportCommand(command)) return this.imports.handle(command);
     switch (command.name) {
       case 'window_open':
         return { settings: this.settings, templates: this.listTemplates(), picture: this.pool, version: '0.1.0' };

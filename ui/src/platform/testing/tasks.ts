@@ -28,6 +28,11 @@ function steps(kinds: readonly TaskStepKind[], last: TaskStep['state']): TaskSte
   return kinds.map((kind, index) => ({ kind, subject: null, state: index === kinds.length - 1 ? last : 'succeeded' }));
 }
 
+/** Builds the task of an import that is copying its disks. */
+export function buildImportTask(number: number, instance: string, name: string): Task {
+  return buildTask(1000 + number, { kind: 'vm_import', target: { name, instance, destination: null }, percent: 37, steps: steps(['copy_disks'], 'running') }, 0);
+}
+
 /** Returns a day's tasks for the `office` scene. Other scenes have none. */
 export function sceneTasks({ machines, instances }: PoolSnapshot): readonly PlacedTask[] {
   const third = machines.find(({ name }) => name === 'kvm-03');
