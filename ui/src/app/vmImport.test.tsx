@@ -114,7 +114,7 @@ describe('choosing a source', () => {
     for (const word of ['Proxmox', 'VMware', 'ESXi', 'libvirt', 'Hyper-V', 'OVA', 'migrate']) {
       await user.clear(screen.getByRole('combobox'));
       await user.paste(word);
-      expect(await screen.findByRole('option', { name: /Import VMs…/ }), word).toBeVisible();
+      expect(await screen.findByRole('option', { name: /^Import VMs/ }), word).toBeVisible();
     }
   });
 });
@@ -212,7 +212,7 @@ describe('files on this computer', () => {
     await press('Upload files');
     await waitFor(() => expect(steps).toHaveLength(1));
     steps[0]?.();
-    await screen.findByText('Uploading: 2.25 GiB of 9 GiB');
+    await screen.findByText(/^Uploading: 2\.\d GiB of 9 GiB/);
     await press('Pause upload');
     await act(async () => Promise.resolve(steps[1]?.()));
     expect(argsOf('import_upload')).toEqual(Array(2).fill({ host: KVM_01, folder: '/home/admin/vms', files: ['fileserver.vhdx'] }));
@@ -233,7 +233,6 @@ describe('files on this computer', () => {
 
   it('are offered for import when dropped on the window', async () => {
     await setup();
-    document.elementFromPoint = () => null;
     act(() => platform.emit({ kind: 'file_dropped', path: '/home/admin/shop.ova', x: 0, y: 0 }));
     expect((await dialog('Import VMs')).getByLabelText('File or folder')).toHaveValue('/home/admin/shop.ova');
   });

@@ -7,7 +7,7 @@ export function ImportVmsButton() {
   const session = useSession();
   const i18n = useI18n();
   return (
-    <Button icon="down" title={i18n.t('import.open.line')} onClick={session.imports.open}>
+    <Button icon="import" title={i18n.t('import.open.line')} onClick={session.imports.open}>
       {i18n.t('import.open')}
     </Button>
   );

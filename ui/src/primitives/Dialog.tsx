@@ -39,7 +39,7 @@ export function Dialog({ title, subtitle, closeLabel, onClose, children, danger 
     if (element && !element.open) {
       element.showModal();
       // By default the browser would focus the first button, which is Close.
-      const firstControl = element.querySelector<HTMLElement>(isPersistent ? 'button' : 'form :is(input, select, textarea)');
+      const firstControl = element.querySelector<HTMLElement>(isPersistent ? 'button' : 'form :is(input:not([type="radio"]), input:checked, select, textarea)');
       // Do not focus a field below the fold: the content above it should be read first.
       if (firstControl && (isPersistent || firstControl.getBoundingClientRect().bottom <= element.getBoundingClientRect().bottom)) firstControl.focus();
     }

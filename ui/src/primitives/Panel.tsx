@@ -61,10 +61,10 @@ export function Fact({ name, children, note }: { name: string; children: ReactNo
 }
 
 /** Collapsible details. Renders nothing without children. */
-export function Disclosure({ title, children }: { title: string; children: ReactNode }) {
+export function Disclosure({ title, startsOpen = false, children }: { title: string; startsOpen?: boolean; children: ReactNode }) {
   if (children === undefined) return null;
   return (
-    <details className={styles.more}>
+    <details className={styles.more} open={startsOpen}>
       <summary>{title}</summary>
       <div>{children}</div>
     </details>

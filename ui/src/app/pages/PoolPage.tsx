@@ -33,7 +33,8 @@ export function PoolPage({ panel }: { panel: PoolPanel | undefined }) {
   return (
     <div className={styles.page}>
       <Page fill title={i18n.t('nav.pool')} summary={<PoolSummary />} actions={actions}>
-        {!isMapOnly && <PoolTiles />}
+        {/* The list of VMs to import needs the height. */}
+        {!isMapOnly && panel !== 'import' && <PoolTiles />}
         <div className={styles.columns}>
           <MapCard dock={!isDockCollapsed && <TemplateDock />} />
           <DetailsPanel panel={panel} />

@@ -10,12 +10,15 @@ import styles from './Import.module.css';
 
 const EFFECT_TONES: Readonly<Record<ImportNote['effect'], Tone>> = { kept: 'ok', changed: 'plain', dropped: 'warn', blocked: 'no', unknown: 'plain' };
 
-/** A summary that opens to the notes and the hardware of `spec`. */
-export function CarryOver({ vm, spec }: { vm: ImportableVm; spec: InstanceSpec }) {
+/** A summary that opens to the notes and the hardware of `spec`. With `revealsLosses`, it starts open if anything is left behind. */
+export function CarryOver({ vm, spec, revealsLosses = false }: { vm: ImportableVm; spec: InstanceSpec; revealsLosses?: boolean }) {
   const i18n = useI18n();
   const differences = vm.notes.filter(({ effect }) => effect !== 'kept');
   return (
-    <Disclosure title={differences.length === 0 ? i18n.t('import.carry.all') : i18n.t('import.carry.some', { count: differences.length })}>
+    <Disclosure
+      title={differences.length === 0 ? i18n.t('import.carry.all') : i18n.t('import.carry.some', { count: differences.length })}
+      startsOpen={revealsLosses && differences.some(({ effect }) => effect === 'dropped')}
+    >
       <Notes notes={[...differences, ...vm.notes.filter(({ effect }) => effect === 'kept')]} />
       <p className={styles.quiet}>{i18n.t('import.carry.result', { format: i18n.t(`import.format.${vm.format}`) })}</p>
       <ul className={styles.hardware}>
@@ -23,6 +26,7 @@ export function CarryOver({ vm, spec }: { vm: ImportableVm; spec: InstanceSpec }
           <li key={line}>{line}</li>
         ))}
       </ul>
+      {vm.data_mib !== null && <p className={styles.quiet}>{i18n.t('import.data', { data: vm.data_mib })}</p>}
     </Disclosure>
   );
 }

@@ -14,8 +14,8 @@ export function fittingHost(preview: PlacementPreview | undefined, chosen: strin
   return preview?.verdicts.find(({ machine, refusals }) => machine === host && refusals.length === 0)?.machine;
 }
 
-/** Says where a VM fits, or why it does not. With `chosen`, only that host counts. */
-export function Fit({ preview, chosen = null }: { preview: PlacementPreview | undefined; chosen?: string | null }) {
+/** Says where a VM fits, or why it does not. With `chosen`, only that host counts. `isDecided` names only the host that gets it. */
+export function Fit({ preview, chosen = null, isDecided = false }: { preview: PlacementPreview | undefined; chosen?: string | null; isDecided?: boolean }) {
   const { hosts } = useSession().pool.getState().pool;
   const i18n = useI18n();
   if (!preview) return <Status tone="plain">{i18n.t('drag.asking')}</Status>;
@@ -27,7 +27,7 @@ export function Fit({ preview, chosen = null }: { preview: PlacementPreview | un
   const host = fittingHost(preview, chosen);
   if (host !== undefined) {
     const others = results.filter(({ refusals }) => refusals.length === 0).length - 1;
-    return <Status tone="ok">{i18n.t(others > 0 ? 'import.fit.several' : 'import.fit', { host: nameOf(host), count: others })}</Status>;
+    return <Status tone="ok">{i18n.t(isDecided ? 'import.fit.target' : others > 0 ? 'import.fit.several' : 'import.fit', { host: nameOf(host), count: others })}</Status>;
   }
   const reasons = results.flatMap(({ machine, refusals }) => refusals.slice(0, chosen === null ? 1 : undefined).map((refusal) => i18n.format(describeRefusal(refusal, nameOf(machine)))));
   return (

@@ -111,14 +111,14 @@ function ReviewForm({ vms, host, listing }: ReviewProps & { listing: SourceListi
             <legend className={only ? 'visually-hidden' : undefined}>{draft.vm.name}</legend>
             {error && <ImportError error={error} />}
             {only && fields}
-            <Fit preview={preview} chosen={draft.host} />
+            <Fit preview={preview} chosen={draft.host} isDecided />
             {!only && hasProblems(problems) && <Status tone="no">{i18n.t('import.review.invalid', { name: draft.vm.name })}</Status>}
             {!only && (
               <Disclosure title={i18n.t('import.review.settings', { name: draft.name })}>
                 <div className={styles.stack}>{fields}</div>
               </Disclosure>
             )}
-            <CarryOver vm={draft.vm} spec={toSpec(draft)} />
+            <CarryOver vm={draft.vm} spec={toSpec(draft)} revealsLosses={only !== undefined} />
             {!only && (
               <Button small kind="quiet" onClick={() => setDrafts(drafts.filter((other) => other !== draft))}>
                 {i18n.t('import.review.skip')}

@@ -63,13 +63,12 @@ export function VmRow({ entry: { vm, phase, task }, preview, isSelected, onSelec
   );
 }
 
-function VmSummary({ vm: { name, spec, data_mib: data }, sizeId }: { vm: SourceVm; sizeId?: string }) {
+function VmSummary({ vm: { name, spec }, sizeId }: { vm: SourceVm; sizeId?: string }) {
   const i18n = useI18n();
-  const size = spec && i18n.t('templates.spec_disk', { vcpus: spec.vcpus, memory: spec.memory_mib, disk: totalDiskMib(spec) });
   return (
     <>
       <b>{name}</b>
-      <small id={sizeId}>{[size, data !== null && i18n.t('import.data', { data })].filter(Boolean).join(' · ')}</small>
+      {spec && <small id={sizeId}>{i18n.t('templates.spec_disk', { vcpus: spec.vcpus, memory: spec.memory_mib, disk: totalDiskMib(spec) })}</small>}
     </>
   );
 }

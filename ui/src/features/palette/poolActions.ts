@@ -29,7 +29,7 @@ function startActions({ templates, stacks, instances, imports, view }: Session, 
       const description = i18n.find(`stacks.template.${template.name}.line`);
       return { title, keywords: [keywords, description].join(' '), detail: description, icon: 'play', run: () => openDialog({ kind: 'start_stack', template }) };
     }),
-    { ...titled(i18n, 'import.open', 'palette.also.import'), icon: 'down', run: imports.open },
+    { ...titled(i18n, 'import.open.palette', 'palette.also.import'), icon: 'import', run: imports.open },
     { ...titled(i18n, 'templates.import'), icon: 'down', run: () => openDialog({ kind: 'template_file' }) },
     { ...titled(i18n, 'recycle_bin.title', 'palette.also.deleted'), icon: 'bin', run: () => openDialog({ kind: 'recycle_bin' }) },
   ];

@@ -1,8 +1,10 @@
 import type { InWords } from '../en';
 import type { vmImport as english } from '../en/vmImport';
 
+/** Messages for importing VMs. */
 export const vmImport: InWords<typeof english> = {
   'import.open': '导入虚拟机…',
+  'import.open.palette': '导入虚拟机：从 Proxmox VE、VMware 或 Hyper-V 迁移…',
   'import.open.line': '来自 Proxmox VE、VMware、libvirt、Hyper-V 或 OVA 文件',
   'import.welcome': '已有 Proxmox VE、VMware、libvirt 或 Hyper-V 虚拟机？可将其复制到这里，原虚拟机不会被更改。',
   'import.title': '导入虚拟机',
@@ -17,9 +19,9 @@ export const vmImport: InWords<typeof english> = {
   'import.source.libvirt': 'libvirt 主机',
   'import.source.libvirt.line': '通过 SSH；包括 virt-manager',
   'import.source.upload': '本机上的文件',
-  'import.source.upload.line': 'OVA、.vmx、.vma 或 Hyper-V 磁盘',
+  'import.source.upload.line': 'OVA、.vmx、.vma、Hyper-V 磁盘',
   'import.source.host_files': '主机上的文件',
-  'import.source.host_files.line': '就地读取，无需上传',
+  'import.source.host_files.line': '无需上传',
   'import.source.server_files': 'SSH 服务器上的文件',
   'import.source.server_files.line': '例如存放备份的 NAS',
   'import.saved': '已记住的来源',
@@ -101,10 +103,11 @@ export const vmImport: InWords<typeof english> = {
   'import.selected.count_other': '导入 {{count}} 个虚拟机…',
   'import.selected.none': '请至少选择一个虚拟机。',
   'import.selected.too_many': '一次最多选择 {{max}} 个虚拟机。',
-  'import.data': '需复制 {{data, mib}}',
+  'import.data': '需复制的数据：{{data, mib}}',
   'import.fit': '可放置于 {{host}}',
   'import.fit.several_one': '可放置于 {{host}} 及另外 {{count}} 台主机',
   'import.fit.several_other': '可放置于 {{host}} 及另外 {{count}} 台主机',
+  'import.fit.target': '将导入到 {{host}}',
   'import.fit.not': '无法放置于 {{host}}',
   'import.excluded.agent_outdated': 'host-runner 版本过旧，无法导入虚拟机；请升级',
   'import.excluded.files_elsewhere': '虚拟机的文件位于其他主机',
@@ -165,9 +168,9 @@ export const vmImport: InWords<typeof english> = {
   'import.generation.1': '第 1 代（BIOS）',
   'import.generation.2': '第 2 代（UEFI）',
   'import.network.lan': '局域网',
-  'import.network.lan.line': '桥接；客户机保留原地址。',
+  'import.network.lan.line': '保留原 IP 地址。',
   'import.network.pool': '资源池网络',
-  'import.network.pool.line': '位于 NAT 之后；客户机须使用 DHCP。',
+  'import.network.pool.line': '位于 NAT 之后，须使用 DHCP。',
   'import.network.isolated': '隔离网络',
   'import.network.isolated.line': '仅限实例之间互通。',
   'import.network.none': '不导入此网卡',
