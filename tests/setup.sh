@@ -49,6 +49,9 @@ missing_packages() {
   has qemu-img || echo qemu-utils
   compgen -G '/usr/share/qemu/firmware/*edk2*.json' >/dev/null || echo ovmf
   has swtpm || echo swtpm
+  # Validation of exported libvirt domains.
+  has virt-xml-validate || echo libvirt-clients
+  has xmllint || echo libxml2-utils
   [ -x /bin/busybox ] || echo busybox-static
   has xz || echo xz-utils
   has zstd || echo zstd

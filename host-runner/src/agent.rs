@@ -18,6 +18,7 @@ use crate::cluster::etcd::ClusterStore;
 use crate::cluster::mesh::ClusterNetwork;
 use crate::cluster::service_registry::ServiceRegistry;
 use crate::cluster::view::PoolView;
+use crate::compute::export::ExportManager;
 use crate::compute::fencing::{LeaseManager, watchdog};
 use crate::compute::manager::{CONCURRENT_WRITES_MAX, InstanceManager};
 use crate::compute::metrics::{UsageMonitor, run_sampling_loop};
@@ -403,6 +404,7 @@ fn build_api_state(
     let auto_balancer = AutoBalancer::new(&pool_view, &plan_executor, &instances.admission.facts);
     Ok(server::ApiState {
         audit: AuditLog::new(state_dir),
+        exports: ExportManager::open(state_dir, &instances, &images, (tasks, stop)),
         backups: Arc::new(BackupManager::open(state_dir, &instances, &replication, &leases)),
         vm_imports: VmImporter::open(&instances, tasks, stop),
         plan_executor,

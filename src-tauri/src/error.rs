@@ -112,6 +112,9 @@ pub enum AppError {
     },
     #[error("cannot access the desktop app's database")]
     Database(#[from] HistoryError),
+    /// An export failed on the host or in the local folder.
+    #[error("{0}")]
+    Export(ApiError),
     #[error("cannot draw the chart")]
     Chart(#[from] ChartError),
     /// The inventory built from the pool view failed validation, so the planner cannot run.
@@ -225,6 +228,7 @@ impl AppError {
             Self::Connection(error) => error.to_api(),
             Self::Provisioning(error) => error.to_api(),
             Self::Agent { err, .. } => err.to_api(),
+            Self::Export(error) => error.clone(),
             Self::OutOfRange {
                 field,
                 value,

@@ -304,6 +304,10 @@ impl Contract1Response for PlanExecution {
     fn to_contract_1(_answer: &mut Value) {}
 }
 
+impl Contract1Response for crate::InstanceExport {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
 impl Contract1Response for crate::Task {
     fn to_contract_1(_answer: &mut Value) {}
 }
@@ -477,8 +481,11 @@ fn downgrade_error_code(code: ErrorCode) -> ErrorCode {
         }
         ErrorCode::GuestPanicked => ErrorCode::EngineFailed,
         ErrorCode::NoNetwork => ErrorCode::NoEngine,
-        ErrorCode::CopyFailed | ErrorCode::MayRunElsewhere | ErrorCode::BackupFailed => ErrorCode::WrongState,
-        ErrorCode::ImportFailed => ErrorCode::WrongState,
+        ErrorCode::CopyFailed
+        | ErrorCode::MayRunElsewhere
+        | ErrorCode::BackupFailed
+        | ErrorCode::ImportFailed
+        | ErrorCode::ExportFailed => ErrorCode::WrongState,
         ErrorCode::TaskNotFound => ErrorCode::NoSuchEndpoint,
         ErrorCode::SnapshotNotFound => ErrorCode::InstanceNotFound,
         ErrorCode::NoImage | ErrorCode::DownloadFailed => ErrorCode::ImageNotFound,

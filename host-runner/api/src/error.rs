@@ -124,6 +124,8 @@ pub enum ErrorCode {
     BackupFailed,
     /// The source of an import cannot be read, or its VM cannot be imported. Details: `remedy`, if any.
     ImportFailed,
+    /// An instance cannot be exported. Details: `why` (`no_boot_loader`, `in_progress` or `disk_changed`).
+    ExportFailed,
     /// The instance may be running on the host that has its replica. Details: `machine` (host ID), `remedy`.
     MayRunElsewhere,
     /// The token is missing, unknown or expired, or lacks a permission. Details: `right`, if a permission is
@@ -174,6 +176,7 @@ impl ErrorCode {
             | Self::MayRunElsewhere
             | Self::BackupFailed
             | Self::ImportFailed
+            | Self::ExportFailed
             | Self::Cancelled => 409,
             Self::EventsLost => 410,
             Self::BodyTooLarge => 413,

@@ -3,6 +3,7 @@
 
 pub mod admission;
 pub mod error;
+pub mod export;
 pub(crate) mod fencing;
 pub(crate) mod hardware;
 mod imported;

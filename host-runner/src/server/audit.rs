@@ -155,6 +155,8 @@ fn audit_action(method: &Method, route: &str) -> Option<AuditAction> {
         ("POST", "instances/{id}/snapshots/{snapshot}/clone") => AuditAction::SnapshotClone,
         ("PUT", "instances/{id}/snapshot-schedule") => AuditAction::SnapshotScheduleSet,
         ("DELETE", "instances/{id}/snapshot-schedule") => AuditAction::SnapshotScheduleDisable,
+        ("PUT", "instances/{id}/exports/{export}") => AuditAction::ExportStart,
+        ("DELETE", "instances/{id}/exports/{export}") => AuditAction::ExportDelete,
         ("PUT", "instances/{id}/copy") => AuditAction::CopyKeep,
         ("DELETE", "instances/{id}/copy") => AuditAction::CopyEnd,
         ("PUT", "instances/{id}/move") => AuditAction::InstanceMove,

@@ -17,6 +17,7 @@ mod contract;
 mod downloads;
 mod error;
 mod events;
+mod exports;
 mod extract;
 mod ha;
 mod handlers;
@@ -67,6 +68,7 @@ use self::error::ErrorResponse;
 use crate::backup::BackupManager;
 use crate::cluster::mesh::{ClusterNetwork, PeerRouters};
 use crate::cluster::view::PoolView;
+use crate::compute::export::ExportManager;
 use crate::compute::manager::InstanceManager;
 use crate::compute::metrics::UsageMonitor;
 use crate::ha::HaManager;
@@ -102,6 +104,7 @@ pub struct ApiState {
     pub images: Arc<ImageStore>,
     pub downloads: Arc<DownloadManager>,
     pub events: Arc<EventLog>,
+    pub exports: Arc<ExportManager>,
     pub audit: AuditLog,
     pub cluster_network: Arc<ClusterNetwork>,
     pub replication: Arc<ReplicationManager>,
@@ -208,6 +211,8 @@ fn endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(hardware::set))
         .routes(routes!(hardware::discard_pending))
         .routes(routes!(snapshots::take, snapshots::delete))
+        .routes(routes!(exports::start, exports::show, exports::delete))
+        .routes(routes!(exports::content))
         .routes(routes!(snapshots::revert))
         .routes(routes!(snapshots::clone_instance))
         .routes(routes!(snapshots::set_schedule, snapshots::disable_schedule))
@@ -262,6 +267,8 @@ fn peer_endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(hardware::set))
         .routes(routes!(hardware::discard_pending))
         .routes(routes!(snapshots::take, snapshots::delete))
+        .routes(routes!(exports::start, exports::show, exports::delete))
+        .routes(routes!(exports::content))
         .routes(routes!(snapshots::revert))
         .routes(routes!(snapshots::clone_instance))
         .routes(routes!(snapshots::set_schedule, snapshots::disable_schedule))

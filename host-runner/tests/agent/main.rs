@@ -24,6 +24,7 @@ mod doc_examples;
 mod downloads;
 mod drives;
 mod events;
+mod export;
 mod filters;
 mod full_disk;
 mod handwritten_requests;

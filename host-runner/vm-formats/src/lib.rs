@@ -4,6 +4,8 @@
 //! and a note for everything that affects the guest and does not carry over. A reader only describes what the
 //! source had; the `draft` module decides, for all formats alike, how that maps to an instance.
 //!
+//! [`export`] writes such definitions for an instance.
+//!
 //! All input is untrusted. The crate opens no files and no connections, and checks every location that it
 //! returns.
 
@@ -11,6 +13,7 @@
 
 mod draft;
 mod error;
+pub mod export;
 pub mod libvirt;
 mod location;
 mod name;

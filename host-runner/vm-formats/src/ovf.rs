@@ -3,6 +3,7 @@
 mod hardware;
 mod manifest;
 mod package;
+pub(crate) mod resource;
 mod virtualbox;
 
 use api::{ImportTopic, VmFormat};

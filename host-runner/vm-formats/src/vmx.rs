@@ -401,7 +401,7 @@ fn read_other_devices(devices: &[Device], draft: &mut Draft) -> Result<(), Forma
             "pcipassthru" => draft.notes.passthrough(&device.name),
             "sharedfolder" => draft.notes.shared_folder(&device.name),
             "floppy" | "serial" | "parallel" if device.starts_connected() => {
-                draft.notes.omit_device(&device.name)
+                draft.notes.omit_device(&device.name);
             }
             _ => {}
         }

@@ -31,6 +31,7 @@ use crate::hosts::releases;
 use crate::hosts::{self, DialCredentials};
 use crate::instances;
 use crate::instances::batch;
+use crate::instances::export;
 use crate::instances::hardware;
 use crate::instances::migration;
 use crate::instances::recycle_bin;
@@ -299,6 +300,15 @@ async fn run(app: &Arc<App>, context: &RequestContext, command: Command) -> Resu
         Command::TaskControl { host, task, action } => {
             to_json(tasks::control(app, context, host, task, action).await?)
         }
+        Command::ExportStart {
+            host,
+            target,
+            request,
+        } => to_json(export::start(app, context, host, &target, &request).await?),
+        Command::ExportStep { host, target } => to_json(export::step(app, context, host, &target).await?),
+        Command::ExportDiscard { host, target } => {
+            to_json(export::discard(app, context, host, &target).await?)
+        }
         Command::ImportScan { host, source } => to_json(vm_import::scan(app, context, host, &source).await?),
         Command::ImportKeyGet { host } => to_json(vm_import::key(app, context, host).await?),
         Command::ImportFilesList { path } => to_json(vm_import::local_files::list(&path).await?),
@@ -495,6 +505,9 @@ fn wire_name(command: &Command) -> &'static str {
         Command::UserKeyAuthorize { .. } => "machine_key_authorize",
         Command::TasksList {} => "tasks_list",
         Command::TaskControl { .. } => "task_control",
+        Command::ExportStart { .. } => "export_start",
+        Command::ExportStep { .. } => "export_step",
+        Command::ExportDiscard { .. } => "export_discard",
         Command::ImportScan { .. } => "import_scan",
         Command::ImportKeyGet { .. } => "import_key_get",
         Command::ImportFilesList { .. } => "import_files_list",
@@ -661,6 +674,9 @@ impl CommandTarget {
             | Command::UserKeyAuthorize { host }
             | Command::HostBackups { host, .. }
             | Command::BackupsFind { host, .. }
+            | Command::ExportStart { host, .. }
+            | Command::ExportStep { host, .. }
+            | Command::ExportDiscard { host, .. }
             | Command::ImportScan { host, .. }
             | Command::ImportKeyGet { host }
             | Command::ImportUpload { host, .. }

@@ -30,6 +30,16 @@ use super::recovery::HostRecovery;
 use super::tasks::{TaskAction, TaskList};
 use super::vm_import::{ImportPlacementRequest, ImportUpload, LocalVmFiles};
 
+/// An export, and the folder on this computer that it is saved to.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
+#[serde(deny_unknown_fields)]
+pub struct ExportTarget {
+    pub instance: Uuid,
+    /// Chosen by the UI.
+    pub export: Uuid,
+    pub folder: String,
+}
+
 /// A request for a new instance, from a dropped template or the creation form.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
 #[serde(deny_unknown_fields)]
@@ -701,6 +711,16 @@ pub enum Command {
         task: Uuid,
         action: TaskAction,
     },
+    /// Starts exporting an instance to a folder on this computer.
+    ExportStart {
+        host: Uuid,
+        target: ExportTarget,
+        request: api::StartExport,
+    },
+    /// Advances an export for about a second. Repeat it until the files are saved.
+    ExportStep { host: Uuid, target: ExportTarget },
+    /// Deletes an unfinished export from the host and from the folder.
+    ExportDiscard { host: Uuid, target: ExportTarget },
     /// Lists the VMs of an import source, which `host` reads.
     ImportScan { host: Uuid, source: api::ImportSource },
     /// Returns the key with which a host logs in to import sources.
@@ -939,6 +959,9 @@ pub struct CommandResults {
     machine_audit: AuditPage,
     tasks_list: TaskList,
     task_control: (),
+    export_start: (),
+    export_step: api::ExportProgress,
+    export_discard: (),
     import_scan: Vec<api::SourceVm>,
     import_key_get: api::ImportKey,
     import_files_list: LocalVmFiles,

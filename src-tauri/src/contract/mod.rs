@@ -20,9 +20,10 @@ pub use backups::{BackupAction, BackupActionResult, RestoredPool};
 pub use batch::{BatchOutcome, BatchPreview, InstanceBatch};
 pub use command::{
     ActivityPage, AddHostOutcome, AddHostRequest, Command, CommandError, CommandRequest, CommandResults,
-    DefaultLogin, HostOutcome, InitialState, InstanceAction, InstanceRequest, InstanceUpdate, LoginChallenge,
-    LoginCredentials, LoginPrompt, MemberUpdate, MigrationAction, PlanAction, PortTunnel, RecycleBinItem,
-    SavedFile, SnapshotAction, StorageAction, UninstallOutcome, UninstallRequest, UnknownHostKey,
+    DefaultLogin, ExportTarget, HostOutcome, InitialState, InstanceAction, InstanceRequest, InstanceUpdate,
+    LoginChallenge, LoginCredentials, LoginPrompt, MemberUpdate, MigrationAction, PlanAction, PortTunnel,
+    RecycleBinItem, SavedFile, SnapshotAction, StorageAction, UninstallOutcome, UninstallRequest,
+    UnknownHostKey,
 };
 pub use metrics::{ChartKind, ChartStyle, MetricsChart};
 pub use plan::{

@@ -80,6 +80,7 @@ pub fn run(app: Arc<App>, started_at: Instant, on_open: impl FnOnce(AppHandle)) 
             stream_close,
             page_open,
             file_choose,
+            folder_choose,
             notify,
             window_drawn
         ])
@@ -321,10 +322,27 @@ fn allowed_url(address: &str) -> Option<String> {
 /// Shows the native file dialog. Returns the selected path, or `None` if the user cancels.
 #[tauri::command]
 async fn file_choose(parent: tauri::Window, title: String) -> Result<Option<String>, CommandError> {
+    choose_path(parent, title, rfd::AsyncFileDialog::pick_file).await
+}
+
+/// Like [`file_choose`], for a folder.
+#[tauri::command]
+async fn folder_choose(parent: tauri::Window, title: String) -> Result<Option<String>, CommandError> {
+    choose_path(parent, title, rfd::AsyncFileDialog::pick_folder).await
+}
+
+async fn choose_path<F>(
+    parent: tauri::Window,
+    title: String,
+    pick: fn(rfd::AsyncFileDialog) -> F,
+) -> Result<Option<String>, CommandError>
+where
+    F: Future<Output = Option<rfd::FileHandle>> + Send + 'static,
+{
     let dialog = rfd::AsyncFileDialog::new().set_title(title).set_parent(&parent);
     let (sender, receiver) = tokio::sync::oneshot::channel();
     // GUI toolkits can only open dialogs on the main thread. The receiver is gone if the app is exiting.
-    let scheduled = parent.run_on_main_thread(move || drop(sender.send(dialog.pick_file())));
+    let scheduled = parent.run_on_main_thread(move || drop(sender.send(pick(dialog))));
     scheduled.map_err(|error| malformed_request(&format!("cannot open the file dialog: {error}")))?;
     let Ok(selection) = receiver.await else {
         return Ok(None);

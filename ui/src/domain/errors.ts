@@ -69,6 +69,7 @@ const REQUIRED_DETAILS: Readonly<Record<ErrorCode, readonly string[]>> = {
   no_network: [],
   backup_failed: [],
   import_failed: [],
+  export_failed: [],
   copy_failed: [],
   guest_panicked: [],
   may_run_elsewhere: [],

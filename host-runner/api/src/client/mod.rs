@@ -52,6 +52,7 @@ pub mod ssh;
 mod storage_pools;
 mod tasks;
 mod tokens;
+mod vm_export;
 mod vm_import;
 
 use std::sync::Arc;
@@ -74,6 +75,7 @@ pub use events::EventStream;
 pub use http::GuestStream;
 pub use retry::Retry;
 pub use tokens::ForwardedRequest;
+pub use vm_export::ExportDownload;
 
 use http::{ApiCall, HttpTransport};
 

@@ -134,6 +134,10 @@ pub enum AuditAction {
     StackSet,
     /// Delete a stack.
     StackEnd,
+    /// Export an instance.
+    ExportStart,
+    /// Delete an export.
+    ExportDelete,
     /// Cancel or dismiss a task.
     TaskDelete,
     /// Retry a task.

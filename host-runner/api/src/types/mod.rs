@@ -34,6 +34,7 @@ mod storage;
 mod task;
 mod timestamp;
 mod token;
+mod vm_export;
 mod vm_import;
 mod windows;
 
@@ -130,6 +131,10 @@ pub use timestamp::Timestamp;
 pub use token::{
     CreateToken, CreatedToken, ON_BEHALF_HEADER, PoolEvent, PoolEventBody, PoolToken, PooledHost,
     PooledInstance, TOKEN_GROUPS_MAX, TOKENS_MAX, TokenRight,
+};
+pub use vm_export::{
+    EXPORT_CHUNK_BYTES, EXPORT_RETENTION_HOURS, ExportCaveat, ExportChunk, ExportFile, ExportFormat,
+    ExportProgress, ExportStage, InstanceExport, StartExport,
 };
 pub use vm_import::{
     AfterImport, ImportChunk, ImportEffect, ImportKey, ImportNote, ImportSource, ImportSourceKind,

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use api::{HypervisorRequest, Mib, PortForwardSpec};
+use api::{ExportFormat, HypervisorRequest, Mib, PortForwardSpec};
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::pool::SshAddress;
@@ -27,6 +27,11 @@ pub enum InstanceCommand {
     Restart(InstanceStopArgs),
     /// Delete instances; the desktop app can restore them for seven days
     Delete(InstanceNamesArgs),
+    /// Save a stopped instance or a snapshot as files for another hypervisor
+    ///
+    /// Prints the paths of the files, and notes what the format does not carry. The files contain the guest's
+    /// secrets.
+    Export(InstanceExportArgs),
 }
 
 /// Selects the host that a command is sent to.
@@ -75,6 +80,51 @@ pub struct InstanceStopArgs {
     /// Instance names or IDs
     #[arg(value_name = "NAME", required = true)]
     pub names: Vec<String>,
+}
+
+/// Options of `instance export`.
+#[derive(Debug, Args)]
+pub struct InstanceExportArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    /// Instance name or ID
+    #[arg(value_name = "NAME")]
+    pub name: String,
+
+    /// Format of the files
+    #[arg(long, value_enum)]
+    pub format: ExportFormatArg,
+
+    /// Local directory to save the files in
+    #[arg(long, value_name = "DIR")]
+    pub to: PathBuf,
+
+    /// Snapshot to export, by name or ID; the instance may then be running
+    #[arg(long, value_name = "NAME")]
+    pub snapshot: Option<String>,
+
+    /// Directory in which libvirt will find the files [default: that of --to]
+    #[arg(long, value_name = "DIR")]
+    pub libvirt_dir: Option<String>,
+}
+
+/// Values of `--format`.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub enum ExportFormatArg {
+    /// One archive for VMware, VirtualBox and Proxmox VE
+    Ova,
+    /// A domain XML with qcow2 disks, UEFI variables and TPM state
+    Libvirt,
+}
+
+impl From<ExportFormatArg> for ExportFormat {
+    fn from(format: ExportFormatArg) -> Self {
+        match format {
+            ExportFormatArg::Ova => Self::Ova,
+            ExportFormatArg::Libvirt => Self::Libvirt,
+        }
+    }
 }
 
 /// Options of `instance create`.

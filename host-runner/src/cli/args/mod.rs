@@ -37,8 +37,8 @@ pub use import::{
     ImportCommand, ImportListArgs, ImportNetwork, ImportSourceArgs, ImportStartArgs, SourceAddress,
 };
 pub use instance::{
-    InstanceCommand, InstanceCreateArgs, InstanceListArgs, InstanceNamesArgs, InstanceStopArgs,
-    PortForwardArg, TargetArgs,
+    InstanceCommand, InstanceCreateArgs, InstanceExportArgs, InstanceListArgs, InstanceNamesArgs,
+    InstanceStopArgs, PortForwardArg, TargetArgs,
 };
 pub use metrics::MetricsArgs;
 pub use plan::{

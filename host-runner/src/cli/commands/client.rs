@@ -30,6 +30,8 @@ pub enum RequestError {
     InvalidService(#[source] Box<input::json::JsonError>),
     #[error("invalid hardware setting")]
     InvalidHardware(#[source] api::strict::Malformed),
+    #[error("{0}")]
+    Export(api::ApiError),
     #[error("invalid stack template")]
     InvalidTemplate(#[source] catalogue::stacks::TemplateParseError),
     #[error(

@@ -29,6 +29,7 @@ pub async fn run(common: &CommonArgs, command: InstanceCommand) -> Result<ExitCo
     match command {
         InstanceCommand::List(args) => list(common, args).await,
         InstanceCommand::Create(args) => create(common, *args).await,
+        InstanceCommand::Export(args) => Box::pin(super::export::run(common, args)).await,
         InstanceCommand::Start(args) => {
             let agent = AgentClient::connect(common, &args.target).await?;
             for instance in agent.resolve_instances(&args.names).await? {

@@ -4,6 +4,7 @@ mod client;
 mod connect;
 mod device;
 mod doctor;
+mod export;
 mod folder;
 mod formatting;
 mod guests;

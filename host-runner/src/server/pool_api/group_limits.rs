@@ -61,7 +61,7 @@ impl<'a> Action<'a> {
             (&Method::PUT, ["hardware"]) => Ok(Self::SetHardware(Box::new(parse_json(body)?))),
             (&Method::GET | &Method::HEAD | &Method::DELETE, _)
             | (&Method::POST, ["start" | "stop" | "restart"] | ["snapshots", _, "revert"])
-            | (&Method::PUT, ["copy" | "move"] | ["snapshots", _]) => Ok(Self::Other),
+            | (&Method::PUT, ["copy" | "move"] | ["snapshots" | "exports", _]) => Ok(Self::Other),
             (method, _) => {
                 let message = format!(
                     "a token that is restricted to groups cannot {method} {}",

@@ -451,11 +451,16 @@ async fn forward_remote(
     let result = client.forward(&RequestContext::generate(), forwarded).await;
     let (status, body) = result.map_err(ApiError::from)?;
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
-    let json = [(header::CONTENT_TYPE, "application/json")];
+    let is_file = status.is_success() && parts.uri.path().trim_end_matches('/').ends_with("/content");
+    let content_type = if is_file {
+        "application/octet-stream"
+    } else {
+        "application/json"
+    };
     Ok(if body.is_empty() {
         status.into_response()
     } else {
-        (status, json, body).into_response()
+        (status, [(header::CONTENT_TYPE, content_type)], body).into_response()
     })
 }
 
@@ -562,8 +567,9 @@ fn covers_group(token: &PoolToken, group: Option<&str>) -> bool {
 /// Returns the permission that a request requires.
 fn required_right(method: &Method, path: &[&str]) -> TokenRight {
     match (method, path) {
-        // Access to the console or its password gives full control of the guest.
-        (&Method::GET, ["v1", "instances", _, "console-login" | "console" | "screen"]) => TokenRight::Change,
+        // Access to the console or its password gives full control of the guest, and an export has its secrets.
+        (&Method::GET, ["v1", "instances", _, "console-login" | "console" | "screen"])
+        | (_, ["v1", "instances", _, "exports", ..]) => TokenRight::Change,
         (&Method::GET | &Method::HEAD, _) => TokenRight::Look,
         (&Method::POST, ["v1", "instances", _, "start" | "stop" | "restart"]) => TokenRight::Switch,
         _ => TokenRight::Change,
@@ -589,6 +595,12 @@ mod tests {
             (Method::GET, "v1/machines", TokenRight::Look),
             (Method::GET, "v1/instances/7/console-login", TokenRight::Change),
             (Method::GET, "v1/instances/7/console", TokenRight::Change),
+            (
+                Method::GET,
+                "v1/instances/7/exports/8/content",
+                TokenRight::Change,
+            ),
+            (Method::HEAD, "v1/instances/7/exports/8", TokenRight::Change),
             (Method::POST, "v1/instances/7/restart", TokenRight::Switch),
             (
                 Method::POST,

@@ -117,6 +117,50 @@ impl DiskReader {
         }
         self.0.read(buffer, offset)
     }
+
+    /// Returns how many bytes from `offset` on are known to be zeroes without reading them. More may follow.
+    pub fn hole_length(&self, offset: u64) -> io::Result<u64> {
+        let (mapping, length) = self.0.get_mapping(offset, self.0.size().saturating_sub(offset))?;
+        Ok(if matches!(mapping, Mapping::Zero { .. } | Mapping::Eof { .. }) {
+            length
+        } else {
+            0
+        })
+    }
+}
+
+/// Writes a qcow2 file without a backing file, for use by other hypervisors.
+#[derive(Debug)]
+pub struct Qcow2Writer(Image);
+
+impl Qcow2Writer {
+    /// QEMU's default.
+    const CLUSTER_SIZE: usize = 64 << 10;
+
+    /// Creates a disk of `size` bytes that reads as zeroes.
+    pub fn create(path: &Path, size: u64) -> io::Result<Self> {
+        let file = File::options()
+            .read(true)
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(path)?;
+        Qcow2::<Storage>::create_builder(Storage::try_from(file.try_clone()?)?)
+            .size(size)
+            .cluster_size(Self::CLUSTER_SIZE)
+            .create()?;
+        let image = Qcow2::<Storage>::open_image(Storage::try_from(file)?, true)?;
+        Ok(Self(Image::new(without_external_files(image))))
+    }
+
+    pub fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
+        self.0.write(data, offset)
+    }
+
+    /// Writes the cached tables to the file.
+    pub fn finish(self) -> io::Result<()> {
+        self.0.flush()
+    }
 }
 
 /// Writes the guest-visible contents of `chain` to an empty raw file.

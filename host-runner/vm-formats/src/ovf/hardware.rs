@@ -3,6 +3,7 @@
 use api::{Firmware, GuestOs};
 
 use super::package::{Package, unit_bytes};
+use super::resource;
 use crate::draft::{Controller, Draft, Network, Nic};
 use crate::error::FormatError;
 use crate::text::{self, is_listed, is_off};
@@ -10,24 +11,6 @@ use crate::vmware;
 use crate::xml::Element;
 
 const ITEMS_MAX: usize = 512;
-
-/// The values of CIM's `ResourceType`.
-pub(super) mod resource {
-    pub const CPU: u16 = 3;
-    pub const MEMORY: u16 = 4;
-    pub const IDE_CONTROLLER: u16 = 5;
-    pub const SCSI_CONTROLLER: u16 = 6;
-    pub const NIC: u16 = 10;
-    pub const FLOPPY_DRIVE: u16 = 14;
-    pub const CD_DRIVE: u16 = 15;
-    pub const DVD_DRIVE: u16 = 16;
-    pub const DISK: u16 = 17;
-    pub const OTHER_CONTROLLER: u16 = 20;
-    pub const SERIAL_PORT: u16 = 21;
-    pub const USB_CONTROLLER: u16 = 23;
-    pub const DISPLAY: u16 = 24;
-    pub const LOGICAL_DISK: u16 = 31;
-}
 
 /// One device. A profile may repeat its element to override some fields.
 #[derive(Debug)]
@@ -204,7 +187,11 @@ fn nic(item: &Item<'_>) -> Nic {
     let network = match name.to_ascii_lowercase().as_str() {
         "nat" | "natnetwork" => Network::Nat(name.to_owned()),
         "hostonly" | "host-only" | "internal" => Network::Private(name.to_owned()),
-        _ => Network::bridge(name),
+        // The names that exports use.
+        lower => match lower.split_once(' ') {
+            Some(("internal", isolated)) => Network::Private(isolated.to_owned()),
+            _ => Network::bridge(name),
+        },
     };
     Nic {
         mac: item.field("Address").map(str::to_owned),

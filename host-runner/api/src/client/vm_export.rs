@@ -1,0 +1,283 @@
+//! Client methods for exporting instances.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::Method;
+use tokio::fs;
+use tokio::io::AsyncWriteExt as _;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::http::ApiCall;
+use super::{
+    CREATE_TIMEOUT, Client, ClientError, ITEM_BYTES_MAX, RequestContext, Retry, TRANSFER_TIMEOUT, build_call,
+    get, percent_encode,
+};
+use crate::{
+    ApiError, EXPORT_CHUNK_BYTES, ErrorCode, ExportChunk, ExportFile, ExportProgress, ExportStage,
+    InstanceExport, StartExport, TaskState,
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Time after which a step of a download starts no further chunk.
+const STEP_DURATION: Duration = Duration::from_secs(1);
+const ATTEMPTS: u32 = 5;
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+
+/// An export, and the local folder that it is saved to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ExportDownload {
+    /// Instance ID.
+    pub instance: Uuid,
+    /// Export ID, chosen by the client.
+    pub export: Uuid,
+    /// The local folder.
+    pub folder: PathBuf,
+}
+
+impl Client {
+    /// Starts writing an instance to files on its host: `PUT /v1/instances/{id}/exports/{export}`. Idempotent.
+    ///
+    /// # Errors
+    /// Fails with [`WrongState`](ErrorCode::WrongState) if the instance is running and no snapshot is given.
+    pub async fn start_export(
+        &self,
+        context: &RequestContext,
+        instance: Uuid,
+        export: Uuid,
+        request: &StartExport,
+    ) -> Result<InstanceExport, ClientError> {
+        let call = ApiCall {
+            timeout: CREATE_TIMEOUT,
+            ..build_call(
+                "export an instance",
+                Method::PUT,
+                export_path(instance, export),
+                Some(request),
+            )?
+        };
+        self.call_json(context, call).await
+    }
+
+    /// Returns the state of an export: `GET /v1/instances/{id}/exports/{export}`.
+    pub async fn export(
+        &self,
+        context: &RequestContext,
+        instance: Uuid,
+        export: Uuid,
+    ) -> Result<InstanceExport, ClientError> {
+        let call = get("read an export", export_path(instance, export), ITEM_BYTES_MAX);
+        self.call_json(context, call).await
+    }
+
+    /// Returns one chunk of an exported file: `GET /v1/instances/{id}/exports/{export}/content`.
+    pub async fn export_chunk(
+        &self,
+        context: &RequestContext,
+        instance: Uuid,
+        export: Uuid,
+        chunk: &ExportChunk,
+    ) -> Result<Bytes, ClientError> {
+        let (file, at) = (percent_encode(&chunk.file), chunk.at);
+        let path = format!("{}/content?file={file}&at={at}", export_path(instance, export));
+        let call = ApiCall {
+            timeout: TRANSFER_TIMEOUT,
+            ..get("download an exported file", path, EXPORT_CHUNK_BYTES)
+        };
+        self.http.call(context, call).await
+    }
+
+    /// Cancels an export and deletes its files from the host: `DELETE /v1/instances/{id}/exports/{export}`.
+    /// Succeeds if it does not exist.
+    pub async fn delete_export(
+        &self,
+        context: &RequestContext,
+        instance: Uuid,
+        export: Uuid,
+    ) -> Result<(), ClientError> {
+        let call = build_call(
+            "delete an export",
+            Method::DELETE,
+            export_path(instance, export),
+            None::<&()>,
+        )?;
+        self.http.call(context, call).await.map(drop)
+    }
+}
+
+fn export_path(instance: Uuid, export: Uuid) -> String {
+    format!("/v1/instances/{instance}/exports/{export}")
+}
+
+impl ExportDownload {
+    /// Creates the folder and starts the export.
+    ///
+    /// # Errors
+    /// Fails with [`BadLocalFile`](ErrorCode::BadLocalFile) if the folder cannot be written to.
+    pub async fn start(
+        &self,
+        client: &Client,
+        context: &RequestContext,
+        request: &StartExport,
+    ) -> Result<(), ApiError> {
+        fs::create_dir_all(self.partial_dir())
+            .await
+            .map_err(local_error(&self.folder))?;
+        let started = client
+            .start_export(context, self.instance, self.export, request)
+            .await;
+        if started.is_err() {
+            // It is empty, so a failure leaves nothing that matters.
+            let _removed = fs::remove_dir(self.partial_dir()).await;
+        }
+        Ok(started.map(drop)?)
+    }
+
+    /// Waits for the host, or downloads, for about a second. Repeat it until the stage is
+    /// [`Saved`](ExportStage::Saved); after a failure, it resumes. The files appear in the folder only once all are
+    /// complete, and never replace others.
+    pub async fn step(&self, client: &Client, context: &RequestContext) -> Result<ExportProgress, ApiError> {
+        let fetch = || client.export(context, self.instance, self.export);
+        let InstanceExport { task, files, caveats } = retry().run(fetch, is_transient).await?;
+        let (stage, percent) = match task.state {
+            TaskState::Running => {
+                tokio::time::sleep(POLL_INTERVAL).await;
+                (ExportStage::Converting, task.percent.unwrap_or(0))
+            }
+            TaskState::Succeeded => self.download(client, context, &files).await?,
+            _ => {
+                return Err(task
+                    .error
+                    .unwrap_or_else(|| ApiError::new(ErrorCode::Cancelled, "the export was cancelled")));
+            }
+        };
+        Ok(ExportProgress {
+            stage,
+            percent,
+            files: files.into_iter().map(|file| file.name).collect(),
+            caveats,
+        })
+    }
+
+    /// Deletes the unfinished local files, and the export on the host.
+    pub async fn discard(&self, client: &Client, context: &RequestContext) -> Result<(), ApiError> {
+        let removed = fs::remove_dir_all(self.partial_dir()).await;
+        client.delete_export(context, self.instance, self.export).await?;
+        match removed {
+            Err(err) if err.kind() != io::ErrorKind::NotFound => Err(local_error(&self.partial_dir())(err)),
+            _ => Ok(()),
+        }
+    }
+
+    fn partial_dir(&self) -> PathBuf {
+        self.folder.join(format!("export-{}.part", self.export))
+    }
+
+    async fn download(
+        &self,
+        client: &Client,
+        context: &RequestContext,
+        files: &[ExportFile],
+    ) -> Result<(ExportStage, u8), ApiError> {
+        for file in files {
+            self.check_name(&file.name).await?;
+        }
+        let deadline = Instant::now() + STEP_DURATION;
+        let (mut received, mut total) = (0_u128, 0_u128);
+        for file in files {
+            received += u128::from(self.download_file(client, context, file, deadline).await?);
+            total += u128::from(file.size_bytes);
+        }
+        if received < total {
+            return Ok((
+                ExportStage::Downloading,
+                u8::try_from(received * 100 / total).unwrap_or(0),
+            ));
+        }
+        for file in files {
+            let path = self.folder.join(&file.name);
+            fs::rename(self.partial_dir().join(&file.name), &path)
+                .await
+                .map_err(local_error(&path))?;
+        }
+        if let Err(error) = self.discard(client, context).await {
+            tracing::warn!(%error, "cannot delete a saved export; it expires by itself");
+        }
+        Ok((ExportStage::Saved, 100))
+    }
+
+    /// Checks that a name from the host, which is not trusted, is that of a new file in the folder.
+    async fn check_name(&self, name: &str) -> Result<(), ApiError> {
+        let is_allowed =
+            |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-.".contains(&byte);
+        if !name.starts_with(|first: char| first.is_ascii_alphanumeric()) || !name.bytes().all(is_allowed) {
+            return Err(ApiError::new(
+                ErrorCode::ProtocolViolation,
+                "the host sent an invalid file name",
+            ));
+        }
+        let path = self.folder.join(name);
+        if fs::symlink_metadata(&path).await.is_ok() {
+            let err = io::Error::other("it already exists; move it away, or choose another folder");
+            return Err(local_error(&path)(err));
+        }
+        Ok(())
+    }
+
+    /// Appends to a file until it is complete or the deadline has passed, and returns its length.
+    async fn download_file(
+        &self,
+        client: &Client,
+        context: &RequestContext,
+        file: &ExportFile,
+        deadline: Instant,
+    ) -> Result<u64, ApiError> {
+        let path = self.partial_dir().join(&file.name);
+        let mut options = fs::OpenOptions::new();
+        options.append(true).create(true);
+        // The files contain the guest's secrets.
+        #[cfg(unix)]
+        options.mode(0o600);
+        let mut local = options.open(&path).await.map_err(local_error(&path))?;
+        let start = local.metadata().await.map_err(local_error(&path))?.len();
+        let mut chunk = ExportChunk {
+            file: file.name.clone(),
+            at: start,
+        };
+        while chunk.at < file.size_bytes && Instant::now() < deadline {
+            let fetch = || client.export_chunk(context, self.instance, self.export, &chunk);
+            let bytes = retry().run(fetch, is_transient).await?;
+            if !(1..=file.size_bytes - chunk.at).contains(&(bytes.len() as u64)) {
+                return Err(ApiError::new(
+                    ErrorCode::ProtocolViolation,
+                    "the host sent a file of the wrong size",
+                ));
+            }
+            local.write_all(&bytes).await.map_err(local_error(&path))?;
+            chunk.at += bytes.len() as u64;
+        }
+        local.flush().await.map_err(local_error(&path))?;
+        if chunk.at > start && chunk.at == file.size_bytes {
+            local.sync_all().await.map_err(local_error(&path))?;
+        }
+        Ok(chunk.at)
+    }
+}
+
+fn retry() -> Retry {
+    Retry::attempts(ATTEMPTS, RETRY_DELAY)
+}
+
+fn is_transient(error: &ClientError) -> bool {
+    error.is_timeout() || matches!(error, ClientError::Broken { .. })
+}
+
+fn local_error(path: &Path) -> impl FnOnce(io::Error) -> ApiError + use<> {
+    let path = path.display().to_string();
+    move |err| {
+        ApiError::new(ErrorCode::BadLocalFile, format!("cannot write {path}: {err}")).with("path", path)
+    }
+}

@@ -1,0 +1,216 @@
+//! A stable view of the instance to export: its hardware, firmware state and pinned disks.
+
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use api::{CdDrive, DiskBus, Firmware, GuestOs, InstanceSpec, NicModel, RunState};
+use uuid::Uuid;
+use vm_formats::export::GRAIN_BYTES;
+
+use super::error::ExportError;
+use crate::compute::error::InstanceError;
+use crate::compute::manager::{InstanceManager, snapshot_layers, wrong_state};
+use crate::hypervisor::firmware_state::FirmwareState;
+use crate::hypervisor::instance_dir::InstanceFiles;
+use crate::images::{BootFiles, ImageStore, KernelFiles, check_free_space};
+use crate::state::db::{InstanceRecord, SnapshotRecord};
+use crate::storage::disks::{DiskReader, PinnedChain};
+use crate::sys::blocking::spawn_blocking_thread;
+use crate::sys::fs::file_error;
+
+/// Number of bytes read between checks for cancellation, changes and free space.
+const STEP_BYTES: usize = 64 * GRAIN_BYTES;
+
+/// Receives the progress in percent, and fails to stop the export.
+pub(super) type ProgressFn<'a> = &'a mut dyn FnMut(u8) -> Result<(), ExportError>;
+
+#[derive(Debug)]
+pub(super) struct ExportSource {
+    /// The spec, with the hardware that the image and the host chose filled in.
+    pub spec: InstanceSpec,
+    pub kernel: Option<KernelFiles>,
+    pub firmware_state: FirmwareState,
+    pub has_snapshots: bool,
+    disks: Vec<PinnedChain>,
+    /// The writable layers and their modification times. Pinning does not keep a started guest from writing to them.
+    top_layers: Vec<(PathBuf, SystemTime)>,
+}
+
+impl ExportSource {
+    /// Pins a snapshot, or else the disks of the stopped instance.
+    pub async fn pin(
+        instances: &InstanceManager,
+        images: &ImageStore,
+        id: Uuid,
+        snapshot: Option<Uuid>,
+    ) -> Result<Self, ExportError> {
+        let record = exportable_record(instances, id, snapshot).await?;
+        let boot = images
+            .describe(instances.admission.image_of(&record).await)
+            .await?;
+        let files = instances.files.clone();
+        let source = spawn_blocking_thread(move || Self::open(&files, &record, boot, snapshot)).await??;
+        // A guest that started meanwhile would not be noticed unless it wrote again.
+        exportable_record(instances, id, snapshot).await?;
+        Ok(source)
+    }
+
+    fn open(
+        files: &InstanceFiles,
+        record: &InstanceRecord,
+        boot: BootFiles,
+        snapshot: Option<Uuid>,
+    ) -> Result<Self, ExportError> {
+        let dir = files.state_dir(record.id);
+        let all_disks = files.disks(record.id, &record.spec.disks)?;
+        let (mut disks, mut top_layers) = (Vec::new(), Vec::new());
+        let firmware_state = if let Some(snapshot) = snapshot {
+            for (disk, layer) in all_disks.iter().zip(snapshot_layers(record, snapshot)?) {
+                disks.push(disk.pin(Some(layer))?);
+            }
+            FirmwareState::read_for_snapshot(&dir, snapshot)?
+        } else {
+            // A disk that was added to the spec is created at the next start.
+            for disk in all_disks.iter().take_while(|disk| disk.exists()) {
+                let chain = disk.pin(None)?;
+                if let Some(top) = chain.files.first() {
+                    top_layers.push((top.path.clone(), modified(&top.path)?));
+                }
+                disks.push(chain);
+            }
+            FirmwareState::read(&dir)?
+        };
+        Ok(Self {
+            spec: effective_spec(record, &boot, disks.len()),
+            kernel: boot.kernel,
+            firmware_state,
+            has_snapshots: record.snapshots.iter().any(SnapshotRecord::is_user_snapshot),
+            disks,
+            top_layers,
+        })
+    }
+
+    /// Returns the virtual size of each disk, in bytes.
+    pub fn disk_sizes(&self) -> impl Iterator<Item = u64> {
+        self.disks
+            .iter()
+            .map(|chain| chain.files.first().map_or(0, |top| top.virtual_size))
+    }
+
+    /// Fails if a disk was written to since it was pinned.
+    pub fn check_unchanged(&self) -> Result<(), ExportError> {
+        for (path, pinned_at) in &self.top_layers {
+            if modified(path)? != *pinned_at {
+                return Err(ExportError::DiskChanged);
+            }
+        }
+        Ok(())
+    }
+
+    /// Passes each grain of a disk that is not all zeros to `write`, in order, with its offset. `output` is the file
+    /// that `write` fills.
+    pub fn copy_disk(
+        &self,
+        index: usize,
+        output: &Path,
+        on_progress: ProgressFn<'_>,
+        mut write: impl FnMut(u64, &[u8]) -> std::io::Result<()>,
+    ) -> Result<(), ExportError> {
+        let Some(chain @ [top, ..]) = self.disks.get(index).map(|chain| chain.files.as_slice()) else {
+            return Ok(());
+        };
+        let reader = DiskReader::open(chain).map_err(file_error("read", &top.path))?;
+        let (before, total): (u64, u64) = (self.disk_sizes().take(index).sum(), self.disk_sizes().sum());
+        let (mut buffer, zeros) = (vec![0; STEP_BYTES], vec![0; GRAIN_BYTES]);
+        let mut offset = 0;
+        while offset < top.virtual_size {
+            on_progress(u8::try_from((before + offset) * 100 / total).unwrap_or(100))?;
+            self.check_unchanged()?;
+            let hole = reader
+                .hole_length(offset)
+                .map_err(file_error("read", &top.path))?;
+            if hole >= GRAIN_BYTES as u64 {
+                offset += hole - hole % GRAIN_BYTES as u64;
+                continue;
+            }
+            check_free_space(output, STEP_BYTES as u64).map_err(file_error("write", output))?;
+            let step = &mut buffer[..usize::try_from(top.virtual_size - offset)
+                .unwrap_or(STEP_BYTES)
+                .min(STEP_BYTES)];
+            reader
+                .read_at(step, offset)
+                .map_err(file_error("read", &top.path))?;
+            for grain in step.chunks(GRAIN_BYTES) {
+                if *grain != zeros[..grain.len()] {
+                    write(offset, grain).map_err(file_error("write", output))?;
+                }
+                offset += grain.len() as u64;
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn exportable_record(
+    instances: &InstanceManager,
+    id: Uuid,
+    snapshot: Option<Uuid>,
+) -> Result<InstanceRecord, InstanceError> {
+    let record = instances
+        .registry
+        .get(id)
+        .await
+        .ok_or(InstanceError::NotFound { id })?;
+    let is_stopped = matches!(record.status.state, RunState::Stopped | RunState::Failed)
+        && !record.intent.wanted_running
+        && !record.may_be_running()
+        && record.intent.rollback_to.is_none();
+    if record.intent.deleting || !instances.files.is_provisioned(id) || (snapshot.is_none() && !is_stopped) {
+        return Err(wrong_state(&record, "export the current disks of"));
+    }
+    Ok(record)
+}
+
+fn modified(path: &Path) -> Result<SystemTime, ExportError> {
+    Ok(path
+        .metadata()
+        .and_then(|metadata| metadata.modified())
+        .map_err(file_error("read", path))?)
+}
+
+/// Returns the spec with its first `disk_count` disks, and with the hardware that the guest has where the spec
+/// leaves the choice to the image or the host.
+fn effective_spec(record: &InstanceRecord, boot: &BootFiles, disk_count: usize) -> InstanceSpec {
+    let mut spec = record.spec.clone();
+    spec.disks.truncate(disk_count);
+    let nic_count = spec.networks.len();
+    let image = spec.image().map(str::to_owned);
+    let hardware = spec.hardware_mut();
+    let lacks_virtio = hardware
+        .os
+        .map_or(boot.needs_emulated_devices, |os| os != GuestOs::Linux);
+    let (bus, model) = if lacks_virtio {
+        (DiskBus::Sata, NicModel::E1000e)
+    } else {
+        (DiskBus::Virtio, NicModel::Virtio)
+    };
+    hardware.firmware.get_or_insert(if boot.needs_uefi {
+        Firmware::Uefi
+    } else {
+        Firmware::Bios
+    });
+    hardware.smbios_uuid.get_or_insert(record.id);
+    if boot.cd.is_some() {
+        hardware.cd_drives.get_or_insert_with(|| vec![CdDrive { image }]);
+    }
+    hardware.disks.resize_with(disk_count, Default::default);
+    for disk in &mut hardware.disks {
+        disk.bus.get_or_insert(bus);
+    }
+    hardware.nics.resize_with(nic_count, Default::default);
+    for (index, nic) in hardware.nics.iter_mut().enumerate() {
+        nic.model.get_or_insert(model);
+        nic.mac = record.macs.get(index).map(ToString::to_string);
+    }
+    spec
+}
