@@ -162,8 +162,8 @@ bench: ## Run the benchmarks; each result is a line `bench NAME VALUE UNIT`: mak
 		case $$suite in app) (cd tests/e2e && node bench/run.mjs) ;; esac
 	done
 
-fuzz: ## Fuzz the microVM VMM: make fuzz [TARGET=NAME] [SECONDS=60]
-	CARGO='$(CARGO)' exec host-runner/microvm/fuzz/run '$(TARGET)' '$(SECONDS)'
+fuzz: ## Fuzz the VMM and the readers of VM imports: make fuzz [TARGET=NAME] [SECONDS=60]
+	CARGO='$(CARGO)' exec tests/fuzz.sh '$(TARGET)' '$(SECONDS)'
 
 clean: ## Remove build output
 	$(CARGO) clean

@@ -1,16 +1,17 @@
 #!/usr/bin/env bash
-# Throws bytes at the microVM monitor: run [TARGET [SECONDS]]. Each target in turn for a minute, or one of them alone. Ends with an error
-# where one was brought to panic, to hang or to take gigabytes; the bytes that did it are then in artifacts/TARGET.
+# Fuzzes the VMM and the readers of VM imports: fuzz.sh [TARGET [SECONDS]]. Runs each target for a minute, or only one. Fails if a target
+# panics, hangs or takes gigabytes; the input is then in CRATE/fuzz/artifacts/TARGET.
 #
 # What is found worth keeping goes to a copy of the corpus, which outlives the run: with KEEP=1, of the smallest files that reach as much
 # code, some sixty take the place of those in corpus/TARGET that have a sum for a name, to be committed.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../host-runner"
+crates=$PWD
 
 target=${1:-}
 seconds=${2:-60}
 [[ $seconds =~ ^[1-9][0-9]*$ ]] || { echo "make fuzz: SECONDS is a number, not $seconds" >&2; exit 2; }
-mapfile -t targets < <(cd fuzz/fuzz_targets && printf '%s\n' *.rs | sed 's/\.rs$//')
+mapfile -t targets < <(basename -s .rs -- */fuzz/fuzz_targets/*.rs)
 if [ -n "$target" ]; then
 	if [[ " ${targets[*]} " != *" $target "* ]]; then
 		echo "make fuzz: no target $target; there are: ${targets[*]}" >&2
@@ -32,15 +33,16 @@ else
 	fuzz=("$cargo" fuzz)
 fi
 export CARGO_INCREMENTAL=0
-built=$(realpath -m "${CARGO_TARGET_DIR:-../../target}/fuzz")
+built=$(realpath -m "${CARGO_TARGET_DIR:-../target}/fuzz")
 export CARGO_TARGET_DIR=$built
 found=$built/corpus
 
-"${fuzz[@]}" build
 # 10 s for one input, and 2 GiB for all: what takes more is a fault as well.
 limits=(-timeout=10 -rss_limit_mb=2048 -max_len=8192)
 failed=()
 for name in "${targets[@]}"; do
+	cd "$(dirname "$crates"/*/fuzz/fuzz_targets/"$name.rs")/../.."
+	"${fuzz[@]}" build "$name"
 	mkdir -p "$found/$name" "fuzz/corpus/$name"
 	echo "== $name, $seconds s"
 	"${fuzz[@]}" run "$name" "$found/$name" "fuzz/corpus/$name" -- -max_total_time="$seconds" -print_final_stats=1 "${limits[@]}" \
@@ -61,7 +63,7 @@ for name in "${targets[@]}"; do
 	fi
 done
 if [ ${#failed[@]} -gt 0 ]; then
-	echo "make fuzz: faults in: ${failed[*]}; see $found/NAME.log and host-runner/microvm/fuzz/artifacts" >&2
+	echo "make fuzz: faults in: ${failed[*]}; see $found/NAME.log and host-runner/*/fuzz/artifacts" >&2
 	exit 1
 fi
 echo "make fuzz: nothing found in: ${targets[*]}"
