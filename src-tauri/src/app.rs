@@ -27,6 +27,7 @@ use crate::ssh::ssh_aliases;
 use crate::ssh::uploads::ActiveUploads;
 use crate::storage::images::{self, ImageRelays};
 use crate::storage::templates;
+use crate::vm_import::upload::UploadTurn;
 
 /// The running desktop backend.
 pub struct App {
@@ -40,6 +41,7 @@ pub struct App {
     plans: RecentPlans,
     image_relays: ImageRelays,
     uploads: ActiveUploads,
+    import_upload_turn: UploadTurn,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
@@ -72,6 +74,7 @@ impl App {
             plans: RecentPlans::default(),
             image_relays: ImageRelays::default(),
             uploads: ActiveUploads::default(),
+            import_upload_turn: UploadTurn::default(),
             tasks,
             stop: stop.clone(),
         });
@@ -189,6 +192,10 @@ impl App {
 
     pub(crate) fn uploads(&self) -> &ActiveUploads {
         &self.uploads
+    }
+
+    pub(crate) fn import_upload_turn(&self) -> &UploadTurn {
+        &self.import_upload_turn
     }
 
     pub(crate) fn plans(&self) -> &RecentPlans {

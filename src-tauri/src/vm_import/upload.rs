@@ -1,7 +1,7 @@
 //! Uploads VM files from this computer to a host.
 //!
 //! The UI repeats a short step until the upload is complete. Each step asks the host how much it has, so the
-//! backend keeps no state: stopping pauses the upload, and the next step resumes it, even after a restart.
+//! backend keeps no progress: stopping pauses the upload, and the next step resumes it, even after a restart.
 
 use std::io::{self, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -12,6 +12,7 @@ use api::{ImportChunk, Mib};
 use sha2::{Digest as _, Sha256};
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -29,6 +30,17 @@ const STEP_DURATION: Duration = Duration::from_secs(1);
 const STEP_ATTEMPTS_MAX: u32 = 5;
 /// Time for which a retry waits for the host to reconnect.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Lets one step or deletion run at a time. A step that overlapped the deletion of its upload would recreate the
+/// file with zeros in place of the deleted part, and a later upload would resume after them.
+#[derive(Debug)]
+pub(crate) struct UploadTurn(Semaphore);
+
+impl Default for UploadTurn {
+    fn default() -> Self {
+        Self(Semaphore::new(1))
+    }
+}
 
 struct LocalFile {
     name: String,
@@ -68,6 +80,7 @@ pub(crate) async fn discard(
     upload: Uuid,
 ) -> Result<(), AppError> {
     let client = super::importing_client(app, host)?;
+    let _turn = app.import_upload_turn().0.acquire().await;
     let result = client.delete_upload(context, upload).await;
     result.map_err(|err| app.agent_error(host, err))
 }
@@ -128,6 +141,7 @@ async fn send_some(
 ) -> Result<ImportUpload, AppError> {
     let agent_error = |err| app.agent_error(host, err);
     let id = upload_id(files);
+    let _turn = app.import_upload_turn().0.acquire().await;
     let uploaded = client.uploaded_files(context, id).await.map_err(agent_error)?;
     let deadline = Instant::now() + STEP_DURATION;
     let zeros = vec![0; CHUNK_BYTES];

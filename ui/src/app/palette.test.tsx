@@ -92,7 +92,7 @@ describe.each(LANGUAGES)('in $name', ({ tag }) => {
 it('lists pages, then objects, then actions, and the arrow keys cycle through them all', async () => {
   const { user, search } = await openPalette();
   const titles = await search('vm');
-  expect(screen.getByRole('listbox')).toHaveTextContent(/^PagesInstances.*Instances, hosts and services.*shop.*ActionsNew instance…/);
+  expect(screen.getByRole('listbox')).toHaveTextContent(/^PagesInstances.*Instances, hosts and services.*shop.*ActionsImport VMs.*New instance…/);
   await user.keyboard('{ArrowUp}');
   expect(screen.getByRole('option', { selected: true })).toHaveTextContent(titles.at(-1) ?? 'no result');
   await user.keyboard('{ArrowDown}{Enter}');

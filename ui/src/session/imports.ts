@@ -9,7 +9,7 @@ import { findExcludedHosts, importPhaseOf, importTasksByInstance, isSameSource, 
 import { toCommandRefused, type Platform } from '../platform/platform';
 import type { PoolStore } from './pool';
 import type { TaskFeed } from './tasks';
-import { offerAction, type ToastStore } from './toasts';
+import { offerAction, type ToastBody, type ToastStore } from './toasts';
 import type { ViewStore } from './view';
 
 /** Files on this computer, and the host to upload them to. */
@@ -87,6 +87,10 @@ export function createImportController({ platform, pool, tasks, toasts, view }: 
   const store = create<ImportState>(() => CLOSED);
   const importTasks = () => importTasksByInstance(tasks.store.getState().tasks);
   const showTray = () => view.getState().navigate({ page: 'pool', panel: 'import' });
+  const isTrayShown = () => poolPanelOf(view.getState().route) === 'import';
+  const notifyUnlessShown = (body: ToastBody) => {
+    if (!isTrayShown()) offerAction(toasts, body, { label: { key: 'import.show' }, run: showTray }, DONE_TOAST_DURATION_MS);
+  };
   const scan = async (host: string, source: ImportSource) => ({ host, source, vms: await platform.call('import_scan', { host, source }) });
   // The host deletes an unused upload after a day in any case.
   const discardUpload = (host: string, upload: string) => void platform.call('import_upload_discard', { host, upload }).catch(() => undefined);
@@ -124,16 +128,18 @@ export function createImportController({ platform, pool, tasks, toasts, view }: 
       const started = await findStarted(listing);
       if (!isCurrent()) return;
       store.setState({ upload: undefined, listing, started });
-      if (poolPanelOf(view.getState().route) === 'import') return;
-      offerAction(toasts, { kind: 'said', message: { key: 'import.upload.done' } }, { label: { key: 'import.show' }, run: showTray }, DONE_TOAST_DURATION_MS);
+      notifyUnlessShown({ kind: 'said', message: { key: 'import.upload.done' } });
     } catch (thrown) {
-      if (isCurrent()) update({ isRunning: false, error: toCommandRefused(thrown, '').error });
+      if (!isCurrent()) return;
+      const { error, host, requestId } = toCommandRefused(thrown, '');
+      update({ isRunning: false, error });
+      notifyUnlessShown({ kind: 'error', error, host, requestId });
     }
   };
 
   const close = () => {
     store.setState(CLOSED);
-    if (poolPanelOf(view.getState().route) === 'import') view.getState().navigate({ page: 'pool' });
+    if (isTrayShown()) view.getState().navigate({ page: 'pool' });
   };
 
   const excludedHosts = () => {
@@ -162,7 +168,7 @@ export function createImportController({ platform, pool, tasks, toasts, view }: 
     store,
     open: () => {
       const { listing, upload } = store.getState();
-      if ((listing ?? upload) && poolPanelOf(view.getState().route) !== 'import') showTray();
+      if ((listing ?? upload) && !isTrayShown()) showTray();
       else view.getState().openDialog({ kind: 'import_source' });
     },
     scan,

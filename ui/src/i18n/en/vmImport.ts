@@ -78,7 +78,7 @@ export const vmImport = {
   'import.upload.resume': 'Resume upload',
   'import.upload.cancel': 'Cancel upload',
   'import.upload.line': 'Keep Millpond open until the upload ends. If it is interrupted, choose the same files and host within a day to resume.',
-  'import.show': 'Show VMs',
+  'import.show': 'Show import',
   'import.tray': 'VMs to import',
   'import.close': 'Close source',
   'import.kind.proxmox': 'Proxmox VE at {{host}}',

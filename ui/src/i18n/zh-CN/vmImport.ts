@@ -81,7 +81,7 @@ export const vmImport: InWords<typeof english> = {
   'import.upload.resume': '继续上传',
   'import.upload.cancel': '取消上传',
   'import.upload.line': '上传结束前请保持 Millpond 打开。如被中断，在一天内选择相同的文件和主机即可续传。',
-  'import.show': '显示虚拟机',
+  'import.show': '显示导入',
   'import.tray': '待导入的虚拟机',
   'import.close': '关闭来源',
   'import.kind.proxmox': '{{host}} 上的 Proxmox VE',
