@@ -148,13 +148,13 @@ lab: ## Run a command on the lab host, which emulates hardware virtualization: m
 	$(CARGO) build --locked -p host-runner -p microvm --bins
 	exec tests/lab/run-in-lab -- $(CMD)
 
-bench: ## Run the benchmarks; each result is a line `bench NAME VALUE UNIT`: make bench [SUITE=app|ha|images|moves|net|pool|machines|microvm|qemu|services]
+bench: ## Run the benchmarks; each result is a line `bench NAME VALUE UNIT`: make bench [SUITE=app|ha|images|import|moves|net|pool|machines|microvm|qemu|services]
 	tests/setup.sh bench
 	case '$(SUITE)' in
-		all) suites=(app ha images moves net pool machines microvm qemu services) ;;
-		app|ha|images|moves|net|pool|machines|microvm|qemu|services) suites=('$(SUITE)') ;;
+		all) suites=(app ha images import moves net pool machines microvm qemu services) ;;
+		app|ha|images|import|moves|net|pool|machines|microvm|qemu|services) suites=('$(SUITE)') ;;
 		vmm) suites=(microvm) ;; # former name of the suite
-		*) echo 'make bench: unknown suite $(SUITE); expected one of: app, ha, images, moves, net, pool, machines, microvm, qemu, services, all' >&2; exit 2 ;;
+		*) echo 'make bench: unknown suite $(SUITE); expected one of: app, ha, images, import, moves, net, pool, machines, microvm, qemu, services, all' >&2; exit 2 ;;
 	esac
 	$(CARGO) build --locked --release -p host-runner -p microvm -p millpond -p tests --bins --examples
 	for suite in "$${suites[@]}"; do
