@@ -87,6 +87,7 @@ missing_packages() {
   has chromium || has chromium-browser || has google-chrome || echo chromium
   has cpio || echo cpio
   has bzip2 || echo bzip2
+  has lzop || echo lzop
   # Builds the Debian disk image that lab guests boot.
   has debootstrap || echo debootstrap
   has depmod || echo kmod

@@ -61,3 +61,4 @@ mod uefi;
 mod userland;
 mod vm_import;
 mod windows;
+mod vm_import;

@@ -202,3 +202,30 @@ impl SourceHost for LocalHost {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    #[test]
+    fn root_agent_reads_only_what_the_caller_may_read() {
+        const NOBODY: u32 = 65_534;
+        if !rustix::process::geteuid().is_root() {
+            return;
+        }
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let host = LocalHost::new(Some(NOBODY), runtime.handle().clone(), CancellationToken::new());
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let info = host.stat(file.path().to_str().unwrap()).unwrap();
+        assert_eq!(
+            host.open(&info).unwrap_err().to_api().code,
+            api::ErrorCode::NotAllowed
+        );
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o644)).unwrap();
+        host.open(&info).unwrap();
+        assert_eq!(host.run("id -u").unwrap(), b"65534\n");
+        assert!(rustix::process::geteuid().is_root());
+    }
+}
