@@ -354,7 +354,7 @@ pub enum ImageCommand {
     /// Import an image from a bootable disk, or from a kernel with an optional initrd and disk
     ///
     /// The files are copied. An existing image of the same name is replaced; existing instances keep their
-    /// disks. The disk may be compressed (gzip, xz, zstd, bzip2), inside an archive (OVA, tar, ZIP), and in
+    /// disks. The disk may be compressed (gzip, xz, zstd, bzip2, lzop), inside an archive (OVA, tar, ZIP), and in
     /// any format that QEMU reads (qcow2, VMDK, VDI, VHD, VHDX and others).
     Import(ImageImportArgs),
     /// List the images on this host
