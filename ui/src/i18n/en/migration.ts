@@ -10,7 +10,7 @@ export const migration = {
     'The instance is paused while its memory is transferred (about {{time}} at 1 Gbit/s), then resumes. Other instances reach it as before.',
   'migration.line.restarts':
     'Migration with restart. The instance keeps running while its disk is copied. It then shuts down, the remaining changes are copied, and it starts on the target host with the same pool IP address.',
-  'migration.restart.lan': 'A restart is required because the instance has a LAN address.',
+  'migration.restart.lan': 'The instance has a LAN interface. It avoids the restart only if it runs on QEMU and both hosts are on the same LAN.',
   'migration.restart.clipboard': 'A restart is likely: most QEMU versions cannot live-migrate a guest with a shared clipboard.',
   'migration.restart.cpu': 'A restart is required because the two hosts have different CPUs.',
   'migration.line.offline': 'Offline migration. The instance keeps its disk and its pool IP address.',
