@@ -49,6 +49,7 @@ const BulkReplicationDialog = onDemand(async () => (await import('../features/bu
 const MigrationDialog = onDemand(async () => (await import('../features/migration/MigrationDialog')).MigrationDialog);
 const ManualFailoverDialog = onDemand(async () => (await import('../features/migration/ManualFailoverDialog')).ManualFailoverDialog);
 const SaveImageDialog = onDemand(async () => (await import('../features/instances/SaveImageDialog')).SaveImageDialog);
+const ExportDialog = onDemand(async () => (await import('../features/instances/ExportDialog')).ExportDialog);
 const SendFileDialog = onDemand(async () => (await import('../features/instances/SendFileDialog')).SendFileDialog);
 const ImportTemplateDialog = onDemand(async () => (await import('../features/create-instance/ImportTemplateDialog')).ImportTemplateDialog);
 const ImportSourceDialog = onDemand(async () => (await import('../features/import/SourceDialog')).SourceDialog);
@@ -126,6 +127,8 @@ export function ActiveDialog() {
       return <AddStorageDialog hostId={dialog.host} />;
     case 'bulk_action':
       return <BulkActionDialog action={dialog.action} ids={dialog.ids} />;
+    case 'export':
+      return <ExportDialog id={dialog.id} snapshot={dialog.snapshot} />;
     case 'save_image':
       return <SaveImageDialog id={dialog.id} snapshot={dialog.snapshot} />;
     case 'template_file':

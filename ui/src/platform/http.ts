@@ -32,6 +32,7 @@ export function createHttpPlatform(token: string): Platform {
     notify,
     setFullscreen,
     chooseFile: undefined,
+    chooseFolder: undefined,
     reportFirstRender: () => undefined,
     zoom: undefined,
   };

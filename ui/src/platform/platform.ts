@@ -71,6 +71,8 @@ export interface Platform {
    * browser, which does not expose paths.
    */
   readonly chooseFile: ((title: string) => Promise<string | undefined>) | undefined;
+  /** Like `chooseFile`, for a folder. */
+  readonly chooseFolder: ((title: string) => Promise<string | undefined>) | undefined;
   /** Reports that the pool has been rendered for the first time. */
   reportFirstRender(): void;
   /** Ends the session. Available only in a browser. */

@@ -17,7 +17,7 @@ import {
 
 export function createTauriPlatform(): Platform {
   document.addEventListener('contextmenu', restrictContextMenu);
-  return { initialState: readInitialState(), call, subscribe, openStream, openInBrowser, notify, setFullscreen, chooseFile, reportFirstRender, zoom };
+  return { initialState: readInitialState(), call, subscribe, openStream, openInBrowser, notify, setFullscreen, chooseFile, chooseFolder, reportFirstRender, zoom };
 }
 
 /** Reads the state that the backend embeds when it serves the page, so that the first frame shows the current pool. */
@@ -115,6 +115,10 @@ async function openInBrowser(address: string): Promise<void> {
 async function chooseFile(title: string): Promise<string | undefined> {
   // If the picker fails to open, the user can still type the path.
   return (await invoke<string | null>('file_choose', { title }).catch(() => null)) ?? undefined;
+}
+
+async function chooseFolder(title: string): Promise<string | undefined> {
+  return (await invoke<string | null>('folder_choose', { title }).catch(() => null)) ?? undefined;
 }
 
 function notify(title: string, text: string): void {

@@ -23,6 +23,7 @@ import { scheduleOnNextFrame, createPoolFeed, type PoolStore } from './pool';
 import { watchRecovery, type RecoveryStore } from './recovery';
 import { watchFailovers } from './failoverToasts';
 import { watchReturningHosts } from './failbackToasts';
+import { createExportController, type ExportController } from './exports';
 import { findInstanceAtPoint, createUploadController, type UploadController } from './uploads';
 import { createServiceTracker, type ServiceTracker } from './services';
 import { createSettingsController, type SettingsController } from './settings';
@@ -63,6 +64,7 @@ export interface Session {
   /** Simulated migrations. */
   readonly simulation: SimulationController;
   readonly uploads: UploadController;
+  readonly exports: ExportController;
   readonly imports: ImportController;
   /** The latest progress report of an agent installation on a host that is being added. */
   readonly installProgress: UseBoundStore<StoreApi<{ readonly status: InstallStatus | undefined }>>;
@@ -176,6 +178,7 @@ export function startSession(platform: Platform, settings: Settings, initialStat
     plans,
     simulation,
     uploads,
+    exports: createExportController({ platform, toasts, view }),
     imports,
     installProgress,
     recovery: recovery.store,

@@ -66,6 +66,8 @@ export type OpenDialog =
   | { readonly kind: 'add_image'; readonly source: string }
   /** Save an instance's first disk as an image, from its current state or from a snapshot. */
   | { readonly kind: 'save_image'; readonly id: string; readonly snapshot: string | undefined }
+  /** Save an instance as files for another hypervisor, from its current state or from a snapshot. */
+  | { readonly kind: 'export'; readonly id: string; readonly snapshot: string | undefined }
   | { readonly kind: 'take_snapshot' | 'snapshot_schedule'; readonly id: string }
   /** Roll an instance back to a snapshot, or delete the snapshot. */
   | { readonly kind: 'rollback' | 'delete_snapshot'; readonly id: string; readonly snapshot: string }

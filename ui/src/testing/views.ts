@@ -242,6 +242,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
   'instance with an address': { scene: 'snapshots', open: ({ session }) => selectInstance(session, 'web', 'overview') },
   'roll back to a snapshot': { scene: 'snapshots', open: (stage) => openSnapshotDialog(stage, 'rollback') },
   'clone a snapshot': { scene: 'snapshots', open: (stage) => openSnapshotDialog(stage, 'clone') },
+  'export a snapshot': { scene: 'snapshots', open: (stage) => openSnapshotDialog(stage, 'export') },
   'save a running instance as an image': { scene: 'snapshots', open: (stage) => openSnapshotDialog(stage, 'save_image') },
   'template from a file': {
     scene: 'snapshots',
@@ -553,7 +554,7 @@ function openBulkAction({ session }: Stage, action: 'delete' | 'stop', count: nu
  * Opens a dialog for the second snapshot (the longest name) of the first instance that has one. `save_image` uses the
  * running instance instead.
  */
-function openSnapshotDialog({ session }: Stage, kind: 'rollback' | 'clone' | 'delete_snapshot' | 'save_image'): Promise<unknown> {
+function openSnapshotDialog({ session }: Stage, kind: 'rollback' | 'clone' | 'delete_snapshot' | 'export' | 'save_image'): Promise<unknown> {
   const instances = [...session.pool.getState().pool.instances.values()].flat();
   const [id = '', snapshot = ''] = instances.flatMap((instance) => instance.snapshots?.[1] ? [instance.id, instance.snapshots[1].id] : []);
   return showDialog(session, kind === 'save_image' ? { kind, id, snapshot: undefined } : { kind, id, snapshot });

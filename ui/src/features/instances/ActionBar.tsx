@@ -2,7 +2,7 @@ import type { InstanceAction } from '../../api/generated/contract';
 import { actionDisabledReason, consoleDisabledReason } from '../../domain/actions';
 import type { Message } from '../../domain/message';
 import { migrationDisabledReason } from '../../domain/migration';
-import { saveImageDisabledReason, takeSnapshotDisabledReason } from '../../domain/snapshots';
+import { saveImageDisabledReason, snapshotActionsDisabledReason, takeSnapshotDisabledReason } from '../../domain/snapshots';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { MenuButton, type MenuAction } from '../../primitives/MenuButton';
@@ -73,6 +73,7 @@ export function ActionBar({ host, instance }: InstanceProps) {
           dialogItem(i18n.t('instance.rename'), { kind: 'edit_instance', id, subject: 'name' }, disconnected),
           dialogItem(i18n.t('snapshots.clone'), { kind: 'clone', id, snapshot: undefined }, snapshotBlocker),
           dialogItem(i18n.t('save.open'), { kind: 'save_image', id, snapshot: undefined }, diskless ?? saveImageDisabledReason(instance, host.link)),
+          dialogItem(i18n.t('export.open'), { kind: 'export', id, snapshot: undefined }, snapshotActionsDisabledReason(instance, host.link)),
           dialogItem(i18n.t('services.open'), { kind: 'create_service', id }, disconnected ?? createServiceDisabledReason(instance)),
           { ...actionItem('reset'), separated: true },
           { ...actionItem('delete'), isDanger: true },

@@ -80,6 +80,7 @@ function SnapshotActions({ host, instance, snapshot }: InstanceProps & { snapsho
         actions={[
           { label: i18n.t('snapshots.clone'), disabledReason, run: () => openDialog({ kind: 'clone', ...target }) },
           { label: i18n.t('save.open'), disabledReason, run: () => openDialog({ kind: 'save_image', ...target }) },
+          { label: i18n.t('export.open'), disabledReason, run: () => openDialog({ kind: 'export', ...target }) },
           { label: i18n.t('snapshots.delete'), disabledReason: blockedReason, isDanger: true, separated: true, run: () => openDialog({ kind: 'delete_snapshot', ...target }) },
         ]}
       />

@@ -34,6 +34,7 @@ import { stacks } from './stacks';
 import { start } from './start';
 import { storage } from './storage';
 import { tasks } from './tasks';
+import { vmExport } from './vmExport';
 import { vmImport } from './vmImport';
 
 /**
@@ -51,6 +52,7 @@ export const en = {
   ...schedule,
   ...snapshots,
   ...files,
+  ...vmExport,
   ...images,
   ...list,
   ...hosts,

@@ -35,6 +35,7 @@ import { stacks } from './stacks';
 import { start } from './start';
 import { storage } from './storage';
 import { tasks } from './tasks';
+import { vmExport } from './vmExport';
 import { vmImport } from './vmImport';
 
 /** The Simplified Chinese message catalogue. Chinese has one plural form, so each `_other` message must also fit a count of 1. */
@@ -49,6 +50,7 @@ export const zhCN: Catalogue = {
   ...schedule,
   ...snapshots,
   ...files,
+  ...vmExport,
   ...images,
   ...list,
   ...hosts,

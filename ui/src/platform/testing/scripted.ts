@@ -44,6 +44,7 @@ import { DEFAULT_SETTINGS } from '../../session/settings';
 import { ScriptedBackupJobs } from './backupJobs';
 import { BACKUP_STATUS, DAMAGED_REPOSITORY, listBackupRecords, listStoredBackups, LOST_HOST_BACKUPS } from './backups';
 import { previewBatch } from './batch';
+import { isExportCommand, ScriptedExports } from './exports';
 import { isImportCommand, ScriptedImports } from './imports';
 import { buildMetricsCharts } from './metrics';
 import { listDisksAtStake, generatePlan, checkRecovery, findReserveViolations } from './plans';
@@ -125,6 +126,7 @@ export class ScriptedPlatform implements Platform {
   /** Hosts with backups enabled; initially only the first host. */
   private readonly backupHosts: Set<string>;
   private readonly backupJobs = new ScriptedBackupJobs();
+  private readonly exports = new ScriptedExports();
   readonly imports = new ScriptedImports({
     pool: () => this.pool,
     place: (spec, pool) => previewPlacement({ name_prefix: '', spec }, pool),
@@ -205,6 +207,7 @@ export class ScriptedPlatform implements Platform {
   };
 
   chooseFile = (): Promise<string | undefined> => Promise.resolve(this.script.chosenFile?.());
+  chooseFolder = this.chooseFile;
 
   openInBrowser(address: string): Promise<void> {
     this.openedAddresses.push(address);
@@ -264,6 +267,7 @@ export class ScriptedPlatform implements Platform {
   }
 
   private handleCommand(command: Command): Results[CommandName] {
+    if (isExportCommand(command)) return this.exports.handle(command);
     if (isImportCommand(command)) return this.imports.handle(command);
     switch (command.name) {
       case 'window_open':
