@@ -194,5 +194,5 @@ export const vmImport = {
   'import.resume.line': 'The host continues with the data that it has already copied.',
   'import.resume.password': 'Password of {{login}}',
   'import.resume.password.hint': 'Hosts never store passwords. Leave it empty to log in with the host’s key.',
-  'import.resume.unknown': 'This import was not started from this app. Retry it where it was started, or dismiss it and import the VM again.',
+  'import.resume.unknown': 'This import was not started from this app. Import the VM again from the same source onto the same host, which keeps the data copied so far.',
 } as const;

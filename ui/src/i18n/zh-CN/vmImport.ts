@@ -197,5 +197,5 @@ export const vmImport: InWords<typeof english> = {
   'import.resume.line': '主机将在已复制数据的基础上继续。',
   'import.resume.password': '{{login}} 的密码',
   'import.resume.password.hint': '主机从不存储密码。留空则使用主机的密钥登录。',
-  'import.resume.unknown': '此导入不是从本应用发起的。请在发起处重试，或忽略它并重新导入虚拟机。',
+  'import.resume.unknown': '此导入不是从本应用发起的。请从同一来源将该虚拟机重新导入到同一主机，已复制的数据会保留。',
 };
