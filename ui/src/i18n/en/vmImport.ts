@@ -191,8 +191,8 @@ export const vmImport = {
   'import.done.toast': '{{name}} was imported.',
   'import.resume': 'Retry import',
   'import.resume.title': 'Retry the import of {{name}}',
-  'import.resume.line': 'The host continues with the data that it has already copied.',
+  'import.resume.line': 'An interrupted import continues where it stopped. A failed one starts again.',
   'import.resume.password': 'Password of {{login}}',
   'import.resume.password.hint': 'Hosts never store passwords. Leave it empty to log in with the host’s key.',
-  'import.resume.unknown': 'This import was not started from this app. Import the VM again from the same source onto the same host, which keeps the data copied so far.',
+  'import.resume.unknown': 'This import was not started from this app. Import the VM again from the same source onto the same host.',
 } as const;

@@ -194,8 +194,8 @@ export const vmImport: InWords<typeof english> = {
   'import.done.toast': '{{name}} 已导入。',
   'import.resume': '重试导入',
   'import.resume.title': '重试导入 {{name}}',
-  'import.resume.line': '主机将在已复制数据的基础上继续。',
+  'import.resume.line': '被中断的导入将从中断处继续，失败的导入将重新开始。',
   'import.resume.password': '{{login}} 的密码',
   'import.resume.password.hint': '主机从不存储密码。留空则使用主机的密钥登录。',
-  'import.resume.unknown': '此导入不是从本应用发起的。请从同一来源将该虚拟机重新导入到同一主机，已复制的数据会保留。',
+  'import.resume.unknown': '此导入不是从本应用发起的。请从同一来源将该虚拟机重新导入到同一主机。',
 };
