@@ -134,6 +134,11 @@ name: string, } | { "of": "site",
 name: string, } | { "of": "unknown" };
 
 /**
+ * What happens to an instance once it is imported.
+ */
+export type AfterImport = "stay_stopped" | "test_boot" | "start";
+
+/**
  * Body of every error response. Each error code documents the keys of its details.
  */
 export type ApiError = { 
@@ -153,7 +158,7 @@ details: { [key in string]: DetailValue }, };
 /**
  * An operation recorded in the audit log.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backups_check" | "backups_remove_damaged" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "host_change" | "door_open" | "door_close" | "host_power" | "host_link" | "host_unlink" | "notifications_set" | "notifications_test" | "notifications_read" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "task_delete" | "task_retry" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backups_check" | "backups_remove_damaged" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "host_change" | "door_open" | "door_close" | "host_power" | "host_link" | "host_unlink" | "notifications_set" | "notifications_test" | "notifications_read" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
 
 /**
  * An entry in a host's audit log.
@@ -942,7 +947,7 @@ after: number, } } | { "name": "notifications_set", "args": {
 /**
  * A webhook URL or an email address; absent disables notifications.
  */
-target: string | null, } } | { "name": "notifications_test", "args": Record<symbol, never> } | { "name": "tasks_list", "args": Record<symbol, never> } | { "name": "task_control", "args": { machine: string, task: string, action: TaskAction, } } | { "name": "machine_audit", "args": { machine: string, 
+target: string | null, } } | { "name": "notifications_test", "args": Record<symbol, never> } | { "name": "tasks_list", "args": Record<symbol, never> } | { "name": "task_control", "args": { machine: string, task: string, action: TaskAction, } } | { "name": "export_start", "args": { host: string, target: ExportTarget, request: StartExport, } } | { "name": "export_step", "args": { host: string, target: ExportTarget, } } | { "name": "export_discard", "args": { host: string, target: ExportTarget, } } | { "name": "import_scan", "args": { host: string, source: ImportSource, } } | { "name": "import_key_get", "args": { host: string, } } | { "name": "import_files_list", "args": { path: string, } } | { "name": "import_upload", "args": { host: string, folder: string, files: Array<string>, } } | { "name": "import_upload_discard", "args": { host: string, upload: string, } } | { "name": "import_place", "args": { request: ImportPlacementRequest, } } | { "name": "import_start", "args": { host: string, id: string, request: StartImport, } } | { "name": "import_request_get", "args": { id: string, } } | { "name": "machine_audit", "args": { machine: string, 
 /**
  * The `earlier` cursor of the next newer page; absent for the newest page.
  */
@@ -958,7 +963,7 @@ machine: string, } } | { "name": "port_open", "args": { instance: string, guest:
 /**
  * Path on this computer.
  */
-path: string, } } | { "name": "file_send_cancel", "args": { id: string, } } | { "name": "deleted_list", "args": Record<symbol, never> } | { "name": "instance_change", "args": { machine: string, instance: string, change: InstanceUpdate, } } | { "name": "image_download", "args": { machine: string, 
+path: string, } } | { "name": "file_send_cancel", "args": { id: string, } } | { "name": "deleted_list", "args": Record<symbol, never> } | { "name": "instance_change", "args": { machine: string, instance: string, change: InstanceUpdate, } } | { "name": "hardware_set", "args": { machine: string, instance: string, config: HardwareConfig, } } | { "name": "hardware_discard", "args": { machine: string, instance: string, } } | { "name": "image_download", "args": { machine: string, 
 /**
  * Name of the image on the host.
  */
@@ -1017,11 +1022,11 @@ export type CommandResults = { window_open: InitialState, pool_get: PoolSnapshot
 /**
  * `null` after a delete.
  */
-instance_act: Instance | null, instance_change: Instance, image_download: ImageDownload, image_send: null, image_download_cancel: null, image_remove: null, own_login_get: DefaultLogin, 
+instance_act: Instance | null, instance_change: Instance, hardware_set: Instance, hardware_discard: Instance, image_download: ImageDownload, image_send: null, image_download_cancel: null, image_remove: null, own_login_get: DefaultLogin, 
 /**
  * `null` if the image defines its own users, or before the instance's first start.
  */
-console_login_get: ConsoleLogin | null, machine_add: AddHostOutcome, machine_remove: null, machine_storage: string | null, machine_backups: BackupActionResult, backups_find: Array<BackupInfo>, machine_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, machine_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, machine_install: AddHostOutcome | null, machine_install_cancel: boolean, machine_upgrade: AddHostOutcome | null, machine_leave: UninstallOutcome, machine_site_set: null, machine_key_authorize: null, machine_audit: AuditPage, tasks_list: TaskList, task_control: null, machine_switch: null, machine_wake: null, machines_link: Array<HostOutcome>, machine_unlink: null, service_set: null, service_scale: null, service_hours_set: null, service_rent_set: null, service_certificate_set: null, service_roll_out: null, service_roll_back: null, service_end: null, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_secrets: Array<Role>, stack_end: null, door_open: null, door_ports_set: null, door_close: null, failover_begin: null, failover_end: null, upkeep_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, plan_apply: string, moves_apply: string, plan_steer: null, instance_travel: Instance, copy_start: null, machine_log: Array<LogLine>, notifications_set: Array<HostOutcome>, notifications_test: Array<HostOutcome>, machine_suggest: Array<HostSuggestion>, port_open: PortTunnel, deleted_list: Array<RecycleBinItem>, instance_snapshot: Instance, snapshot_schedule_set: Instance, file_send: FileUpload, file_send_cancel: boolean, deleted_restore: Instance, deleted_remove: null, activity_list: ActivityPage, plan_make: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, inventory_save: SavedFile, settings_set: Settings, versions_look: ReleaseInfo, metrics_charts: Array<MetricsChart>, };
+console_login_get: ConsoleLogin | null, machine_add: AddHostOutcome, machine_remove: null, machine_storage: string | null, machine_backups: BackupActionResult, backups_find: Array<BackupInfo>, machine_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, machine_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, machine_install: AddHostOutcome | null, machine_install_cancel: boolean, machine_upgrade: AddHostOutcome | null, machine_leave: UninstallOutcome, machine_site_set: null, machine_key_authorize: null, machine_audit: AuditPage, tasks_list: TaskList, task_control: null, export_start: null, export_step: ExportProgress, export_discard: null, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, import_request_get: StartImport | null, machine_switch: null, machine_wake: null, machines_link: Array<HostOutcome>, machine_unlink: null, service_set: null, service_scale: null, service_hours_set: null, service_rent_set: null, service_certificate_set: null, service_roll_out: null, service_roll_back: null, service_end: null, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_secrets: Array<Role>, stack_end: null, door_open: null, door_ports_set: null, door_close: null, failover_begin: null, failover_end: null, upkeep_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, plan_apply: string, moves_apply: string, plan_steer: null, instance_travel: Instance, copy_start: null, machine_log: Array<LogLine>, notifications_set: Array<HostOutcome>, notifications_test: Array<HostOutcome>, machine_suggest: Array<HostSuggestion>, port_open: PortTunnel, deleted_list: Array<RecycleBinItem>, instance_snapshot: Instance, snapshot_schedule_set: Instance, file_send: FileUpload, file_send_cancel: boolean, deleted_restore: Instance, deleted_remove: null, activity_list: ActivityPage, plan_make: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, inventory_save: SavedFile, settings_set: Settings, versions_look: ReleaseInfo, metrics_charts: Array<MetricsChart>, };
 
 /**
  * State of the desktop app's connection to a host.
@@ -1324,7 +1329,7 @@ export type DownloadStep = "waiting" | "finding" | "receiving" | "checking" | "i
  *
  * Agent, connection and desktop errors share one enum, so that the UI translates them in one place.
  */
-export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "notification_failed" | "power_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "may_run_elsewhere" | "not_allowed" | "storage" | "cancelled" | "unknown";
+export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "notification_failed" | "power_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "storage" | "cancelled" | "unknown";
 
 /**
  * A position in a host's event stream.
@@ -1333,6 +1338,51 @@ export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" 
  * `Last-Event-ID` to resume after that event.
  */
 export type EventCursor = string;
+
+/**
+ * A part of an instance that an export does not carry as it is.
+ */
+export type ExportCaveat = "uefi_variables" | "tpm_state" | "tpm_installation" | "disk_bus" | "nic_model" | "networks" | "cd_media" | "devices" | "snapshots" | "cloud_init" | "limits" | "unknown";
+
+/**
+ * Format of an export.
+ */
+export type ExportFormat = "ova" | "libvirt" | "unknown";
+
+/**
+ * How far an export has come on its way to a local folder.
+ */
+export type ExportProgress = { 
+/**
+ * The current stage.
+ */
+stage: ExportStage, 
+/**
+ * Progress of the stage, from 0 to 100.
+ */
+percent: number, 
+/**
+ * Names of the files. Empty while the host writes them.
+ */
+files: Array<string>, 
+/**
+ * What the files do not carry, or what needs a manual step.
+ */
+caveats: Array<ExportCaveat>, };
+
+/**
+ * A stage of saving an export.
+ */
+export type ExportStage = "converting" | "downloading" | "saved";
+
+/**
+ * An export, and the folder on this computer that it is saved to.
+ */
+export type ExportTarget = { instance: string, 
+/**
+ * Chosen by the UI.
+ */
+export: string, folder: string, };
 
 /**
  * A failed restore. It can be retried for one day.
@@ -1410,7 +1460,7 @@ end: UploadOutcome | null, };
 /**
  * Identifies a filter by the condition it checks.
  */
-export type FilterName = "state" | "pin" | "hardware" | "engine" | "image" | "sites" | "tags" | "threads" | "vcpus" | "memory" | "cpu" | "disks" | "name" | "together" | "apart" | "neighbours" | "recovery";
+export type FilterName = "state" | "pin" | "hardware" | "engine" | "image" | "sites" | "tags" | "threads" | "vcpus" | "memory" | "cpu" | "disks" | "name" | "together" | "apart" | "neighbours" | "recovery" | "features" | "devices";
 
 /**
  * Firmware that boots the guest.
@@ -1742,6 +1792,19 @@ recovery: RecoveryStatus,
  * The disks that a permanent host failure would destroy.
  */
 disks_at_stake: DisksAtStake, };
+
+/**
+ * Something that a host provides to any number of instances, or not at all.
+ */
+export type HostFeature = { "kind": "hardware_settings" } | { "kind": "uefi" } | { "kind": "secure_boot" } | { "kind": "tpm" } | { "kind": "cpu_model", 
+/**
+ * Name of the model.
+ */
+name: string, } | { "kind": "shared_folder", 
+/**
+ * Name of the folder.
+ */
+name: string, };
 
 /**
  * Properties of a host. Changes are published within seconds as a `host_changed` event.
@@ -2111,6 +2174,11 @@ has_kernel: boolean,
  */
 is_installer?: boolean, 
 /**
+ * Whether the image is a CD that does not boot, such as a driver CD. It can be put in a CD drive, but no
+ * instance can be created from it. Absent means false.
+ */
+is_data_cd?: boolean, 
+/**
  * Whether the image is usable.
  */
 state: ImageState, 
@@ -2185,6 +2253,98 @@ digest: string, };
  * Whether an image on a host is usable.
  */
 export type ImageState = "ready" | "corrupt" | "unknown";
+
+/**
+ * The outcome of an import for one part of a VM.
+ */
+export type ImportEffect = "kept" | "changed" | "dropped" | "blocked" | "unknown";
+
+/**
+ * The key with which a host logs in to import sources. Response of `GET /v1/imports/key`.
+ */
+export type ImportKey = { 
+/**
+ * The public key, as a line for `authorized_keys`.
+ */
+public_key: string, };
+
+/**
+ * What an import does with one part of a VM.
+ */
+export type ImportNote = { 
+/**
+ * The outcome for that part.
+ */
+effect: ImportEffect, 
+/**
+ * Which part.
+ */
+topic: ImportTopic, 
+/**
+ * The part's name on the source, such as `scsi1` or `hostpci0`. May be empty.
+ */
+subject: string, 
+/**
+ * The reason, and what the user can do about it.
+ */
+message: string, };
+
+/**
+ * A request to evaluate hosts for VMs that are not imported yet.
+ */
+export type ImportPlacementRequest = { 
+/**
+ * Imports in progress, whose resources count as allocated.
+ */
+running: Array<PlannedImport>, vms: Array<PlannedImport>, 
+/**
+ * The hosts that can read the source.
+ */
+hosts: Array<string>, 
+/**
+ * Whether each VM's resources count as allocated for the VMs after it.
+ */
+is_cumulative: boolean, };
+
+/**
+ * Where the VMs to import are. Body of `POST /v1/imports/scan`.
+ */
+export type ImportSource = { 
+/**
+ * Kind of source.
+ */
+kind: ImportSourceKind, 
+/**
+ * The server that has the VMs or files. If absent, they are on the importing host itself.
+ */
+server?: SourceServer, 
+/**
+ * For `files`: the absolute path of a file, or of a folder with such files.
+ */
+path?: string, 
+/**
+ * For `upload`: the ID under which the files were uploaded.
+ */
+upload?: string, };
+
+/**
+ * Kind of an import source.
+ */
+export type ImportSourceKind = "proxmox" | "libvirt" | "esxi" | "files" | "upload" | "unknown";
+
+/**
+ * The part of a VM that a note is about.
+ */
+export type ImportTopic = "definition" | "power_state" | "name" | "cpu" | "memory" | "firmware" | "uefi_variables" | "tpm" | "disk" | "cd" | "network" | "snapshots" | "device" | "setting" | "unknown";
+
+/**
+ * State of an upload of VM files to a host.
+ */
+export type ImportUpload = { 
+/**
+ * The `upload` of an [`ImportSource`](api::ImportSource).
+ */
+id: string, sent_mib: Mib, total_mib: Mib, is_complete: boolean, };
 
 /**
  * Reachability of a host from an ingress gateway.
@@ -2970,6 +3130,28 @@ memory: number,
 disk: number, };
 
 /**
+ * A VM definition, archive or disk on this computer.
+ */
+export type LocalVmFile = { name: string, size_mib: Mib, 
+/**
+ * Whether the user chose this file, or a chosen file refers to it.
+ */
+is_needed: boolean, };
+
+/**
+ * The files on this computer that may belong to a VM.
+ */
+export type LocalVmFiles = { 
+/**
+ * The folder that contains the files.
+ */
+folder: string, 
+/**
+ * Sorted by name.
+ */
+files: Array<LocalVmFile>, };
+
+/**
  * Severity of a line in the agent's log.
  */
 export type LogLevel = "error" | "warn" | "info" | "debug";
@@ -3234,8 +3416,8 @@ export type NetworkSpec = {
  */
 limit?: NetworkLimit, 
 /**
- * Attaches the NIC to the host's LAN, which assigns its address. The first NIC is always on the pool
- * network.
+ * Attaches the NIC to the host's LAN, which assigns its address. A NIC without it is on the isolated
+ * network that `hardware.nics` names, or else on the pool network, which only the first NIC can be.
  */
 lan?: LanNetwork, };
 
@@ -3279,16 +3461,16 @@ export type NicModel = "virtio" | "e1000e" | "e1000" | "vmxnet3" | "rtl8139" | "
  */
 export type NicPciAddress = { 
 /**
- * Bus number. 0 is the root bus.
+ * Bus number, 0 to 16. 0 is the root bus.
  */
 bus: number, 
 /**
- * Slot on the bus, 0 to 31.
+ * Slot on the bus: 0 to 31, or 3 to 30 on the root bus.
  */
 slot: number, 
 /**
- * Number of the physical slot, from which Linux derives a name such as `ens192`. Absent if the bus number
- * and slot determine the name.
+ * Number of the physical slot, from which Linux derives a name such as `ens192`. If present, `bus` and `slot`
+ * are ignored. Needs the `q35` machine type.
  */
 physical_slot?: number, };
 
@@ -3596,6 +3778,19 @@ export type PlanValidity = { "standing": "holds" } | { "standing": "changed",
  * The first such change.
  */
 change: StalePlanError, } | { "standing": "forgotten" };
+
+/**
+ * A VM to place.
+ */
+export type PlannedImport = { 
+/**
+ * ID of the future instance.
+ */
+id: string, spec: InstanceSpec, 
+/**
+ * If absent, the best host is assumed.
+ */
+host: string | null, };
 
 /**
  * A member that a stack deployment would create.
@@ -4293,7 +4488,27 @@ failure: string,
 /**
  * Number of instances that could not be restarted.
  */
-stranded: number, };
+stranded: number, } | { "reason": "feature_missing", 
+/**
+ * The missing feature.
+ */
+feature: HostFeature, } | { "reason": "insufficient_devices", 
+/**
+ * Model or address of the device.
+ */
+device: string, 
+/**
+ * Number of such devices that the instance requires.
+ */
+needed: number, 
+/**
+ * Number of such devices that no running instance uses.
+ */
+free: number, 
+/**
+ * Number of such devices that the host can pass through.
+ */
+total: number, };
 
 /**
  * The number of hosts that one filter rejected.
@@ -4602,6 +4817,15 @@ export type RunState = "creating" | "stopped" | "starting" | "running" | "paused
  * A file that the app wrote for the user.
  */
 export type SavedFile = { path: string, };
+
+/**
+ * An SSH server that VMs were listed on. It has no member for a password, so none can be stored.
+ */
+export type SavedImportServer = { kind: ImportSourceKind, address: string, port: number, user: string, 
+/**
+ * Fingerprint of the host key that the user confirmed.
+ */
+fingerprint: string, };
 
 /**
  * A change in the desired size of a service.
@@ -4997,7 +5221,11 @@ ssh_names: boolean,
 /**
  * URL of the git repository to check for new releases. If absent, no check is made.
  */
-source: string | null, };
+source: string | null, 
+/**
+ * SSH servers that VMs were listed on, most recent first.
+ */
+import_servers?: Array<SavedImportServer>, };
 
 /**
  * A folder that the host's administrator has made available to guests.
@@ -5113,6 +5341,61 @@ proven_optimal: boolean,
  * Whether the time limit ended the search, in which case the plan is the best one found by then.
  */
 stopped_by_limit: boolean, };
+
+/**
+ * An SSH server that the importing host reads from.
+ */
+export type SourceServer = { 
+/**
+ * Host name or IP address.
+ */
+address: string, 
+/**
+ * SSH port. Defaults to 22.
+ */
+port?: number, 
+/**
+ * User name.
+ */
+user: string, 
+/**
+ * Password, which the host keeps only in memory. If absent, the host logs in with its import key.
+ */
+password?: string, 
+/**
+ * SHA-256 fingerprint of the server's host key. If it is absent or differs, the host sends no credentials,
+ * and the error has the server's fingerprint in `details.fingerprint`.
+ */
+fingerprint?: string, };
+
+/**
+ * A VM on an import source.
+ */
+export type SourceVm = { 
+/**
+ * Identifies the VM within its source.
+ */
+id: string, 
+/**
+ * The VM's name on the source.
+ */
+name: string, 
+/**
+ * Format of the VM's definition.
+ */
+format: VmFormat, 
+/**
+ * The proposed spec of the instance. `null` if the definition cannot be read.
+ */
+spec: InstanceSpec | null, 
+/**
+ * Amount of data to copy, if known.
+ */
+data_mib: Mib | null, 
+/**
+ * What changes, what is left behind, and what prevents the import. Everything else carries over.
+ */
+notes: Array<ImportNote>, };
 
 /**
  * Host-independent ranges of the numbers in an instance spec. The UI's form and the OpenAPI document are
@@ -5267,6 +5550,46 @@ instance: string,
  * Instance name.
  */
 name: string, };
+
+/**
+ * Body of `PUT /v1/instances/{id}/exports/{export}`.
+ */
+export type StartExport = { 
+/**
+ * Format of the files.
+ */
+format: ExportFormat, 
+/**
+ * The snapshot whose disks are exported. If absent, the instance must be stopped.
+ */
+snapshot?: string, 
+/**
+ * The absolute path of the directory in which libvirt will find the files. Defaults to
+ * `/var/lib/libvirt/images`.
+ */
+libvirt_dir?: string, };
+
+/**
+ * Body of `PUT /v1/imports/{id}`, where `id` becomes the instance's ID. Repeating the request resumes an
+ * interrupted import.
+ */
+export type StartImport = { 
+/**
+ * Where the VM is.
+ */
+source: ImportSource, 
+/**
+ * The VM's [`id`](SourceVm::id).
+ */
+vm: string, 
+/**
+ * Spec of the instance. Defaults to the proposed one. It must have all of the VM's disks.
+ */
+spec?: InstanceSpec, 
+/**
+ * What to do once the disks are copied.
+ */
+then: AfterImport, };
 
 /**
  * Why a host is not suspended.
@@ -5678,6 +6001,11 @@ is_here: boolean,
 trouble?: string, };
 
 /**
+ * Format of a VM definition.
+ */
+export type VmFormat = "proxmox" | "vma" | "libvirt" | "vmx" | "ovf" | "vhdx" | "unknown";
+
+/**
  * Answers for Windows Setup. The computer name is the instance name. The account's password is generated,
  * and available at `GET /v1/instances/{id}/console-login`.
  */
@@ -5744,5 +6072,53 @@ export const SPEC_BOUNDS: SpecBounds = {
   "autostart_delay_s": {
     "min": 0,
     "max": 3600
+  }
+};
+
+/** The allowed lengths of the hardware section's lists. */
+export const HARDWARE_BOUNDS = {
+  "cd_drives": {
+    "min": 0,
+    "max": 4
+  },
+  "devices": {
+    "min": 0,
+    "max": 8
+  },
+  "shared_folders": {
+    "min": 0,
+    "max": 4
+  }
+};
+
+/** Name of the CD image with the VirtIO drivers for Windows. */
+export const VIRTIO_WIN_IMAGE = "virtio-win";
+
+/** The smallest guest that Windows 11 accepts, without a name or an installer. */
+export const WINDOWS_PRESET: InstanceSpec = {
+  "name": "",
+  "image": "",
+  "vcpus": 2,
+  "memory_mib": 4096,
+  "disks": [
+    {
+      "size_mib": 65536
+    }
+  ],
+  "networks": [
+    {}
+  ],
+  "engine": "auto",
+  "ports": [],
+  "hardware": {
+    "firmware": "secure_boot",
+    "tpm": true,
+    "os": "windows",
+    "clock": "local",
+    "cd_drives": [
+      {
+        "image": ""
+      }
+    ]
   }
 };
