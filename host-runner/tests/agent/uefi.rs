@@ -144,9 +144,9 @@ async fn imported_vmdk_boots_with_uefi() {
 #[tokio::test]
 async fn unsigned_loader_boots_only_after_secure_boot_is_turned_off() {
     let agent = TestAgent::start(AgentOptions::default()).await;
-    let disk = tempfile::NamedTempFile::new().unwrap();
+    let disk = tempfile::NamedTempFile::new().unwrap().into_temp_path();
     std::fs::write(&disk, uefi_disk(&[])).unwrap();
-    import_image(disk.path(), &agent.state_dir());
+    import_image(&disk, &agent.state_dir());
     let (id, mut body) = (Uuid::now_v7(), tiny_request("signed-only"));
     body.spec.image = "by-itself".into();
     (body.spec.memory_mib, body.spec.disks) = (Mib(256), vec![DiskSpec::new(Mib(1))]);

@@ -54,9 +54,9 @@ fn cd_image(is_installer: bool) -> Vec<u8> {
 }
 
 fn import_installer(agent: &TestAgent) {
-    let file = tempfile::NamedTempFile::new().unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap().into_temp_path();
     std::fs::write(&file, cd_image(true)).unwrap();
-    import_image(file.path(), &agent.state_dir());
+    import_image(&file, &agent.state_dir());
 }
 
 #[tokio::test]
