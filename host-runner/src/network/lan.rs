@@ -345,7 +345,8 @@ pub async fn is_intact(ports: &[SwitchPort]) -> bool {
     are_connected && (!is_in_use(ports) || is_table_loaded().await)
 }
 
-async fn is_table_loaded() -> bool {
+/// Returns whether the forwarding table is loaded.
+pub async fn is_table_loaded() -> bool {
     command::run("nft", &["list", "set", "netdev", "millpond", "seen"], "")
         .await
         .is_ok()

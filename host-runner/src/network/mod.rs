@@ -651,7 +651,7 @@ impl PoolNetwork {
             return false;
         }
         if !plan.needs_firewall() {
-            return true;
+            return !lan::is_in_use(&plan.ports) || lan::is_table_loaded().await;
         }
         let rest_is_intact = async {
             // systemd-networkd deletes routing rules that it did not create.

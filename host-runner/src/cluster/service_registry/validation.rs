@@ -25,10 +25,11 @@ pub fn validate_service(service: &Service) -> Result<(), ServiceError> {
     let Service { generation, spec, .. } = service;
     let previous = service.before.iter().map(|previous| &previous.member);
     for member in previous.chain([&spec.member]) {
-        let member = InstanceSpec {
+        let mut member = InstanceSpec {
             name: spec.member_name(SERVICE_MEMBERS.max),
             ..member.clone()
         };
+        member.placement.service = Some(service.id);
         check_create(&CreateInstance {
             generation: *generation,
             spec: member,
