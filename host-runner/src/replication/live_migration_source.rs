@@ -65,6 +65,13 @@ impl<E: Into<ReplicationError>> From<E> for MigrationAbort {
     }
 }
 
+/// Returns whether a peer's agent knows the hardware section. Peers serve their facts only as part of the
+/// snapshot.
+async fn has_hardware_support(peer: &Client) -> Result<bool, ClientError> {
+    let snapshot = peer.snapshot(&RequestContext::generate()).await?;
+    Ok(snapshot.host.hardware.is_some())
+}
+
 impl ReplicationManager {
     /// Returns why the guest could not keep using its LAN address on `destination`, if it has one.
     async fn lan_obstacle(
@@ -79,11 +86,7 @@ impl ReplicationManager {
         if hypervisor != Some(HypervisorKind::Qemu) {
             return Ok(Some("a microVM cannot announce its new location to the LAN"));
         }
-        let host = self
-            .client(destination)?
-            .host(&RequestContext::generate())
-            .await?;
-        if host.hardware.is_none() {
+        if !has_hardware_support(&self.client(destination)?).await? {
             return Ok(Some(
                 "the destination's agent is too old to take over a LAN address",
             ));
@@ -123,7 +126,7 @@ impl ReplicationManager {
             return unsupported(&obstacle);
         }
         let client = self.client(migration.destination)?;
-        if record.has_tuned_hardware() && client.host(&RequestContext::generate()).await?.hardware.is_none() {
+        if record.has_tuned_hardware() && !has_hardware_support(&client).await? {
             return unsupported("the destination's agent is too old for the guest's virtual hardware");
         }
         let request = self.build_prepare_request(record, layers).await?;

@@ -16,8 +16,9 @@ async fn agent_with_images(disks: u8, cds: u8) -> TestAgent {
     let import = |name: String, build: fn(&str) -> Vec<u8>| {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, build(&name)).unwrap();
-        let mut command = agent.command(&["image", "import", "--name", &name, "--disk"]);
-        let output = command.arg(file.path()).output().unwrap();
+        let path = file.path().to_str().unwrap();
+        let mut command = agent.command(&["image", "import", "--name", &name, "--disk", path]);
+        let output = command.output().unwrap();
         assert!(output.status.success(), "{output:?}");
     };
     (0..disks).for_each(|index| import(format!("disk-{index}"), disk_image));
