@@ -147,7 +147,9 @@ async fn libvirt_export_has_the_firmware_state_and_replaces_no_file() {
     let id = create(&agent, 40).await;
     let instance_dir = agent.state_dir().join(format!("instances/{id}"));
     fs::create_dir_all(instance_dir.join("tpm")).unwrap();
-    fs::write(instance_dir.join("tpm/tpm2-00.permall"), "sealed").unwrap();
+    // The state starts with swtpm's header, which ends with its length.
+    let tpm_state = b"\x02\x01\0\x0a\0\0\0\0\0\x10sealed";
+    fs::write(instance_dir.join("tpm/tpm2-00.permall"), tpm_state).unwrap();
     fs::write(instance_dir.join("uefi-variables.raw"), "variables").unwrap();
     // More than one chunk of the download.
     write_to_disk(&agent, id, 8 << 20, &vec![7; 5 << 20]);
@@ -163,7 +165,7 @@ async fn libvirt_export_has_the_firmware_state_and_replaces_no_file() {
     );
     assert_disk(dir, "shop-disk1.qcow2", "qcow2", &read_guest_disk(&agent, id));
     assert_eq!(fs::read(dir.join("shop-vars.fd")).unwrap(), b"variables");
-    assert_eq!(fs::read(dir.join("tpm2-00.permall")).unwrap(), b"sealed");
+    assert_eq!(fs::read(dir.join("tpm2-00.permall")).unwrap(), tpm_state);
     assert_eq!(
         dir.join("tpm2-00.permall")
             .metadata()
