@@ -45,6 +45,7 @@ const PROGRESS_INTERVAL: Timespec = Timespec {
 
 /// All header fields that refer to a backing file lie within this many bytes of the start.
 const HEADER_BYTES: u64 = 64;
+const SECTOR_BYTES: u64 = 512;
 
 /// A disk to convert, with its backing chain.
 #[derive(Debug, Clone)]
@@ -199,7 +200,8 @@ enum DiskExport<'a> {
 impl NbdExport for DiskExport<'_> {
     fn size(&self) -> u64 {
         match self {
-            Self::Source(disk) => disk.slice.length(),
+            // QEMU shortens a read of a partial last sector, but then waits for the whole sector in the reply.
+            Self::Source(disk) => disk.slice.length().next_multiple_of(SECTOR_BYTES),
             Self::Target(range) => range.length,
         }
     }
@@ -211,7 +213,8 @@ impl NbdExport for DiskExport<'_> {
     fn read(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         match self {
             Self::Source(disk) => {
-                disk.slice.read_at(buffer, offset)?;
+                let read = disk.slice.read_at(buffer, offset)?;
+                buffer[read..].fill(0);
                 disk.mask_backing_file(buffer, offset);
                 Ok(())
             }
