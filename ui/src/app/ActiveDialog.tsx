@@ -12,6 +12,7 @@ const AddStorageDialog = onDemand(async () => (await import('../features/storage
 const BackupDialogs = onDemand(async () => (await import('../features/backups/BackupDialogs')).BackupDialogs);
 const EditInstanceDialog = onDemand(async () => (await import('../features/instances/EditInstanceDialog')).EditInstanceDialog);
 const DiskDialog = onDemand(async () => (await import('../features/instances/DiskDialog')).DiskDialog);
+const HardwareDialog = onDemand(async () => (await import('../features/instances/hardware/HardwareDialog')).HardwareDialog);
 const PortForwardDialog = onDemand(async () => (await import('../features/instances/PortForwardDialog')).PortForwardDialog);
 const RemovePortForwardDialog = onDemand(async () => (await import('../features/instances/RemovePortForwardDialog')).RemovePortForwardDialog);
 const TakeSnapshotDialog = onDemand(async () => (await import('../features/instances/TakeSnapshotDialog')).TakeSnapshotDialog);
@@ -151,6 +152,10 @@ export function ActiveDialog() {
       return <EditInstanceDialog id={dialog.id} subject={dialog.subject} />;
     case 'instance_disk':
       return <DiskDialog id={dialog.id} index={dialog.index} />;
+    case 'add_hardware':
+    case 'edit_hardware':
+    case 'remove_hardware':
+      return <HardwareDialog key={JSON.stringify(dialog)} dialog={dialog} />;
     case 'port_forward':
       return <PortForwardDialog id={dialog.id} guest={dialog.guest} />;
     case 'remove_port_forward':

@@ -291,12 +291,12 @@ describe('the app', () => {
     expect(await within(panel).findByText('Yes, before instances with a priority below 20')).toBeVisible();
   });
 
-  it('edits an existing instance and warns that the change needs a restart', async () => {
-    const { user, platform } = setup('seven');
-    await user.click(await screen.findByRole('button', { name: /^files, / }));
+  it('edits the memory with an older agent and warns that the change needs a restart', async () => {
+    const { user, platform } = setup('hardware');
+    await user.click(await screen.findByRole('button', { name: /^legacy, / }));
     await user.click(await screen.findByRole('tab', { name: 'Hardware' }));
     await user.click(screen.getByRole('button', { name: /^Edit.*Memory/ }));
-    const form = await screen.findByRole('dialog', { name: 'Edit the processor and memory of files' });
+    const form = await screen.findByRole('dialog', { name: 'Edit the processor and memory of legacy' });
     const memory = within(form).getByLabelText('Memory, MiB');
     await user.clear(memory);
     await user.type(memory, '4 GB');

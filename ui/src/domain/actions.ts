@@ -20,10 +20,11 @@ const ALLOWED_PHASES: Readonly<Record<InstanceAction, readonly Phase[]>> = {
 /** Returns the tooltip explaining why an action is disabled, or undefined if it is allowed. */
 export function actionDisabledReason(
   action: InstanceAction,
-  instance: PhaseInput,
+  instance: PhaseInput & Partial<Pick<Instance, 'spec'>>,
   connection: ConnectionState,
 ): Message | undefined {
   if (connection.state !== 'connected') return { key: 'blocked.link' };
+  if (action === 'reset' && instance.spec?.image === '') return { key: 'blocked.no_image' };
   const phase = phaseOf(instance);
   if (ALLOWED_PHASES[action].includes(phase)) return undefined;
   return { key: `blocked.${phase}` };

@@ -8,6 +8,11 @@ export function totalDiskMib({ disks }: Pick<InstanceSpec, 'disks'>): number {
   return disks.reduce((sum, { size_mib: size }) => sum + size, 0);
 }
 
+/** Whether any NIC has a rate limit, which only a microVM can enforce. */
+export function limitsNetwork({ networks }: Pick<InstanceSpec, 'networks'>): boolean {
+  return networks.some(({ limit }) => limit !== undefined && Object.keys(limit).length > 0);
+}
+
 /** Describes a disk rate limit. Returns undefined if there is none. */
 export function describeDiskLimit(limit: DiskLimit | undefined): Message | undefined {
   const speed = limit?.mib_per_second;

@@ -2,6 +2,7 @@
 
 import type { HostInfo, Instance, InstanceMigration, PoolHost } from '../api/generated/contract';
 import type { I18n } from '../i18n/useI18n';
+import { hasPassthrough } from './hardware';
 import { totalDiskMib } from './limits';
 import { describeMissingClusterNetwork } from './clusterNetwork';
 import type { Message } from './message';
@@ -120,10 +121,11 @@ export function isMigrating(migration: InstanceMigration | undefined): migration
 }
 
 /** Returns why an instance cannot migrate to any host, or undefined if it can. */
-export function migrationDisabledReason(pool: Pick<Pool, 'hosts'>, host: PoolHost, { state, moving: migration }: Instance): Message | undefined {
+export function migrationDisabledReason(pool: Pick<Pool, 'hosts'>, host: PoolHost, { spec, state, moving: migration }: Instance): Message | undefined {
   if (host.link.state !== 'connected') return { key: 'blocked.link' };
   if (isMigrating(migration)) return { key: 'migration.blocked.migrating' };
   if (state === 'creating' || state === 'deleting') return { key: `blocked.${state}` };
+  if (spec.hardware?.devices?.some(({ address }) => address !== undefined)) return { key: 'migration.blocked.device' };
   return listDestinations(pool, host).length === 0 ? describeMissingClusterNetwork(pool.hosts.values(), host) : undefined;
 }
 
@@ -158,6 +160,7 @@ function isCpuCompatible({ engine, cpu_model: model }: Instance, source: HostInf
 export function migrationRestartReason(instance: Instance, source: PoolHost, destination: PoolHost): Message | undefined {
   if (!instance.wanted_running) return undefined;
   if (instance.spec.networks.some((network) => network.lan != null)) return { key: 'migration.restart.lan' };
+  if (hasPassthrough(instance.spec)) return { key: 'migration.restart.passthrough' };
   if (hasClipboard(instance)) return { key: 'migration.restart.clipboard' };
   const [sourceInfo, destinationInfo] = [source.host, destination.host];
   if (!sourceInfo || !destinationInfo) return undefined;

@@ -1,13 +1,16 @@
 // The networks and firewall groups that the pool's instances are in.
 
 import type { Instance, PoolHost } from '../api/generated/contract';
+import { hasPoolNic, listNics } from './hardware';
 import { NO_INSTANCES, type Pool } from './pool';
 
 /** A network and the instances attached to it. `vlan` is set for a tagged LAN interface. */
 export interface Network {
   readonly id: string;
-  readonly kind: 'pool' | 'user' | 'lan';
+  readonly kind: 'pool' | 'user' | 'lan' | 'isolated';
   readonly vlan: number | undefined;
+  /** Name of an isolated network. */
+  readonly name?: string;
   readonly instances: readonly Instance[];
 }
 
@@ -25,11 +28,32 @@ function listPlaced(pool: PoolInstances): readonly { host: PoolHost; instance: I
 
 /** An instance has no address before its first start, and falls back to user mode if pool networking fails. */
 function isOnPoolNetwork({ host, instance }: { host: PoolHost; instance: Instance }): boolean {
-  if (instance.failure?.code === 'no_network') return false;
+  if (instance.failure?.code === 'no_network' || !hasPoolNic(instance.spec)) return false;
   return instance.address !== undefined || (host.host?.network === 'pool' && instance.state !== 'running');
 }
 
-/** The networks that have instances: the pool network, user-mode networking, the hosts' LAN, then its VLANs. */
+/** The VLANs that an instance's LAN NICs are in, tagged or not. Undefined stands for the host's own network. */
+function listVlans({ spec }: Instance): readonly (number | undefined)[] {
+  return listNics(spec).flatMap(({ network: { lan }, settings: { trunk = [] } }) => (lan ? [lan.vlan, ...trunk] : []));
+}
+
+/** An isolated network is private to a firewall group, so equal names in two groups are two networks. */
+function listIsolatedNetworks(pool: PoolInstances): readonly Network[] {
+  const networks = new Map<string, Network>();
+  for (const { instance } of listPlaced(pool)) {
+    for (const name of new Set(instance.spec.hardware?.nics?.flatMap((nic) => nic.isolated_network ?? []))) {
+      const id = `isolated/${name}/${instance.spec.placement?.group ?? ''}`;
+      networks.set(id, { id, kind: 'isolated', vlan: undefined, name, instances: [...(networks.get(id)?.instances ?? []), instance] });
+    }
+  }
+  return [...networks.values()].sort((a, b) => a.id.localeCompare(b.id));
+}
+
+export function listIsolatedNetworkNames(pool: PoolInstances): readonly string[] {
+  return [...new Set(listIsolatedNetworks(pool).flatMap(({ name }) => name ?? []))];
+}
+
+/** The networks that have instances: the pool network, user-mode networking, the hosts' LAN, its VLANs, then isolated ones. */
 export function listNetworks(pool: PoolInstances): readonly Network[] {
   const placed = listPlaced(pool).filter(({ instance }) => instance.spec.networks.length > 0);
   const network = (kind: Network['kind'], members: typeof placed, vlan?: number): Network => ({
@@ -38,13 +62,14 @@ export function listNetworks(pool: PoolInstances): readonly Network[] {
     vlan,
     instances: members.map(({ instance }) => instance),
   });
-  const bridgedTo = (vlan: number | undefined) => placed.filter(({ instance }) => instance.spec.networks.some(({ lan }) => lan !== undefined && lan.vlan === vlan));
-  const vlans = new Set(placed.flatMap(({ instance }) => instance.spec.networks.flatMap(({ lan }) => lan?.vlan ?? [])));
+  const bridgedTo = (vlan: number | undefined) => placed.filter(({ instance }) => listVlans(instance).includes(vlan));
+  const vlans = new Set(placed.flatMap(({ instance }) => listVlans(instance)).filter((vlan) => vlan !== undefined));
   return [
     network('pool', placed.filter(isOnPoolNetwork)),
-    network('user', placed.filter((entry) => !isOnPoolNetwork(entry))),
+    network('user', placed.filter((entry) => hasPoolNic(entry.instance.spec) && !isOnPoolNetwork(entry))),
     network('lan', bridgedTo(undefined)),
     ...[...vlans].sort((a, b) => a - b).map((vlan) => network('lan', bridgedTo(vlan), vlan)),
+    ...listIsolatedNetworks(pool),
   ].filter(({ instances }) => instances.length > 0);
 }
 

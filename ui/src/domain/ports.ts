@@ -1,6 +1,7 @@
 // Network access modes of an instance, and parsing and formatting of port forwards.
 
 import { SPEC_BOUNDS, type Instance, type InstanceSpec, type NetworkSpec, type PoolHost, type PortForwardSpec } from '../api/generated/contract';
+import { hasPoolNic, hasStandardNics } from './hardware';
 import type { Message } from './message';
 
 /**
@@ -21,6 +22,13 @@ export function accessModeOf({ ports, networks }: Pick<InstanceSpec, 'ports' | '
   const openPorts = ports.filter((port) => port.open === true);
   if (openPorts.some(({ guest }) => guest === SSH_PORT)) return 'network_ssh';
   return openPorts.length > 0 ? 'network' : 'me';
+}
+
+/** The access modes that a form can offer. With custom NICs, they exclude those that would add or remove a NIC. */
+export function availableAccessModes(spec: Pick<InstanceSpec, 'ports' | 'networks' | 'hardware'> | undefined): readonly (typeof ACCESS_MODES)[number][] {
+  if (!spec || hasStandardNics(spec)) return ACCESS_MODES;
+  if (accessModeOf(spec) === 'lan' || !hasPoolNic(spec)) return [accessModeOf(spec)];
+  return ACCESS_MODES.filter((mode) => mode !== 'lan');
 }
 
 /** Explains an access mode. The virtual IP is mentioned only if the ports will be reachable at it. */
@@ -50,10 +58,11 @@ export function portsForAccessMode(mode: string, ports: readonly PortForwardSpec
 
 /**
  * The network interfaces for an access mode: the first is on the pool's network, and `lan` adds a second on the
- * host's LAN.
+ * host's LAN. Custom NICs are kept as they are.
  */
-export function networksForAccessMode(mode: string, networks: readonly NetworkSpec[]): NetworkSpec[] {
-  const [first = {}, ...others] = networks;
+export function networksForAccessMode(mode: string, spec: Pick<InstanceSpec, 'networks' | 'hardware'>): NetworkSpec[] {
+  if (!hasStandardNics(spec)) return [...spec.networks];
+  const [first = {}, ...others] = spec.networks;
   return mode === 'lan' ? [first, others[0] ?? { lan: {} }] : [first];
 }
 
@@ -90,5 +99,6 @@ export function parsePortForwards(text: string): readonly PortForwardSpec[] | un
 /** Returns why an instance's port forwards cannot be changed, or undefined if they can. */
 export function editPortsDisabledReason({ link }: PoolHost, { spec }: Instance): Message | undefined {
   if (link.state !== 'connected') return { key: 'blocked.link' };
+  if (!hasPoolNic(spec) && spec.ports.length === 0) return { key: 'port_forward.no_pool_nic' };
   return spec.placement?.service === undefined ? undefined : { key: 'port_forward.member' };
 }

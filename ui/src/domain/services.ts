@@ -1,6 +1,7 @@
 // Merges the hosts' reports on services into one view: members, load, scaling history and limits.
 
 import type { Image, PoolHost, PoolAutomation, ScalingEvent, ServiceScale, ServiceState, Template } from '../api/generated/contract';
+import { isCd } from './hardware';
 import type { I18n } from '../i18n/useI18n';
 import type { Pool } from './pool';
 
@@ -117,7 +118,7 @@ export function listMemberImages(hosts: Iterable<PoolHost>, templates: readonly 
   const byName = new Map<string, Pick<Image, 'name' | 'title' | 'memory_min_mib'>>();
   for (const { catalogue } of templates) if (catalogue) byName.set(catalogue.name, catalogue);
   for (const { images } of hosts) {
-    for (const image of images) if (!image.is_installer) byName.set(image.name, image);
+    for (const image of images) if (!isCd(image)) byName.set(image.name, image);
   }
   return [...byName.values()].sort((a, b) => a.title.localeCompare(b.title));
 }

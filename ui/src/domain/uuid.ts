@@ -9,3 +9,9 @@ export function uuidV7(nowMs: number = Date.now()): string {
   const hex = Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
   return [hex.slice(0, 8), hex.slice(8, 12), hex.slice(12, 16), hex.slice(16, 20), hex.slice(20)].join('-');
 }
+
+/** Parses a UUID with or without hyphens or braces, or in pairs of digits as VMware writes it. */
+export function parseUuid(text: string): string | undefined {
+  const digits = text.toLowerCase().replace(/[\s{}-]/g, '');
+  return /^[0-9a-f]{32}$/.test(digits) ? digits.replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-') : undefined;
+}

@@ -3,10 +3,11 @@
 import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
 import type { ApiError, BackupJob, InstanceAction, InstanceRequest, HostAddress, HostOutcome, PowerAction, StackTemplate, Template } from '../api/generated/contract';
+import type { AddablePart, HardwareTarget } from '../domain/hardware';
 import { HOME, type Route } from '../domain/route';
 
 /** The subjects of the forms that edit an instance. */
-export type InstanceEditSubject = 'name' | 'compute' | 'group' | 'access' | 'ssh_keys' | 'start_order';
+export type InstanceEditSubject = 'name' | 'compute' | 'hypervisor' | 'group' | 'access' | 'ssh_keys' | 'start_order';
 
 /** Identifies a modal dialog and its arguments. */
 export type OpenDialog =
@@ -106,6 +107,9 @@ export type OpenDialog =
   | { readonly kind: 'edit_instance'; readonly id: string; readonly subject?: InstanceEditSubject }
   /** Add a disk to an instance, or grow the disk at `index`. */
   | { readonly kind: 'instance_disk'; readonly id: string; readonly index?: number }
+  | { readonly kind: 'add_hardware'; readonly id: string; readonly target: HardwareTarget & { readonly part: AddablePart } }
+  | { readonly kind: 'edit_hardware'; readonly id: string; readonly target: HardwareTarget }
+  | { readonly kind: 'remove_hardware'; readonly id: string; readonly target: HardwareTarget }
   /** Add a port forward, or edit the one for port `guest`. Without `id`, the form asks for the instance. */
   | { readonly kind: 'port_forward'; readonly id?: string; readonly guest?: number }
   | { readonly kind: 'remove_port_forward'; readonly id: string; readonly guest: number }

@@ -212,11 +212,20 @@ export const VIEWS: Readonly<Record<string, View>> = {
     },
   },
   ...Object.fromEntries(
-    (['name', 'compute', 'group', 'access', 'ssh_keys', 'start_order'] as const).map((subject): [string, View] => [
+    (['name', 'compute', 'hypervisor', 'group', 'access', 'ssh_keys', 'start_order'] as const).map((subject): [string, View] => [
       `edit an instance: ${subject}`,
       { scene: 'snapshots', open: ({ session }) => showDialog(session, { kind: 'edit_instance', id: findInstanceId(session, 'web'), subject }) },
     ]),
   ),
+  'hardware with pending changes': { scene: 'hardware', open: ({ session }) => selectInstance(session, 'desktop', 'hardware') },
+  'hardware of an imported VM': { scene: 'hardware', open: ({ session }) => selectInstance(session, 'router', 'hardware') },
+  'edit the processor': { scene: 'hardware', open: ({ session }) => showDialog(session, { kind: 'edit_hardware', id: findInstanceId(session, 'desktop'), target: { part: 'processor' } }) },
+  'edit the boot order': { scene: 'hardware', open: ({ session }) => showDialog(session, { kind: 'edit_hardware', id: findInstanceId(session, 'desktop'), target: { part: 'boot_order' } }) },
+  'edit a NIC': { scene: 'hardware', open: ({ session }) => showDialog(session, { kind: 'edit_hardware', id: findInstanceId(session, 'router'), target: { part: 'nic', index: 1 } }) },
+  'add a PCI device': { scene: 'hardware', open: ({ session }) => showDialog(session, { kind: 'add_hardware', id: findInstanceId(session, 'router'), target: { part: 'pci', index: 0 } }) },
+  'remove a TPM': { scene: 'hardware', open: ({ session }) => showDialog(session, { kind: 'remove_hardware', id: findInstanceId(session, 'desktop'), target: { part: 'tpm' } }) },
+  'host devices': { scene: 'hardware', open: ({ session }) => selectHost(session, 0, 'devices') },
+  'new Windows instance': { scene: 'hardware', open: ({ session }) => showDialog(session, { kind: 'new_instance', template: undefined, image: 'win11-24h2' }) },
   'add a disk': { scene: 'storages', open: ({ session }) => showDialog(session, { kind: 'instance_disk', id: findInstanceId(session, 'shop') }) },
   'add a port forward': { scene: 'snapshots', open: ({ session }) => showDialog(session, { kind: 'port_forward' }) },
   'remove a port forward': { scene: 'snapshots', open: ({ session }) => showDialog(session, { kind: 'remove_port_forward', id: findInstanceId(session, 'web'), guest: 22 }) },

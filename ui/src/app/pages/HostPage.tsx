@@ -6,6 +6,7 @@ import { HostClusterNetworkCard } from '../../features/cluster-network/HostClust
 import { HostFailbackSection } from '../../features/ha/FailbackSection';
 import { HostFailureCard } from '../../features/ha/HostFailureCard';
 import { HostActionBar } from '../../features/hosts/HostActionBar';
+import { HostDevices } from '../../features/hosts/HostDevices';
 import { HostNetworkCard } from '../../features/hosts/HostNetworkCard';
 import { HostOverview } from '../../features/hosts/HostOverview';
 import { HostSummary } from '../../features/hosts/HostSummary';
@@ -27,9 +28,9 @@ import { onDemand } from '../onDemand';
 
 const HostShell = onDemand(async () => (await import('../../features/console/Console')).HostShell);
 
-const TABS: readonly HostTab[] = ['overview', 'instances', 'metrics', 'storage', 'network', 'shell', 'logs', 'system', 'tasks'];
+const TABS: readonly HostTab[] = ['overview', 'instances', 'metrics', 'storage', 'network', 'devices', 'shell', 'logs', 'system', 'tasks'];
 /** An ingress gateway runs no instances and stores nothing. */
-const NON_GATEWAY_TABS: readonly HostTab[] = ['instances', 'storage'];
+const NON_GATEWAY_TABS: readonly HostTab[] = ['instances', 'storage', 'devices'];
 const SELF_SCROLLING_TABS: readonly HostTab[] = ['shell', 'logs'];
 
 export function HostPage({ id, tab }: { id: string; tab: HostTab }) {
@@ -91,6 +92,8 @@ function HostTabContent({ host, tab }: { host: PoolHost; tab: HostTab }) {
           <ExposuresCard host={host} />
         </>
       );
+    case 'devices':
+      return <HostDevices host={host} />;
     case 'shell':
       return (
         <HostShellTab host={host}>

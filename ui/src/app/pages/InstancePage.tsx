@@ -2,7 +2,7 @@ import type { InstanceTab } from '../../domain/route';
 import { InstanceBackups } from '../../features/backups/InstanceBackups';
 import { InternetAccessSection } from '../../features/ingress/IngressForwards';
 import { ConsoleToolbar } from '../../features/instances/ConsoleToolbar';
-import { HardwareTab } from '../../features/instances/HardwareTab';
+import { HardwareTab } from '../../features/instances/hardware/HardwareTab';
 import { HaTab } from '../../features/instances/HaTab';
 import { InstanceFrame } from '../../features/instances/InstanceFrame';
 import { NetworkTab } from '../../features/instances/NetworkTab';

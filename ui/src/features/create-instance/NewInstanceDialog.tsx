@@ -10,7 +10,7 @@ import { HYPERVISOR_OPTIONS } from '../../domain/hypervisors';
 import { compareScores } from '../../domain/placementScore';
 import { createHostNamer } from '../../domain/displayNames';
 import { listGroups, instanceNamesInUse } from '../../domain/pool';
-import { describeAccessMode, ACCESS_MODES, portsLabelKey } from '../../domain/ports';
+import { availableAccessModes, describeAccessMode, ACCESS_MODES, portsLabelKey } from '../../domain/ports';
 import { storagePoolNames } from '../../domain/storagePools';
 import { uuidV7 } from '../../domain/uuid';
 import { placementFitOf, defaultHostFor, describePlacementResult } from '../../domain/placement';
@@ -23,6 +23,7 @@ import { useSession } from '../../session';
 import { useCloseDialog } from '../../session/useCloseDialog';
 import { DownloadImageButton } from './DownloadImageButton';
 import { usesCloudInit, listImageOptions, initialForm, resolveName, parseNumberField, namePrefixForImage, validateField, buildRequest, withImage, type InstanceForm } from './form';
+import { GuestOsSection, HardwareRequirements } from './GuestOsSection';
 import { NameConflictWarning, NameListField, nameHint } from './InstanceNames';
 import styles from './NewInstanceDialog.module.css';
 import { BulkPlacementSection, useBatchPreview } from './BulkPlacementSection';
@@ -138,13 +139,15 @@ export function NewInstanceDialog({ template, initialImage }: { template: Templa
           selectedHostId={selectedHostId}
         />
       )}
+      {image?.is_installer && <GuestOsSection form={form} onChange={setForm} />}
+      {request && <HardwareRequirements spec={request.spec} hosts={[...hosts.values()].filter(({ id }) => (selectedHostId ?? id) === id)} />}
       {/* Above the fields that can grow, such as the name list, so that the user always sees the network access before starting. */}
       <Field label={i18n.t(portsLabelKey(accessMode))} value={form.ports} onValue={setField('ports')} problem={fieldError('ports')} hint={i18n.t(`${portsLabelKey(accessMode)}.hint`)} />
       <Select
         label={i18n.t('start.audience')}
         value={form.audience}
         onValue={setField('audience')}
-        options={ACCESS_MODES.map((option) => ({ value: option, label: i18n.t(`start.audience.${option}`) }))}
+        options={availableAccessModes(template?.spec).map((option) => ({ value: option, label: i18n.t(`start.audience.${option}`) }))}
         hint={i18n.format(describeAccessMode(accessMode, virtualIp))}
       />
       {listEntries === undefined ? (

@@ -85,10 +85,10 @@ describe('new instance form', () => {
     expect(parsePortForwards(' ')).toEqual([]);
     const lanPorts = portsForAccessMode('network', parsePortForwards('22, 80') ?? []);
     expect(lanPorts).toEqual([{ guest: 22, host: null }, { guest: 80, host: null, open: true }]);
-    const networks = networksForAccessMode('lan', [{}]);
+    const networks = networksForAccessMode('lan', { networks: [{}] });
     expect(networks).toEqual([{}, { lan: {} }]);
     expect(accessModeOf({ ports: lanPorts, networks })).toBe('lan');
-    expect(accessModeOf({ ports: lanPorts, networks: networksForAccessMode('network', networks) })).toBe('network');
+    expect(accessModeOf({ ports: lanPorts, networks: networksForAccessMode('network', { networks }) })).toBe('network');
     expect(accessModeOf({ ports: portsForAccessMode('me', lanPorts), networks: [{}] })).toBe('me');
     const withSsh = portsForAccessMode('network_ssh', parsePortForwards('80') ?? []);
     expect(withSsh.filter(({ open }) => open).map(({ guest }) => guest)).toEqual([80, 22]);
@@ -196,4 +196,38 @@ it('offers Tiny Linux before any host has built it', () => {
 
 it('uses the first non-numeric word of the image name as the name prefix', () => {
   expect(['debian-13', '5-uefi', '2024'].map(namePrefixForImage)).toEqual(['debian', 'uefi', 'instance']);
+});
+
+describe('hardware of a new instance', () => {
+  const scene = SCENES['hardware']?.();
+  const images = listImageOptions(scene?.machines ?? [], []);
+  const templateOf = (name: string, image: string) => ({ ...TINY_TEMPLATE, spec: { ...TINY_TEMPLATE.spec, ...scene?.instances.find(({ instance }) => instance.spec.name === name)?.instance.spec, image } });
+  const specOf = (form: InstanceForm, template?: typeof TINY_TEMPLATE) => buildRequest(form, template, images.find(({ name }) => name === form.image))?.spec;
+
+  it('does not offer a data CD as the image', () => expect(images.map(({ name }) => name)).toEqual(['debian-12', 'tiny-linux', 'win11-24h2']));
+
+  it('follows the Windows preset for a Windows 11 installer, and not after a switch to another image', () => {
+    const form = initialForm(undefined, images, 'win11-24h2');
+    const hardware = { firmware: 'secure_boot', tpm: true, os: 'windows', clock: 'local', cd_drives: [{ image: 'win11-24h2' }, { image: 'virtio-win' }] };
+    expect(specOf(form)).toMatchObject({ vcpus: 2, memory_mib: 4096, disks: [{ size_mib: 65_536 }] });
+    expect(specOf(form)?.hardware).toEqual(hardware);
+    expect(specOf({ ...form, hasDriverCd: false, isUnattended: true })?.hardware).toEqual({ ...hardware, cd_drives: [{ image: 'win11-24h2' }], windows_setup: { user: 'admin', locale: 'en-US' } });
+    expect(specOf({ ...form, isUnattended: true, windowsUser: 'Administrator' })).toBeUndefined();
+    expect(specOf(withImage(form, 'debian-12', images))).not.toHaveProperty('hardware');
+  });
+
+  it('keeps the NICs and hardware of a template that the form does not show', () => {
+    for (const template of [templateOf('router', 'debian-12'), templateOf('desktop', 'win11-24h2')]) {
+      const { networks, hardware } = template.spec;
+      expect(specOf(initialForm(template, images), template)).toMatchObject({ networks, hardware });
+    }
+  });
+
+  it('suggests no port forward without a NIC on the pool network', () => expect(initialForm(templateOf('router', 'debian-12'), images).ports).toBe(''));
+
+  it('drops the settings of a template that do not fit another image or vCPU count', () => {
+    const template = templateOf('desktop', 'win11-24h2');
+    const form = { ...withImage(initialForm(template, images), 'debian-12', images), vcpus: '3' };
+    expect(Object.keys(specOf(form, template)?.hardware ?? {})).toEqual(['devices', 'shared_folders']);
+  });
 });

@@ -2,6 +2,7 @@
 
 import {
   SPEC_BOUNDS,
+  WINDOWS_PRESET,
   type Bounds,
   type CloudInitSettings,
   type Image,
@@ -11,6 +12,7 @@ import {
   type Template,
 } from '../../api/generated/contract';
 import { BATCH_MAX } from '../../domain/batch';
+import { hasPoolNic, isCustomized } from '../../domain/hardware';
 import { toInstanceName } from '../../domain/instanceNames';
 import { HYPERVISOR_OPTIONS } from '../../domain/hypervisors';
 import { containsOnlyPublicKeys, parsePublicKeys } from '../../domain/sshKeys';
@@ -18,6 +20,7 @@ import type { Message } from '../../domain/message';
 import { isInstanceName } from '../../domain/displayNames';
 import { accessModeOf, networksForAccessMode, portsForAccessMode, parsePortForwards, formatPortForward } from '../../domain/ports';
 import { parseSizeMib, parseInteger } from '../../domain/userInput';
+import { buildHardware, suggestOs, toGuestOsFields, validateWindowsField, type GuestOsFields } from './guestOs';
 import { toInstallFields, installOptionsFor, buildUserData, validateUserData, type InstallFields } from './userData';
 
 /**
@@ -36,7 +39,7 @@ interface ImageDefaults {
 }
 
 /** Raw field values, as entered. */
-export interface InstanceForm extends InstallFields {
+export interface InstanceForm extends InstallFields, GuestOsFields {
   readonly image: string;
   readonly name: string;
   readonly vcpus: string;
@@ -104,11 +107,12 @@ export function initialForm(template: Template | undefined, images: readonly Ima
     user: '',
     sshKeys: '',
     ...toInstallFields(spec?.first_boot?.user_data, spec?.image ?? ''),
+    ...toGuestOsFields(spec?.hardware),
   };
   if (spec) {
     const image = images.find(({ name }) => name === spec.image);
     const sizes = { memory: raiseToMinimum(form.memory, image?.memory_min_mib), disk: raiseToMinimum(form.disk, image?.disk_min_mib) };
-    return { ...form, ...sizes, image: spec.image, ports: form.ports === '' ? defaultPorts(image) : form.ports };
+    return { ...form, ...sizes, image: spec.image, ports: form.ports === '' && hasPoolNic(spec) ? defaultPorts(image) : form.ports };
   }
   const initialImage = images.find(({ name }) => name === defaultImage) ?? images[0];
   return withImage(form, initialImage?.name ?? '', images);
@@ -125,7 +129,7 @@ export function withImage(form: InstanceForm, name: string, images: readonly Ima
     const defaultSize = image?.defaults?.[field];
     return defaultSize !== undefined && input === String(previousImage?.defaults?.[field]) ? String(defaultSize) : raiseToMinimum(input, defaultSize ?? minimum);
   };
-  return {
+  const switched: InstanceForm = {
     ...form,
     image: name,
     memory: adjustSize(form.memory, 'memory_mib', image?.memory_min_mib),
@@ -133,6 +137,14 @@ export function withImage(form: InstanceForm, name: string, images: readonly Ima
     ports: form.ports === '' || form.ports === defaultPorts(previousImage) ? defaultPorts(image) : form.ports,
     install: installOptionsFor(name).includes(form.install) ? form.install : 'nothing',
   };
+  return withOs(switched, image?.is_installer ? suggestOs(name) : 'auto');
+}
+
+/** Switches the form to another OS type. The Windows preset raises the sizes to the least that Windows 11 accepts. */
+export function withOs(form: InstanceForm, os: InstanceForm['os']): InstanceForm {
+  if (os !== 'windows_11') return { ...form, os };
+  const { vcpus, memory_mib: memory, disks } = WINDOWS_PRESET;
+  return { ...form, os, vcpus: raiseToMinimum(form.vcpus, vcpus), memory: raiseToMinimum(form.memory, memory), disk: raiseToMinimum(form.disk, disks[0]?.size_mib) };
 }
 
 function raiseToMinimum(input: string, minimum = 0): string {
@@ -191,7 +203,7 @@ function boundsFor(field: NumberField, image: ImageOption | undefined): Bounds {
 /** Known properties of the image that a host builds when its first instance needs it. */
 const TINY_LINUX: ImageOption = { name: 'tiny-linux', title: 'Tiny Linux', memory_min_mib: 128, disk_min_mib: 0, has_kernel: true };
 
-/** Lists every image that some host has, can download or can build, sorted by name. */
+/** Lists every bootable image that some host has, can download or can build, sorted by name. */
 export function listImageOptions(hosts: Iterable<PoolHost>, templates: readonly Template[]): readonly ImageOption[] {
   const byName = new Map<string, ImageOption>();
   const templateDefaults = new Map<string, ImageDefaults>();
@@ -205,7 +217,7 @@ export function listImageOptions(hosts: Iterable<PoolHost>, templates: readonly 
   }
   for (const host of hosts) {
     if (host.fetches.includes(TINY_LINUX.name) && !byName.has(TINY_LINUX.name)) byName.set(TINY_LINUX.name, TINY_LINUX);
-    for (const image of host.images) byName.set(image.name, image);
+    for (const image of host.images) if (!image.is_data_cd) byName.set(image.name, image);
   }
   for (const [name, image] of byName) {
     const defaults = image.is_installer ? INSTALLER_DEFAULTS : (templateDefaults.get(name) ?? fallbackDefaults(image));
@@ -227,7 +239,14 @@ export function validateField(field: keyof InstanceForm, form: InstanceForm, ima
     case 'storage':
     case 'install':
     case 'audience':
+    case 'os':
+    case 'hasDriverCd':
+    case 'isUnattended':
+    case 'windowsEdition':
       return undefined;
+    case 'windowsUser':
+    case 'windowsLocale':
+      return validateWindowsField(field, form);
     case 'group':
       return form.group === '' || isInstanceName(form.group) ? undefined : { key: 'instance.group.bad' };
     case 'user':
@@ -270,10 +289,15 @@ export function buildRequest(
     ...(form.storage !== '' && { storage: form.storage }),
     ...buildLimit({ requests_per_second: firstDisk?.limit?.requests_per_second, mib_per_second: limitValue('diskSpeed') }),
   };
-  const network = buildLimit({ frames_per_second: firstNetwork?.limit?.frames_per_second, mbit_per_second: limitValue('networkSpeed') });
+  const network = {
+    ...(firstNetwork?.lan && { lan: firstNetwork.lan }),
+    ...buildLimit({ frames_per_second: firstNetwork?.limit?.frames_per_second, mbit_per_second: limitValue('networkSpeed') }),
+  };
+  const hardware = buildHardware(form, { image: form.image, vcpus: numberValue('vcpus'), isInstaller: image?.is_installer === true }, template?.spec);
   // The template does not name a user, so the form's cloud-init settings replace the template's.
   const baseSpec = { ...template?.spec };
   delete baseSpec.first_boot;
+  delete baseSpec.hardware;
   return {
     name_prefix: template?.name_prefix ?? namePrefixForImage(form.image),
     spec: {
@@ -285,7 +309,8 @@ export function buildRequest(
       vcpus: numberValue('vcpus'),
       memory_mib: numberValue('memory'),
       disks: disk.size_mib > 0 ? [disk, ...otherDisks] : [],
-      networks: networksForAccessMode(form.audience, [network, ...otherNetworks]),
+      networks: networksForAccessMode(form.audience, { networks: [network, ...otherNetworks], hardware }),
+      ...(isCustomized(hardware) && { hardware }),
       ...(form.group !== (baseSpec.placement?.group ?? '') && { placement: { ...DEFAULT_PLACEMENT, ...baseSpec.placement, group: form.group === '' ? null : form.group } }),
       ...(usesCloudInit(image) && form.user !== '' && { first_boot: buildCloudInitSettings(form) }),
     },

@@ -26,14 +26,14 @@ export function ImageBrowser() {
   const images = listPoolImages(pool);
   const rows = filterRows(images, query, ({ image }) => `${image.title} ${image.name} ${image.summary}`);
   const selected = rows.find(({ image }) => image.title === selectedTitle) ?? rows[0];
-  const typeOf = ({ image }: PoolImage) => i18n.t(image.is_installer ? 'images.type.iso' : 'images.type.disk');
+  const typeOf = ({ image }: PoolImage) => i18n.t(image.is_data_cd ? 'images.type.data_cd' : image.is_installer ? 'images.type.iso' : 'images.type.disk');
   const usersOf = ({ copies }: PoolImage) => copies.flatMap(({ usedBy }) => usedBy);
   const renderCreateButton = ({ image, copies }: PoolImage) => {
     const usable = copies.find((copy) => copy.image.state !== 'corrupt' && copy.host.link.state === 'connected');
     return (
       <Button
         small
-        disabledReason={usable ? undefined : i18n.t('images.create.unavailable')}
+        disabledReason={image.is_data_cd ? i18n.t('images.create.data_cd') : usable ? undefined : i18n.t('images.create.unavailable')}
         aria-label={i18n.t('images.create.label', { image: image.title })}
         onClick={() => session.view.getState().openDialog(usable && { kind: 'new_instance', template: undefined, image: usable.image.name })}
       >

@@ -2,6 +2,7 @@
 
 import type { Image, PoolHost } from '../../api/generated/contract';
 import { findDownload } from '../../domain/download';
+import { usesImage } from '../../domain/hardware';
 import type { Pool } from '../../domain/pool';
 
 /** An image stored on a host, with the names of that host's instances that use it. */
@@ -23,7 +24,7 @@ export function listPoolImages(pool: Pool): readonly PoolImage[] {
   for (const host of pool.hosts.values()) {
     for (const image of host.images) {
       const instances = pool.instances.get(host.id) ?? [];
-      const usedBy = instances.filter(({ spec }) => spec.image === image.name).map(({ spec }) => spec.name);
+      const usedBy = instances.filter(({ spec }) => usesImage(spec, image.name)).map(({ spec }) => spec.name);
       const group = byTitle.get(image.title) ?? { image, copies: [] };
       byTitle.set(image.title, { ...group, copies: [...group.copies, { image, host, usedBy }] });
     }

@@ -84,6 +84,7 @@ export function ActionBar({ host, instance }: InstanceProps) {
 }
 
 function createServiceDisabledReason({ spec, left_of: orphanOf }: InstanceProps['instance']): Message | undefined {
+  if (spec.image === '') return { key: 'blocked.no_image' };
   if (spec.placement?.service !== undefined) return { key: 'instance.already_member' };
   return orphanOf === undefined ? undefined : { key: 'replication.bulk.orphan' };
 }

@@ -1,8 +1,9 @@
 import { useState } from 'react';
 
 import type { InstanceSpec, InstanceUpdate } from '../../api/generated/contract';
+import { hasStandardNics, listNics, nextHardware } from '../../domain/hardware';
 import { listGroups } from '../../domain/pool';
-import { describeAccessMode, ACCESS_MODES } from '../../domain/ports';
+import { describeAccessMode, availableAccessModes, ACCESS_MODES } from '../../domain/ports';
 import { needsVirtualIp, activeVirtualIp } from '../../domain/virtualIp';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -17,6 +18,7 @@ import { useInstance, type InstanceProps } from './useInstance';
 const TYPICAL_CHANGES: Readonly<Record<InstanceEditSubject, InstanceUpdate>> = {
   name: { note: '' },
   compute: { vcpus: 1 },
+  hypervisor: { engine: 'auto' },
   group: { group: '' },
   access: { ports: [] },
   ssh_keys: { ssh_keys: [] },
@@ -44,12 +46,16 @@ function EditInstanceForm({ host, instance, subject }: InstanceProps & { subject
   const isInClusterNetwork = host.host?.links !== undefined;
   const virtualIp = session.pool(({ pool }) => (isInClusterNetwork ? activeVirtualIp(pool) : undefined));
   const canOfferVirtualIp = session.pool(({ pool }) => isInClusterNetwork && needsVirtualIp(pool));
+  const change = updateFromForm(form, original);
+  // The form's NICs would replace those that were changed since it opened, or that are pending.
+  const wouldDropNics = change?.networks !== undefined && [instance.spec, nextHardware(instance)].some((other) => JSON.stringify(listNics(other)) !== JSON.stringify(listNics(original)));
   return (
     <ChangeDialog
       title={i18n.t(`change.title.${subject}`, { name: original.name })}
       submitLabel={i18n.t('change.save')}
       instance={instance}
-      change={updateFromForm(form, original)}
+      change={change}
+      disabledReason={wouldDropNics ? i18n.t('change.access.pending') : undefined}
       typicalChange={TYPICAL_CHANGES[subject]}
     >
       {subject === 'name' && (
@@ -62,14 +68,14 @@ function EditInstanceForm({ host, instance, subject }: InstanceProps & { subject
         <>
           <Field inputMode="numeric" label={i18n.t('start.vcpus')} {...bind('vcpus')} />
           <Field label={i18n.t('start.memory')} {...bind('memory')} hint={i18n.t('change.memory.hint')} />
-          {(host.host?.engines.includes('microvm') || original.engine !== 'auto') && (
-            <Select
-              label={i18n.t('start.engine')}
-              {...bind('engine')}
-              options={supportedHypervisors(original).map((hypervisor) => ({ value: hypervisor, label: i18n.t(`start.engine.${hypervisor}`) }))}
-            />
-          )}
         </>
+      )}
+      {subject === 'hypervisor' && (
+        <Select
+          label={i18n.t('start.engine')}
+          {...bind('engine')}
+          options={supportedHypervisors(original).map((hypervisor) => ({ value: hypervisor, label: i18n.t(`start.engine.${hypervisor}`) }))}
+        />
       )}
       {subject === 'group' && (
         <Field label={i18n.t('instance.group')} {...bind('group')} hint={i18n.t('instance.group.hint')} suggestions={listGroups(session.pool.getState().pool)} />
@@ -79,10 +85,11 @@ function EditInstanceForm({ host, instance, subject }: InstanceProps & { subject
           <Select
             label={i18n.t('start.audience')}
             {...bind('audience')}
-            options={ACCESS_MODES.map((mode) => ({ value: mode, label: i18n.t(`start.audience.${mode}`) }))}
+            options={availableAccessModes(original).map((mode) => ({ value: mode, label: i18n.t(`start.audience.${mode}`) }))}
             hint={i18n.format(describeAccessMode(audience, virtualIp))}
           />
-          {audience === 'lan' && <Field inputMode="numeric" label={i18n.t('change.vlan')} {...bind('vlan')} hint={i18n.t('change.vlan.hint')} />}
+          {!hasStandardNics(original) && <p>{i18n.t('change.access.custom')}</p>}
+          {audience === 'lan' && hasStandardNics(original) && <Field inputMode="numeric" label={i18n.t('change.vlan')} {...bind('vlan')} hint={i18n.t('change.vlan.hint')} />}
           {canOfferVirtualIp && (audience === 'network' || audience === 'network_ssh') && (
             <Button onClick={() => saveAndOpen({ kind: 'virtual_ip' }, { original, form })}>{i18n.t('virtual_ip.port.keep')}</Button>
           )}

@@ -4,6 +4,7 @@ import { useEffect, type ReactNode } from 'react';
 
 import { Link } from '../../components/Link';
 import { createHostNamer } from '../../domain/displayNames';
+import { osHintOf } from '../../domain/hardware';
 import { plannedDowntime } from '../../domain/health';
 import { phaseOf, type Phase } from '../../domain/lifecycle';
 import { findInstance, type Pool } from '../../domain/pool';
@@ -16,6 +17,7 @@ import { Card, EmptyState, Page, type Tone } from '../../primitives/Page';
 import { Tabs } from '../../primitives/Tabs';
 import { useSession } from '../../session';
 import { ActionBar } from './ActionBar';
+import { OfflineNotice } from './hardware/HardwareNotices';
 import styles from './Instance.module.css';
 import { MigrationCard } from './MigrationCard';
 import { UnreachableCard } from './UnreachableCard';
@@ -55,6 +57,7 @@ export function InstanceFrame({ id, tab, tabs, renderTab }: InstanceFrameProps) 
           <Tabs label={i18n.t('instance.region')} tabs={tabs} selected={listedTab} onSelect={(next) => navigate({ page: 'instance', id, tab: next })}>
             {found.host.link.state !== 'connected' && <UnreachableCard {...found} />}
             <MigrationCard {...found} />
+            <OfflineNotice {...found} />
             {renderTab(found)}
           </Tabs>
         </Page>
@@ -96,7 +99,7 @@ function Summary({ host, instance }: InstanceProps) {
   const isConnected = host.link.state === 'connected';
   return (
     <>
-      <OsIcon image={instance.spec.image} size={18} />
+      <OsIcon image={osHintOf(instance.spec)} size={18} />
       <span className={styles.state}>
         {/* The last known state of a disconnected host's instance may be stale, so it is not shown. */}
         {isConnected ? (

@@ -15,6 +15,15 @@ import { UnverifiedUserNote } from './UnverifiedUserNote';
 export function LoginCard({ host, instance }: { host: PoolHost; instance: Instance }) {
   const session = useSession();
   const i18n = useI18n();
+  if (instance.spec.hardware?.windows_setup) {
+    return (
+      <Card title={i18n.t('login.title')} padded>
+        <Actions>
+          <ConsolePassword host={host} instance={instance} />
+        </Actions>
+      </Card>
+    );
+  }
   if (!instance.spec.first_boot) return null;
   const command = sshCommand(host, instance);
   return (

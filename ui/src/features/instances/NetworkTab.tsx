@@ -1,5 +1,7 @@
 import type { ReactNode } from 'react';
 
+import { Link } from '../../components/Link';
+import { hasPoolNic, hasStandardNics } from '../../domain/hardware';
 import { accessModeOf } from '../../domain/ports';
 import { useI18n } from '../../i18n/useI18n';
 import { Card, Columns, Item, Items } from '../../primitives/Page';
@@ -26,7 +28,7 @@ export function NetworkTab({ host, instance, internetAccess }: InstanceProps & {
                   <AddressFacts host={host} instance={instance} />
                 </Facts>
               ) : (
-                <p>{i18n.t(instance.engine ? 'instance.addresses.none' : 'instance.lan.off')}</p>
+                <p>{i18n.t(!hasPoolNic(instance.spec) ? 'instance.addresses.isolated' : instance.engine ? 'instance.addresses.none' : 'instance.lan.off')}</p>
               )}
             </Card>
             {internetAccess}
@@ -48,7 +50,11 @@ function AccessCard({ host, instance: { id, spec } }: InstanceProps) {
       <Items>
         <Item icon="network" title={accessTitle} trailing={<EditButton host={host} subject={accessTitle} dialog={{ kind: 'edit_instance', id, subject: 'access' }} />}>
           <p>{i18n.t(`start.audience.${accessModeOf(spec)}`)}</p>
-          {vlan !== undefined && <p>{i18n.t('instance.vlan', { vlan })}</p>}
+          {hasStandardNics(spec) ? (
+            vlan !== undefined && <p>{i18n.t('instance.vlan', { vlan })}</p>
+          ) : (
+            <Link to={{ page: 'instance', id, tab: 'hardware' }}>{i18n.t('instance.nics', { count: spec.networks.length })}</Link>
+          )}
         </Item>
         <Item
           icon="shield"

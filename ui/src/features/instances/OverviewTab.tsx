@@ -1,4 +1,5 @@
 import { formatElapsed, formatMib, formatPercent, formatTimestamp } from '../../domain/format';
+import { hasPoolNic } from '../../domain/hardware';
 import { totalDiskMib } from '../../domain/limits';
 import { accessModeOf } from '../../domain/ports';
 import { useI18n } from '../../i18n/useI18n';
@@ -38,7 +39,7 @@ export function OverviewTab(props: InstanceProps) {
         aside={
           <>
             <ProtectionCard {...props} />
-            {(accessModeOf(instance.spec) !== 'lan' || instance.spec.ports.length > 0) && <PortForwardSummary {...props} />}
+            {((accessModeOf(instance.spec) !== 'lan' && hasPoolNic(instance.spec)) || instance.spec.ports.length > 0) && <PortForwardSummary {...props} />}
           </>
         }
       />
@@ -86,7 +87,7 @@ function DetailsCard({ host, instance }: InstanceProps) {
             <bdi>{guestStatus}</bdi>
           </Fact>
         )}
-        <Fact name={i18n.t('instance.image')}>{spec.image}</Fact>
+        <Fact name={i18n.t('instance.image')}>{spec.image || i18n.t('instance.none')}</Fact>
         <AddressFacts host={host} instance={instance} />
         {spec.placement?.group != null && <Fact name={i18n.t('instance.group')}>{spec.placement.group}</Fact>}
         {spec.placement?.service !== undefined && (

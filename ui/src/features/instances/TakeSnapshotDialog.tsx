@@ -1,5 +1,6 @@
 import { useState } from 'react';
 
+import { hasPassthrough } from '../../domain/hardware';
 import { hasClipboard } from '../../domain/migration';
 import { MAX_SNAPSHOT_NAME_LENGTH, snapshotName, takeSnapshotDisabledReason } from '../../domain/snapshots';
 import { useI18n } from '../../i18n/useI18n';
@@ -51,7 +52,7 @@ export function TakeSnapshotDialog({ id }: { id: string }) {
         onValue={setNameInput}
         maxLength={MAX_SNAPSHOT_NAME_LENGTH}
       />
-      {instance.wanted_running && !hasClipboard(instance) && (
+      {instance.wanted_running && !hasClipboard(instance) && !hasPassthrough(instance.spec) && (
         <Checkbox label={i18n.t('snapshots.with_memory')} checked={includeMemory} onCheck={setIncludeMemory} hint={i18n.t('snapshots.with_memory.hint')} />
       )}
     </FormDialog>

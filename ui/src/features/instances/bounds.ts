@@ -4,6 +4,8 @@ import type { Bounds } from '../../api/generated/contract';
 import type { Message } from '../../domain/message';
 import { parseInteger } from '../../domain/userInput';
 
+export const VLAN_BOUNDS: Bounds = { min: 1, max: 4094 };
+
 export function isWithin(value: number | undefined, { min, max }: Bounds): value is number {
   return value !== undefined && value >= min && value <= max;
 }

@@ -42,6 +42,18 @@ describe('editing an instance', () => {
     expect(updateFromForm({ ...formFromSpec(tagged), audience: 'me', vlan: 'x' }, tagged)?.networks).toEqual([{}]);
   });
 
+  it('never adds, removes or retags custom NICs', () => {
+    const layouts: Pick<typeof spec, 'networks' | 'hardware'>[] = [
+      { networks: [{ lan: { vlan: 5 } }] },
+      { networks: [{}, { lan: {} }, { lan: { vlan: 5 } }] },
+      { networks: [{}, {}], hardware: { nics: [{}, { isolated_network: 'lab' }] } },
+      { networks: [{}, { lan: {} }], hardware: { nics: [{}, { trunk: [7] }] } },
+    ];
+    for (const custom of layouts.map((layout) => ({ ...spec, ...layout }))) {
+      for (const audience of ['network', 'lan']) expect(updateFromForm({ ...formFromSpec(custom), audience, vlan: '9' }, custom)?.networks).toBeUndefined();
+    }
+  });
+
   it('changes the start order without a restart', () => {
     const change = updateFromForm({ ...formFromSpec(spec), priority: '10' }, spec);
     expect(change).toEqual({ autostart: { priority: 10, delay_s: 0 } });

@@ -1,18 +1,18 @@
 // Form model for editing an instance: validation, and conversion to an update request.
 
-import { SPEC_BOUNDS, type Bounds, type InstanceUpdate, type InstanceSpec, type NetworkSpec } from '../../api/generated/contract';
+import { SPEC_BOUNDS, type InstanceUpdate, type InstanceSpec, type NetworkSpec } from '../../api/generated/contract';
+import { hasStandardNics, isCustomized } from '../../domain/hardware';
+import { limitsNetwork } from '../../domain/limits';
 import { HYPERVISOR_OPTIONS } from '../../domain/hypervisors';
 import { containsOnlyPublicKeys, parsePublicKeys } from '../../domain/sshKeys';
 import type { Message } from '../../domain/message';
 import { isInstanceName } from '../../domain/displayNames';
 import { accessModeOf, networksForAccessMode, portsForAccessMode } from '../../domain/ports';
 import { parseSizeMib, parseInteger } from '../../domain/userInput';
-import { isWithin, validateInteger } from './bounds';
+import { isWithin, validateInteger, VLAN_BOUNDS } from './bounds';
 
 /** The longest note that a host accepts. */
 const NOTE_CHARS_MAX = 100;
-
-const VLAN_BOUNDS: Bounds = { min: 1, max: 4094 };
 
 /** The editable fields of an instance, as entered. */
 export interface EditForm {
@@ -52,10 +52,10 @@ export function formFromSpec(spec: InstanceSpec): EditForm {
   };
 }
 
-/** Returns the hypervisors that an instance can switch to. QEMU does not support network limits. */
-export function supportedHypervisors({ networks }: InstanceSpec): readonly (typeof HYPERVISOR_OPTIONS)[number][] {
-  const isLimited = networks.some(({ limit }) => limit !== undefined && Object.keys(limit).length > 0);
-  return HYPERVISOR_OPTIONS.filter((hypervisor) => hypervisor !== 'qemu' || !isLimited);
+/** Returns the hypervisors that an instance can switch to. QEMU has no network limits, and a microVM no custom hardware. */
+export function supportedHypervisors(spec: InstanceSpec): readonly (typeof HYPERVISOR_OPTIONS)[number][] {
+  const isUnsupported = { auto: false, qemu: limitsNetwork(spec), microvm: isCustomized(spec.hardware) || spec.image === '' };
+  return HYPERVISOR_OPTIONS.filter((hypervisor) => !isUnsupported[hypervisor]);
 }
 
 /** Returns the validation error for a field, if any. */
@@ -87,7 +87,7 @@ export function validateField(field: keyof EditForm, form: EditForm): Message | 
 
 function networksFromForm({ audience, vlan: vlanInput }: EditForm, spec: InstanceSpec): NetworkSpec[] {
   const vlan = parseInteger(vlanInput);
-  return networksForAccessMode(audience, spec.networks).map((network) => (network.lan ? { ...network, lan: vlan === undefined ? {} : { vlan } } : network));
+  return networksForAccessMode(audience, spec).map((network) => (network.lan ? { ...network, lan: vlan === undefined ? {} : { vlan } } : network));
 }
 
 /** Returns the update that the form describes, or undefined if nothing changed or an edited field is invalid. */
@@ -107,7 +107,7 @@ export function updateFromForm(form: EditForm, spec: InstanceSpec): InstanceUpda
     ...(parseSizeMib(form.memory) !== spec.memory_mib && { memory_mib: parseSizeMib(form.memory) ?? spec.memory_mib }),
     ...(hypervisor && hypervisor !== initial.engine && { engine: hypervisor }),
     ...(parsePublicKeys(form.sshKeys).join('\n') !== parsePublicKeys(initial.sshKeys).join('\n') && { ssh_keys: [...parsePublicKeys(form.sshKeys)] }),
-    ...((hasLan !== (initial.audience === 'lan') || (hasLan && isNumberChanged('vlan'))) && { networks: networksFromForm(form, spec) }),
+    ...(hasStandardNics(spec) && (hasLan !== (initial.audience === 'lan') || (hasLan && isNumberChanged('vlan'))) && { networks: networksFromForm(form, spec) }),
     ...(form.audience !== initial.audience && { ports: portsForAccessMode(form.audience, spec.ports, spec) }),
     ...((isNumberChanged('priority') || isNumberChanged('delay')) && {
       autostart: { priority: parseInteger(form.priority) ?? 0, delay_s: parseInteger(form.delay) ?? 0 },

@@ -8,6 +8,7 @@ import { formatAge, formatDuration, formatMib, formatPercent } from '../../domai
 import { isExposed, matchesState, PROTECTIONS, type InstanceRowData } from '../../domain/instanceTable';
 import { cpuLoadLevel, isTransitional } from '../../domain/lifecycle';
 import { totalDiskMib } from '../../domain/limits';
+import { osHintOf } from '../../domain/hardware';
 import { useI18n } from '../../i18n/useI18n';
 import { Badge } from '../../primitives/Badge';
 import { OsIcon } from '../../primitives/OsIcon';
@@ -100,7 +101,7 @@ export function useInstanceColumns(rows: readonly InstanceRowData[], showsHost: 
 function NameCell({ row: { id, name, note, instance } }: { row: InstanceRowData }) {
   return (
     <div className={styles.name} data-tip={name}>
-      <OsIcon image={instance.spec.image} size={16} />
+      <OsIcon image={osHintOf(instance.spec)} size={16} />
       <div className={styles.lines}>
         {/* The table is one tab stop, and Enter opens the active row. */}
         <Link to={{ page: 'instance', id }} kind="name" tabIndex={-1}>

@@ -25,7 +25,7 @@ export function NetworksCard({ pool }: { pool: Pool }) {
     id: 'name',
     label: i18n.t('nav.network'),
     width: 170,
-    cell: ({ kind, vlan }) => <b data-tip={i18n.t(`network.kind.${kind}.line`)}>{vlan === undefined ? i18n.t(`network.kind.${kind}`) : i18n.t('network.kind.vlan', { vlan })}</b>,
+    cell: ({ kind, vlan, name = '' }) => <b data-tip={i18n.t(`network.kind.${kind}.line`)}>{vlan === undefined ? i18n.t(`network.kind.${kind}`, { name }) : i18n.t('network.kind.vlan', { vlan })}</b>,
   };
   return (
     <Card title={i18n.t('network.networks')}>

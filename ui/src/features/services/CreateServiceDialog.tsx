@@ -60,7 +60,7 @@ export function NewServiceDialog() {
     });
   const fromInstances = hosts.flatMap((host) =>
     (pool.instances.get(host.id) ?? [])
-      .filter(({ spec }) => spec.placement?.service === undefined)
+      .filter(({ spec }) => spec.placement?.service === undefined && spec.image !== '')
       .map(({ id, spec }) => ({ value: id, label: i18n.t('services.source.instance', { name: spec.name }), host, spec, isInstance: true })),
   );
   const sources = [...fromTemplates, ...fromInstances];

@@ -26,6 +26,7 @@ export const hostPages = {
   'host.tab.metrics': 'Metrics',
   'host.tab.storage': 'Storage',
   'host.tab.network': 'Network',
+  'host.tab.devices': 'Devices',
   'host.tab.logs': 'Logs',
   'host.tab.system': 'System',
   'host.tab.tasks': 'Tasks',

@@ -6,6 +6,7 @@ import { clusterNetwork } from './clusterNetwork';
 import { errors } from './errors';
 import { files } from './files';
 import { ha } from './ha';
+import { hardware } from './hardware';
 import { health } from './health';
 import { hostPages } from './hostPages';
 import { hosts } from './hosts';
@@ -49,6 +50,7 @@ export const en = {
   ...start,
   ...instances,
   ...instancePage,
+  ...hardware,
   ...schedule,
   ...snapshots,
   ...files,

@@ -117,6 +117,7 @@ export const instances = {
 
   'blocked.because': '{{action}}: {{reason}}',
   'blocked.link': 'The host is not connected.',
+  'blocked.no_image': 'The instance has no image.',
   'blocked.creating': 'The instance is still being created.',
   'blocked.starting': 'The instance is starting.',
   'blocked.booting': 'The instance is already running.',

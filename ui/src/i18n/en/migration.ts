@@ -11,6 +11,7 @@ export const migration = {
   'migration.line.restarts':
     'Migration with restart. The instance keeps running while its disk is copied. It then shuts down, the remaining changes are copied, and it starts on the target host with the same pool IP address.',
   'migration.restart.lan': 'The instance has a LAN interface. It avoids the restart only if it runs on QEMU and both hosts are on the same LAN.',
+  'migration.restart.passthrough': 'A restart is required because the instance uses a device or a folder of its host.',
   'migration.restart.clipboard': 'A restart is likely: most QEMU versions cannot live-migrate a guest with a shared clipboard.',
   'migration.restart.cpu': 'A restart is required because the two hosts have different CPUs.',
   'migration.line.offline': 'Offline migration. The instance keeps its disk and its pool IP address.',
@@ -33,5 +34,6 @@ export const migration = {
   'migration.cancel': 'Cancel migration',
   'migration.dismiss': 'Dismiss',
   'migration.host.unknown': 'another host',
+  'migration.blocked.device': 'The instance uses a specific device of this host.',
   'migration.blocked.migrating': 'The instance is migrating.',
 } as const;

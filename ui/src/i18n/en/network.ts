@@ -10,6 +10,8 @@ export const network = {
   'network.kind.lan': 'LAN, bridged',
   'network.kind.lan.line': 'Instances get an address from your router. The firewall does not cover this interface.',
   'network.kind.vlan': 'VLAN {{vlan}}, bridged',
+  'network.kind.isolated': '{{name}}, isolated',
+  'network.kind.isolated.line': 'A private switch that spans the pool’s hosts, without a router or DHCP.',
   'network.groups': 'Firewall groups',
   'network.groups.line': 'Traffic between groups is blocked',
   'network.groups.none': 'No instance is on the pool network, where the firewall applies.',

@@ -64,6 +64,8 @@ export const tasks = {
   'task.kind.snapshot': 'Take a scheduled snapshot of {{name}}',
   'task.kind.backup': 'Back up {{name}}',
   'task.kind.restore': 'Restore {{name}}',
+  'task.kind.vm_import': 'Import {{name}}',
+  'task.kind.vm_export': 'Export {{name}}',
   'task.kind.unknown': 'Task for {{name}}',
   'task.plan.drain': 'Drain host',
   'task.plan.balance': 'Rebalance load',

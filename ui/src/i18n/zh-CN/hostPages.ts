@@ -29,6 +29,7 @@ export const hostPages: InWords<typeof english> = {
   'host.tab.metrics': '监控',
   'host.tab.storage': '存储',
   'host.tab.network': '网络',
+  'host.tab.devices': '设备',
   'host.tab.logs': '日志',
   'host.tab.system': '系统',
   'host.tab.tasks': '任务',

@@ -7,6 +7,7 @@ import { clusterNetwork } from './clusterNetwork';
 import { errors } from './errors';
 import { files } from './files';
 import { ha } from './ha';
+import { hardware } from './hardware';
 import { health } from './health';
 import { hostPages } from './hostPages';
 import { hosts } from './hosts';
@@ -47,6 +48,7 @@ export const zhCN: Catalogue = {
   ...start,
   ...instances,
   ...instancePage,
+  ...hardware,
   ...schedule,
   ...snapshots,
   ...files,

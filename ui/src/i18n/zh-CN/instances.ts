@@ -116,6 +116,7 @@ export const instances: InWords<typeof english> = {
   'action.menu': '操作',
   'blocked.because': '{{action}}：{{reason}}',
   'blocked.link': '主机未连接。',
+  'blocked.no_image': '实例没有镜像。',
   'blocked.creating': '实例仍在创建中。',
   'blocked.starting': '实例正在启动。',
   'blocked.booting': '实例已在运行。',

@@ -12,6 +12,7 @@ export const migration: InWords<typeof english> = {
   'migration.line.pauses': '传输内存期间实例将暂停（1 Gbit/s 带宽下约 {{time}}），随后恢复运行。其他实例的访问方式不变。',
   'migration.line.restarts': '迁移需要重启。复制磁盘期间实例继续运行，随后关机并复制剩余的变更数据，再在目标主机上启动，资源池 IP 地址不变。',
   'migration.restart.lan': '实例带有局域网网卡。仅当实例运行在 QEMU 上且两台主机位于同一局域网时，才无需重启。',
+  'migration.restart.passthrough': '实例使用了主机的设备或文件夹，因此需要重启。',
   'migration.restart.clipboard': '很可能需要重启：大多数 QEMU 版本无法实时迁移启用了共享剪贴板的客户机。',
   'migration.restart.cpu': '两台主机的 CPU 不同，因此需要重启。',
   'migration.line.offline': '离线迁移。实例的磁盘和资源池 IP 地址保持不变。',
@@ -34,5 +35,6 @@ export const migration: InWords<typeof english> = {
   'migration.cancel': '取消迁移',
   'migration.dismiss': '忽略',
   'migration.host.unknown': '其他主机',
+  'migration.blocked.device': '实例使用了此主机上的特定设备。',
   'migration.blocked.migrating': '实例正在迁移。',
 };

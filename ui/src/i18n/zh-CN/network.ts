@@ -13,6 +13,8 @@ export const network: InWords<typeof english> = {
   'network.kind.lan': '局域网（桥接）',
   'network.kind.lan.line': '实例从路由器获取地址，此网卡不受防火墙保护。',
   'network.kind.vlan': 'VLAN {{vlan}}（桥接）',
+  'network.kind.isolated': '{{name}}，隔离',
+  'network.kind.isolated.line': '跨资源池各主机的私有交换机，没有路由器和 DHCP。',
   'network.groups': '防火墙分组',
   'network.groups.line': '分组之间的流量将被阻止',
   'network.groups.none': '防火墙仅作用于资源池网络，其中暂无实例。',

@@ -67,6 +67,8 @@ export const tasks: InWords<typeof english> = {
   'task.kind.snapshot': '为 {{name}} 创建定时快照',
   'task.kind.backup': '备份 {{name}}',
   'task.kind.restore': '恢复 {{name}}',
+  'task.kind.vm_import': '导入 {{name}}',
+  'task.kind.vm_export': '导出 {{name}}',
   'task.kind.unknown': '{{name}} 的任务',
   'task.plan.drain': '排空主机',
   'task.plan.balance': '均衡负载',

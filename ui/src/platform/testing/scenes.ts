@@ -29,6 +29,7 @@ import type {
   Storage,
   Template,
 } from '../../api/generated/contract';
+import { FULL_SUPPORT, withVariedHardware } from './hardware';
 import { withInfrastructure } from './infrastructure';
 import { asServiceMember, POSTGRESQL, buildRoleService, SPARK, withServices } from './stacks';
 import { withFailedSchedule } from './snapshots';
@@ -165,6 +166,7 @@ function buildHostInfo(options: HostOptions): HostInfo {
     ...(options.services && { services: [...options.services] }),
     ...(options.ingress && { door: options.ingress }),
     privileged: false,
+    hardware: FULL_SUPPORT,
     capabilities: CAPABILITIES,
     health: { problems: [...(options.problems ?? [])], notifications: { generation: 0 } },
     wakes_on: ['52:54:00:12:34:56'],
@@ -640,6 +642,18 @@ export const SCENES: Readonly<Record<string, () => PoolSnapshot>> = {
   backed_up: backupScene,
   classroom: classroomScene,
   seven: sevenHostsScene,
+  hardware: () =>
+    withVariedHardware(
+      buildPool(
+        [2, 3, 4].map((number) => ({ number, name: `kvm-0${String(number - 1)}`, gib: 62, threads: 16 })),
+        [
+          { number: 1, host: 2, name: 'desktop', mib: 8192, vcpus: 4 },
+          { number: 2, host: 2, name: 'router', mib: 1024 },
+          { number: 3, host: 3, name: 'web', mib: 1024, user: 'ada', snapshots: [] },
+          { number: 4, host: 4, name: 'legacy', mib: 1024, snapshots: [] },
+        ],
+      ),
+    ),
   office: officeScene,
   importing: importingScene,
   infrastructure: () => withInfrastructure(officeScene()),

@@ -45,6 +45,7 @@ import { ScriptedBackupJobs } from './backupJobs';
 import { BACKUP_STATUS, DAMAGED_REPOSITORY, listBackupRecords, listStoredBackups, LOST_HOST_BACKUPS } from './backups';
 import { previewBatch } from './batch';
 import { isExportCommand, ScriptedExports } from './exports';
+import { applyHardware, applyPendingHardware, withoutPendingHardware } from './hardware';
 import { isImportCommand, ScriptedImports } from './imports';
 import { buildMetricsCharts } from './metrics';
 import { listDisksAtStake, generatePlan, checkRecovery, findReserveViolations } from './plans';
@@ -300,7 +301,11 @@ export class ScriptedPlatform implements Platform {
       case 'instance_snapshot':
         return this.handleSnapshotAction(command.args);
       case 'snapshot_schedule_set':
-        return this.setSnapshotSchedule(command.args);
+        return this.changeInstance(command.args, (instance) => applySnapshotPolicy(instance, command.args.policy));
+      case 'hardware_set':
+        return this.changeInstance(command.args, (instance) => applyHardware(instance, command.args.config));
+      case 'hardware_discard':
+        return this.changeInstance(command.args, withoutPendingHardware);
       case 'machine_install':
         // Without a scripted result, the installation stays pending until it is cancelled.
         if (this.addHostResults.length > 0) return this.nextAddHostOutcome();
@@ -575,7 +580,7 @@ export class ScriptedPlatform implements Platform {
       return null;
     }
     const state = action === 'start' ? 'starting' : action === 'restart' ? 'running' : 'stopping';
-    const instance = { ...current.instance, state, progress: null, usage: null } satisfies Instance;
+    const instance = { ...applyPendingHardware(current.instance), state, progress: null, usage: null } satisfies Instance;
     this.updatePool({ instances: [{ machine: host, instance }] });
     return instance;
   }
@@ -594,10 +599,10 @@ export class ScriptedPlatform implements Platform {
     return pending;
   }
 
-  private setSnapshotSchedule({ machine: host, instance: id, policy }: CommandArgs<'snapshot_schedule_set'>): Instance {
+  private changeInstance({ machine: host, instance: id }: { machine: string; instance: string }, change: (instance: Instance) => Instance): Instance {
     const current = this.pool.instances.find((placed) => placed.instance.id === id)?.instance;
     if (!current) throw this.toError({ code: 'instance_not_found', message: 'no such instance', details: { id } });
-    const instance = applySnapshotPolicy(current, policy);
+    const instance = change(current);
     this.updatePool({ instances: [{ machine: host, instance }] });
     return instance;
   }

@@ -1,0 +1,59 @@
+// Notices about hardware that waits for the user: pending changes, and NICs without a link.
+
+import { actionDisabledReason } from '../../../domain/actions';
+import { hardwareDisabledReason, isOffline, nextHardware } from '../../../domain/hardware';
+import { useI18n } from '../../../i18n/useI18n';
+import { Button } from '../../../primitives/Button';
+import { Actions, Notice } from '../../../primitives/Panel';
+import { useSession } from '../../../session';
+import type { InstanceProps } from '../useInstance';
+import { withLink } from './edits';
+import styles from './Hardware.module.css';
+import { useHardwareCommands } from './useHardwareCommands';
+
+export function PendingNotice({ host, instance }: InstanceProps) {
+  const session = useSession();
+  const i18n = useI18n();
+  const commands = useHardwareCommands({ host, instance });
+  if (!instance.pending_hardware) return null;
+  const restartReason = actionDisabledReason('restart', instance, host.link);
+  const discardReason = hardwareDisabledReason(host);
+  return (
+    <Notice tone="warn">
+      <div className={styles.banner}>
+        <p role="status">
+          <b>{i18n.t('hardware.pending')}</b> {i18n.t('hardware.pending.line')}
+        </p>
+        <Actions>
+          <Button small icon="again" disabledReason={restartReason && i18n.format(restartReason)} onClick={() => void session.instances.runAction(host.id, instance, 'restart')}>
+            {i18n.t('hardware.pending.restart')}
+          </Button>
+          <Button small disabledReason={discardReason && i18n.format(discardReason)} onClick={commands.discard}>
+            {i18n.t('hardware.pending.discard')}
+          </Button>
+        </Actions>
+      </div>
+    </Notice>
+  );
+}
+
+export function OfflineNotice({ host, instance }: InstanceProps) {
+  const i18n = useI18n();
+  const commands = useHardwareCommands({ host, instance });
+  if (!isOffline(instance.spec)) return null;
+  const reason = hardwareDisabledReason(host);
+  // Only an address that was copied from elsewhere can collide.
+  const hasFixedMac = instance.spec.hardware?.nics?.some(({ mac }) => mac !== undefined) === true;
+  return (
+    <Notice tone="warn">
+      <div className={styles.banner}>
+        <p>
+          <b>{i18n.t('hardware.offline')}</b> {hasFixedMac && i18n.t('hardware.offline.imported')}
+        </p>
+        <Button small icon="plug" disabledReason={reason && i18n.format(reason)} onClick={() => commands.set(withLink(nextHardware(instance), true))}>
+          {i18n.t('hardware.offline.connect')}
+        </Button>
+      </div>
+    </Notice>
+  );
+}
