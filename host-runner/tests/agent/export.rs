@@ -23,7 +23,7 @@ use crate::support::{AgentOptions, DEFAULT_TIMEOUT, TestAgent, eventually, read_
 const MAC: &str = "bc:24:11:00:00:07";
 
 /// Creates a stopped UEFI instance with a TPM, whose first disk has data in two grain tables of a VMDK.
-async fn create(agent: &TestAgent, disk_mib: u32) -> Uuid {
+async fn create(agent: &TestAgent) -> Uuid {
     let mut body = CreateInstance {
         start: false,
         ..tiny_request("shop")
@@ -33,7 +33,7 @@ async fn create(agent: &TestAgent, disk_mib: u32) -> Uuid {
         "disks": [{}, {"bus": "scsi"}], "nics": [{"mac": MAC}],
     });
     body.spec.image.clear();
-    body.spec.disks = vec![DiskSpec::new(Mib(disk_mib)), DiskSpec::new(Mib(1))];
+    body.spec.disks = vec![DiskSpec::new(Mib(40)), DiskSpec::new(Mib(1))];
     body.spec.hardware = Some(serde_json::from_value(hardware).unwrap());
     let id = Uuid::now_v7();
     agent
@@ -106,7 +106,7 @@ async fn wait_until_host_has_no_export(agent: &TestAgent) {
 #[tokio::test(flavor = "multi_thread")]
 async fn ova_of_a_snapshot_has_its_disks_and_a_matching_manifest() {
     let agent = TestAgent::start(AgentOptions::default()).await;
-    let id = create(&agent, 40).await;
+    let id = create(&agent).await;
     take_snapshot(&agent, id, "before").await;
     let expected = read_guest_disk(&agent, id);
     let folder = tempfile::tempdir().unwrap();
@@ -144,15 +144,19 @@ async fn ova_of_a_snapshot_has_its_disks_and_a_matching_manifest() {
 #[tokio::test(flavor = "multi_thread")]
 async fn libvirt_export_has_the_firmware_state_and_replaces_no_file() {
     let agent = TestAgent::start(AgentOptions::default()).await;
-    let id = create(&agent, 40).await;
+    let id = create(&agent).await;
     let instance_dir = agent.state_dir().join(format!("instances/{id}"));
     fs::create_dir_all(instance_dir.join("tpm")).unwrap();
     // The state starts with swtpm's header, which ends with its length.
     let tpm_state = b"\x02\x01\0\x0a\0\0\0\0\0\x10sealed";
     fs::write(instance_dir.join("tpm/tpm2-00.permall"), tpm_state).unwrap();
     fs::write(instance_dir.join("uefi-variables.raw"), "variables").unwrap();
-    // More than one chunk of the download.
-    write_to_disk(&agent, id, 8 << 20, &vec![7; 5 << 20]);
+    // More than one chunk of the download, in an overlay above a hole.
+    take_snapshot(&agent, id, "base").await;
+    run(
+        &instance_dir,
+        &["qemu-io", "-c", "write -P 7 8200k 5M", "disk.qcow2"],
+    );
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path();
 
@@ -194,10 +198,17 @@ async fn libvirt_export_has_the_firmware_state_and_replaces_no_file() {
 #[tokio::test(flavor = "multi_thread")]
 async fn export_can_be_cancelled_and_fails_if_the_disk_changes() {
     let agent = TestAgent::start(AgentOptions::default()).await;
-    let id = create(&agent, 40).await;
-    // Reading this many zeros outlasts the test.
+    let id = create(&agent).await;
+    // Each byte makes the export read the megabytes after it, which outlasts the test.
     let disk = Disk::in_dir(&agent.state_dir().join(format!("instances/{id}")), 0);
-    disk.grow(1 << 40).unwrap();
+    disk.grow(64 << 30).unwrap();
+    let file = fs::File::options()
+        .write(true)
+        .open(disk.top().unwrap().path)
+        .unwrap();
+    for offset in (0..64_u64 << 30).step_by(8 << 20) {
+        file.write_all_at(&[1], offset).unwrap();
+    }
     let start = async |export: Uuid| {
         agent
             .call(

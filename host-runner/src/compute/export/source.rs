@@ -14,12 +14,14 @@ use crate::hypervisor::firmware_state::FirmwareState;
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::images::{BootFiles, ImageStore, KernelFiles, check_free_space};
 use crate::state::db::{InstanceRecord, SnapshotRecord};
-use crate::storage::disks::{DiskReader, PinnedChain};
+use crate::storage::disks::{DiskReader, HoleFinder, PinnedChain};
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::file_error;
 
 /// Number of bytes read between checks for cancellation, changes and free space.
 const STEP_BYTES: usize = 64 * GRAIN_BYTES;
+/// Number of bytes of a hole that are skipped between those checks.
+const HOLE_SEARCH_BYTES: u64 = 1 << 30;
 
 /// Receives the progress in percent, and fails to stop the export.
 pub(super) type ProgressFn<'a> = &'a mut dyn FnMut(u8) -> Result<(), ExportError>;
@@ -120,15 +122,15 @@ impl ExportSource {
             return Ok(());
         };
         let reader = DiskReader::open(chain).map_err(file_error("read", &top.path))?;
+        let holes = HoleFinder::open(chain).map_err(file_error("read", &top.path))?;
         let (before, total): (u64, u64) = (self.disk_sizes().take(index).sum(), self.disk_sizes().sum());
         let (mut buffer, zeros) = (vec![0; STEP_BYTES], vec![0; GRAIN_BYTES]);
         let mut offset = 0;
         while offset < top.virtual_size {
             on_progress(u8::try_from((before + offset) * 100 / total).unwrap_or(100))?;
             self.check_unchanged()?;
-            let hole = reader
-                .hole_length(offset)
-                .map_err(file_error("read", &top.path))?;
+            let searched = offset..top.virtual_size.min(offset + HOLE_SEARCH_BYTES);
+            let hole = holes.next_data(searched).map_err(file_error("read", &top.path))? - offset;
             if hole >= GRAIN_BYTES as u64 {
                 offset += hole - hole % GRAIN_BYTES as u64;
                 continue;

@@ -5,7 +5,7 @@
 
 use std::fs::File;
 use std::io;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
@@ -117,15 +117,56 @@ impl DiskReader {
         }
         self.0.read(buffer, offset)
     }
+}
 
-    /// Returns how many bytes from `offset` on are known to be zeroes without reading them. More may follow.
-    pub fn hole_length(&self, offset: u64) -> io::Result<u64> {
-        let (mapping, length) = self.0.get_mapping(offset, self.0.size().saturating_sub(offset))?;
-        Ok(if matches!(mapping, Mapping::Zero { .. } | Mapping::Eof { .. }) {
-            length
+/// Finds the ranges of a backing chain that are zeroes, without reading them.
+#[derive(Debug)]
+pub struct HoleFinder {
+    overlays: Option<Image>,
+    /// imago takes all of a raw file for data, so its holes are looked up in the file system.
+    raw_base: Option<File>,
+}
+
+impl HoleFinder {
+    /// Opens every layer of `chain`.
+    pub fn open(chain: &[DiskFile]) -> io::Result<Self> {
+        let (overlays, raw_base) = match chain {
+            [overlays @ .., base] if base.format == LayerFormat::Raw => {
+                (overlays, Some(File::open(&base.path)?))
+            }
+            overlays => (overlays, None),
+        };
+        let overlays = if overlays.is_empty() {
+            None
         } else {
-            0
-        })
+            Some(open(overlays)?)
+        };
+        Ok(Self { overlays, raw_base })
+    }
+
+    /// Returns the first offset in `range` at which any layer may have data, or else the range's end.
+    pub fn next_data(&self, range: Range<u64>) -> io::Result<u64> {
+        let in_base = self
+            .raw_base
+            .as_ref()
+            .map(|base| rustix::fs::seek(base, rustix::fs::SeekFrom::Data(range.start)));
+        let end = match in_base {
+            None | Some(Err(rustix::io::Errno::NXIO)) => range.end,
+            Some(Ok(data)) => data.min(range.end),
+            // The file system does not report holes.
+            Some(Err(_)) => range.start,
+        };
+        let Some(overlays) = &self.overlays else {
+            return Ok(end);
+        };
+        let mut offset = range.start;
+        while offset < end {
+            match overlays.get_mapping(offset, end - offset)? {
+                (Mapping::Zero { .. }, length @ 1..) => offset += length,
+                _ => break,
+            }
+        }
+        Ok(offset.min(end))
     }
 }
 

@@ -40,7 +40,7 @@ use api::Mib;
 use uuid::Uuid;
 
 use self::header::Qcow2Header;
-pub use self::image::{DiskReader, Qcow2Writer};
+pub use self::image::{DiskReader, HoleFinder, Qcow2Writer};
 use crate::state::device_name::device_name;
 use crate::sys::fs::{FileError, file_error, remove_file_if_exists, rename, sync_dir};
 use crate::sys::sparse::{self, ProgressCallback, SparseCopyError};

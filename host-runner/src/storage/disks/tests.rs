@@ -277,3 +277,21 @@ fn tampered_headers_and_symlinks_are_rejected() {
         "symbolic links must not be followed"
     );
 }
+
+#[test]
+fn hole_finder_skips_only_zeroes() {
+    let mut fixture = DiskFixture::new(0);
+    let size = fixture.expected.len();
+    for _ in 0..3 {
+        fixture.write();
+        let holes = HoleFinder::open(&fixture.disk.chain().unwrap()).unwrap();
+        let mut skipped = 0;
+        for start in (0..size).step_by(50_000) {
+            let end = usize::try_from(holes.next_data(start as u64..size as u64).unwrap()).unwrap();
+            assert!(fixture.expected[start..end].iter().all(|byte| *byte == 0));
+            skipped += end - start;
+        }
+        assert!(skipped > 0);
+        fixture.disk.freeze_top().unwrap();
+    }
+}
