@@ -141,36 +141,40 @@ async fn imported_vmdk_boots_with_uefi() {
         .await;
 }
 
-#[tokio::test]
-async fn unsigned_loader_boots_only_after_secure_boot_is_turned_off() {
-    let agent = TestAgent::start(AgentOptions::default()).await;
-    let disk = tempfile::NamedTempFile::new().unwrap().into_temp_path();
-    std::fs::write(&disk, uefi_disk(&[])).unwrap();
-    import_image(&disk, &agent.state_dir());
-    let (id, mut body) = (Uuid::now_v7(), tiny_request("signed-only"));
-    body.spec.image = "by-itself".into();
-    (body.spec.memory_mib, body.spec.disks) = (Mib(256), vec![DiskSpec::new(Mib(1))]);
-    body.spec.hardware_mut().firmware = Some(Firmware::SecureBoot);
-    agent
-        .create(id, &body)
-        .await
-        .expect::<Instance>(StatusCode::CREATED);
-    let output = Console::open(&agent, id).await.read_until("Access Denied").await;
-    assert!(!output.contains("STARTED BY UEFI"), "{output}");
+mod long {
+    use super::*;
 
-    agent.stop_instance(id, &StopInstance::force()).await;
-    body.spec.hardware_mut().firmware = Some(Firmware::Uefi);
-    let config = serde_json::to_vec(&body.spec.hardware_config()).unwrap();
-    let changed = agent
-        .call(Method::PUT, &format!("/v1/instances/{id}/hardware"), config)
-        .await;
-    changed.expect::<Instance>(StatusCode::OK);
-    agent.start_instance(id).await;
-    agent.wait_for_state(id, RunState::Running).await;
-    Console::open(&agent, id)
-        .await
-        .read_until("STARTED BY UEFI")
-        .await;
-    let instance = serde_json::to_string(&agent.instance(id).await).unwrap();
-    assert!(instance.contains("Secure Boot was turned off"), "{instance}");
+    #[tokio::test]
+    async fn unsigned_loader_boots_only_after_secure_boot_is_turned_off() {
+        let agent = TestAgent::start(AgentOptions::default()).await;
+        let disk = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+        std::fs::write(&disk, uefi_disk(&[])).unwrap();
+        import_image(&disk, &agent.state_dir());
+        let (id, mut body) = (Uuid::now_v7(), tiny_request("signed-only"));
+        body.spec.image = "by-itself".into();
+        (body.spec.memory_mib, body.spec.disks) = (Mib(256), vec![DiskSpec::new(Mib(1))]);
+        body.spec.hardware_mut().firmware = Some(Firmware::SecureBoot);
+        agent
+            .create(id, &body)
+            .await
+            .expect::<Instance>(StatusCode::CREATED);
+        let output = Console::open(&agent, id).await.read_until("Access Denied").await;
+        assert!(!output.contains("STARTED BY UEFI"), "{output}");
+
+        agent.stop_instance(id, &StopInstance::force()).await;
+        body.spec.hardware_mut().firmware = Some(Firmware::Uefi);
+        let config = serde_json::to_vec(&body.spec.hardware_config()).unwrap();
+        let changed = agent
+            .call(Method::PUT, &format!("/v1/instances/{id}/hardware"), config)
+            .await;
+        changed.expect::<Instance>(StatusCode::OK);
+        agent.start_instance(id).await;
+        agent.wait_for_state(id, RunState::Running).await;
+        Console::open(&agent, id)
+            .await
+            .read_until("STARTED BY UEFI")
+            .await;
+        let instance = serde_json::to_string(&agent.instance(id).await).unwrap();
+        assert!(instance.contains("Secure Boot was turned off"), "{instance}");
+    }
 }

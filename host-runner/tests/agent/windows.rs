@@ -103,41 +103,45 @@ async fn preset_downloads_the_driver_cd_from_which_no_instance_is_created() {
     refused.expect_error(StatusCode::UNPROCESSABLE_ENTITY, ErrorCode::InvalidName);
 }
 
-#[tokio::test]
-async fn installer_gets_its_key_press_and_its_answers() {
-    let agent = TestAgent::start(AgentOptions::default()).await;
-    import_installer(&agent);
-    let setup = WindowsSetup {
-        user: "ada".to_owned(),
-        locale: "en-US".to_owned(),
-        edition: None,
-    };
-    let mut spec = api::windows_spec("desk", "by-itself", None, Some(setup));
-    (spec.vcpus, spec.memory_mib, spec.disks) = (1, Mib(256), vec![DiskSpec::new(Mib(64))]);
-    // The stand-in is not signed.
-    spec.hardware_mut().firmware = Some(Firmware::Uefi);
-    let body = CreateInstance {
-        generation: 1,
-        spec,
-        start: true,
-    };
-    let id = Uuid::now_v7();
-    agent
-        .create(id, &body)
-        .await
-        .expect::<Instance>(StatusCode::CREATED);
-    Console::open(&agent, id)
-        .await
-        .read_until("STARTED BY UEFI")
-        .await;
+mod long {
+    use super::*;
 
-    let login: ConsoleLogin = agent.get(&format!("/v1/instances/{id}/console-login")).await;
-    let cd = std::fs::read(
+    #[tokio::test]
+    async fn installer_gets_its_key_press_and_its_answers() {
+        let agent = TestAgent::start(AgentOptions::default()).await;
+        import_installer(&agent);
+        let setup = WindowsSetup {
+            user: "ada".to_owned(),
+            locale: "en-US".to_owned(),
+            edition: None,
+        };
+        let mut spec = api::windows_spec("desk", "by-itself", None, Some(setup));
+        (spec.vcpus, spec.memory_mib, spec.disks) = (1, Mib(256), vec![DiskSpec::new(Mib(64))]);
+        // The stand-in is not signed.
+        spec.hardware_mut().firmware = Some(Firmware::Uefi);
+        let body = CreateInstance {
+            generation: 1,
+            spec,
+            start: true,
+        };
+        let id = Uuid::now_v7();
         agent
-            .state_dir()
-            .join(format!("instances/{id}/windows-setup.iso")),
-    )
-    .unwrap();
-    assert_eq!(login.user, "ada");
-    assert!(String::from_utf8_lossy(&cd).contains(&format!("<Value>{}</Value>", login.password)));
+            .create(id, &body)
+            .await
+            .expect::<Instance>(StatusCode::CREATED);
+        Console::open(&agent, id)
+            .await
+            .read_until("STARTED BY UEFI")
+            .await;
+
+        let login: ConsoleLogin = agent.get(&format!("/v1/instances/{id}/console-login")).await;
+        let cd = std::fs::read(
+            agent
+                .state_dir()
+                .join(format!("instances/{id}/windows-setup.iso")),
+        )
+        .unwrap();
+        assert_eq!(login.user, "ada");
+        assert!(String::from_utf8_lossy(&cd).contains(&format!("<Value>{}</Value>", login.password)));
+    }
 }
