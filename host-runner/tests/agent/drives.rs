@@ -152,7 +152,10 @@ async fn cpu_model_that_the_host_lacks_is_refused() {
 async fn cds_change_while_the_guest_runs_and_outlast_the_agent_and_a_rollback() {
     let mut agent = agent_with_images(0, 4).await;
     // With an SMBIOS UUID of its own, the guest must be adopted by its name.
-    let hardware = json!({ "smbios_uuid": Uuid::now_v7(), "cd_drives": [{ "image": "cd-0" }, {}] });
+    let hardware = json!({
+        "machine_type": "i440fx", "smbios_uuid": Uuid::now_v7(), "cd_drives": [{ "image": "cd-0" }, {}],
+        "disks": [{ "bus": "scsi" }],
+    });
     let (id, mut console, booted) = boot(&agent, hardware).await;
     assert_eq!(booted, "cd-0");
     let pid = guest_pid(id);
