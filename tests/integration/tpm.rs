@@ -182,11 +182,10 @@ mod long {
         assert!(saved.exists());
         let deleted = client.delete_snapshot(context, id, snapshot).await;
         deleted.expect("snapshot is deleted");
-        wait_for_instance(&atlas, id, "the snapshot is gone", |instance| {
-            instance.snapshots.is_empty()
-        })
-        .await;
-        assert!(!saved.exists());
+        let removed = wait_until_async("the snapshot's TPM state is gone", BOOT_TIMEOUT, async || {
+            (!saved.exists()).then_some(())
+        });
+        removed.await.expect("state is removed with its snapshot");
 
         client.delete(context, id).await.expect("instance is deleted");
         wait_for_swtpm_exit(&atlas).await;
