@@ -216,7 +216,14 @@ impl<'a> VmFiles<'a> {
             )));
         }
         let slice = self.host.open(&info)?;
-        if let Some(writer) = slice.local_file().and_then(find_writer) {
+        // Looking through all processes is slow, and a hypervisor has told the scan what is running.
+        let is_known_idle =
+            self.purpose == Purpose::Scan && matches!(self.place, DiskPlace::Hypervisor { .. });
+        if let Some(writer) = slice
+            .local_file()
+            .filter(|_| !is_known_idle)
+            .and_then(find_writer)
+        {
             let reason = format!(
                 "{} is in use: {writer} has it open for writing; stop that first",
                 info.path

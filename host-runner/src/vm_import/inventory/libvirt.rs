@@ -6,7 +6,8 @@ use super::{ListedVm, Report};
 use crate::vm_import::error::VmImportError;
 use crate::vm_import::host::SourceHost;
 
-/// Without a URI, `virsh` shows a user other than root that user's own, usually empty, session.
+/// Without a URI, `virsh` shows a user other than root that user's own, usually empty, session. Each call
+/// connects anew, so one dumps as many domains as fit in an argument.
 const SCRIPT: &str = r#"
 export LIBVIRT_DEFAULT_URI="${LIBVIRT_DEFAULT_URI:-qemu:///system}"
 all=$(virsh list --all --uuid) || exit
@@ -16,13 +17,18 @@ section active
 virsh list --uuid || exit
 section saved
 virsh list --all --with-managed-save --uuid || exit
+section domains
+batch=
 for id in $all; do
     [ -z "$only" ] || [ "$only" = "$id" ] || continue
-    section domain "$id"
-    virsh dumpxml --inactive "$id"
-    section last-start "$id"
-    [ -z "$only" ] || stat -c %Y "/var/log/libvirt/qemu/$(virsh domname "$id").log"
+    batch="${batch}echo $boundary domain $id;dumpxml --inactive $id;"
+    [ ${#batch} -lt 50000 ] || { virsh "$batch"; batch=; }
 done
+[ -z "$batch" ] || virsh "$batch"
+if [ -n "$only" ] && [ -n "$batch" ]; then
+    section last-start "$only"
+    stat -c %Y "/var/log/libvirt/qemu/$(virsh domname "$only").log"
+fi
 exit 0
 "#;
 

@@ -156,7 +156,8 @@ pub fn read_definition(file: &FileSlice) -> Result<Vec<u8>, VmImportError> {
 struct Report(Vec<(String, Vec<u8>)>);
 
 impl Report {
-    /// Runs a script that needs `tool`. It finds the requested ID in `$only`, which is empty for all VMs.
+    /// Runs a script that needs `tool`. It finds the requested ID in `$only`, which is empty for all VMs, and the word
+    /// that starts a section in `$boundary`.
     fn run(
         host: &dyn SourceHost,
         tool: &str,
@@ -167,7 +168,7 @@ impl Report {
         let boundary = format!("{:032x} ", rand::random::<u128>());
         let only = api::client::ssh::shell_quote(only.unwrap_or_default());
         let output = host.run(&format!(
-            "only={only}
+            "only={only} boundary={boundary}
             section() {{ printf '\\n{boundary}%s\\n' \"$*\"; }}
             command -v {tool} >/dev/null || {{ echo '{tool} is not installed; check the kind of source' >&2; exit 1; }}
             {script}"

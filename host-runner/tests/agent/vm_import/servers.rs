@@ -12,7 +12,7 @@ const VIRSH: &str = r#"
 case "$*" in
     "list --all --uuid") ls "$SOURCE/domains" ;;
     "list --uuid") ls "$SOURCE/active" 2>/dev/null ;;
-    "dumpxml --inactive "*) cat "$SOURCE/domains/$3" ;;
+    "echo "*) dumpxml() { cat "$SOURCE/domains/$2"; echo; }; eval "$1" ;;
 esac
 echo"#;
 
