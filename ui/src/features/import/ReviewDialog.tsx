@@ -80,7 +80,10 @@ function ReviewForm({ vms, host, listing }: ReviewProps & { listing: SourceListi
     }
     const count = rows.length - refused.size;
     if (count > 0) session.toasts.getState().show({ kind: 'said', message: { key: 'import.started', values: { count } } });
-    if (refused.size === 0) return close();
+    if (refused.size === 0) {
+      close();
+      return;
+    }
     // A request without a response may have started the import, so a second attempt must go to the same host.
     setDrafts(rows.flatMap(({ draft, target = null }) => (refused.has(draft.id) ? [{ ...draft, host: target }] : [])));
     setErrors(refused);
