@@ -63,9 +63,7 @@ struct TrialPool {
 
 impl TrialPool {
     fn requirements(&mut self, vm: &PlannedImport) -> planner::state::RequestSpec {
-        let mut needs = api::planner_input::needs_of(&vm.spec, &self.host_ids);
-        // An imported VM brings its own disks.
-        needs.image = None;
+        let needs = api::planner_input::needs_of(&vm.spec, &self.host_ids);
         self.pool.resolve(&needs)
     }
 

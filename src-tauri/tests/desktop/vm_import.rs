@@ -4,27 +4,38 @@ use api::{
     AfterImport, ErrorCode, EventBody, ImportSource, ImportSourceKind, InstanceSpec, Mib, SourceServer,
     SourceVm, StartImport, Task,
 };
-use millpond::contract::{Command, CommandError, ImportPlacementRequest, ImportUpload, PlannedImport};
+use millpond::contract::{
+    Command, CommandError, ImportPlacementRequest, ImportUpload, PlannedImport, PoolHost,
+};
 use planner::Refusal;
 use planner::placement::PlacementPreview;
 use uuid::Uuid;
 
 use crate::harness::{Fixture, setup};
+use crate::mock_agent::MockAgent;
 use crate::mock_imports::FINGERPRINT;
 
 const PASSWORD: &str = "correct horse battery";
 
+/// Makes an agent report that it can import VMs, and waits until every host does.
+async fn enable_imports(fixture: &Fixture, agent: &MockAgent) {
+    agent.state().host.hardware = Some(Box::default());
+    let host = agent.state().host.clone();
+    agent.emit(EventBody::HostChanged { host });
+    let can_import = |host: &PoolHost| host.info.as_ref().is_some_and(|info| info.hardware.is_some());
+    fixture
+        .desktop
+        .wait_until("the hosts can import", |snapshot| {
+            snapshot.hosts.iter().all(can_import)
+        })
+        .await;
+}
+
 /// Starts an app whose local host can import VMs, and returns that host's id.
 async fn setup_importing() -> (Fixture, Uuid) {
     let fixture = setup().await;
-    fixture.agent.state().host.hardware = Some(Box::default());
-    let host = fixture.agent.state().host.clone();
-    fixture.agent.emit(EventBody::HostChanged { host });
-    let snapshot = fixture.desktop.wait_until("the host can import", |snapshot| {
-        let info = snapshot.hosts[0].info.as_ref();
-        info.is_some_and(|info| info.hardware.is_some())
-    });
-    let host = snapshot.await.hosts[0].id;
+    enable_imports(&fixture, &fixture.agent).await;
+    let host = fixture.desktop.local_host().await.id;
     (fixture, host)
 }
 
@@ -142,7 +153,8 @@ async fn request_survives_a_restart_but_its_password_is_stored_nowhere() {
 #[tokio::test]
 async fn placement_counts_earlier_and_running_imports_and_only_the_given_hosts() {
     let (fixture, atlas) = setup_importing().await;
-    let _boreas = fixture.add_boreas().await;
+    let agent = fixture.add_boreas().await;
+    enable_imports(&fixture, &agent).await;
     let boreas = fixture.desktop.connected_host("boreas").await.id;
     // Each host has 4 GiB free, and each VM needs 3 GiB.
     let request = |hosts: &[Uuid], is_cumulative| ImportPlacementRequest {
