@@ -237,15 +237,59 @@ fn with_live_changes(
         live.hardware
             .nics
             .resize(spec.networks.len(), api::NicHardware::default());
-        for (index, nic) in live.hardware.nics.iter_mut().enumerate() {
+        let wanted_spec = spec.with_hardware_config(requested.clone());
+        let attachments = spec.nic_attachments().zip(wanted_spec.nic_attachments());
+        let keeps_network = attachments.map(|(present, next)| present == next);
+        for (index, (nic, keeps_network)) in live.hardware.nics.iter_mut().zip(keeps_network).enumerate() {
             let wanted_nic = wanted.nic(index);
-            nic.disconnected = wanted_nic.disconnected;
             // Requesting the address that the NIC already has changes nothing.
             if requested_mac(wanted, index).is_some_and(|mac| current.macs.get(index) == Some(&mac)) {
-                nic.mac = wanted_nic.mac;
+                nic.mac.clone_from(&wanted_nic.mac);
+            }
+            // The request to connect is for the new network and address, not for those that the guest still has.
+            if wanted_nic.disconnected || (keeps_network && nic.mac == wanted_nic.mac) {
+                nic.disconnected = wanted_nic.disconnected;
             }
         }
     }
     live.hardware.normalize();
     spec.with_hardware_config(live)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::compute::admission::tests::{launch, record};
+
+    #[test]
+    fn nic_is_connected_at_once_only_if_it_keeps_its_network_and_address() {
+        const MAC: &str = "bc:24:11:00:00:0a";
+        let config = |network: &Value, nic: &Value| -> HardwareConfig {
+            let hardware = json!({"nics": [nic]});
+            let config = json!({"vcpus": 1, "memory_mib": 64, "networks": [network], "hardware": hardware});
+            serde_json::from_value(config).unwrap()
+        };
+        let lan = json!({"lan": {}});
+        let mut current = record(64, 0);
+        let unplugged = config(&lan, &json!({"mac": MAC, "disconnected": true}));
+        current.spec = current.spec.with_hardware_config(unplugged);
+        current.macs = vec![MAC.parse().unwrap()];
+        current.launch = Some(launch(1, false));
+        for (network, nic, is_connected) in [
+            (&lan, json!({"mac": MAC}), true),
+            (&lan, json!({"mac": "bc:24:11:00:00:0b"}), false),
+            (&lan, json!({}), false),
+            (&json!({"lan": {"vlan": 20}}), json!({"mac": MAC}), false),
+            (&json!({}), json!({"mac": MAC, "isolated_network": "lab"}), false),
+        ] {
+            let live = with_live_changes(&current, &config(network, &nic), false);
+            assert_eq!(
+                !live.hardware().nic(0).disconnected,
+                is_connected,
+                "{network} {nic}"
+            );
+        }
+    }
 }
