@@ -16,7 +16,8 @@ use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 use crate::compute::hardware::{
-    check_disk_images_unchanged, check_macs_free, check_pending_hardware, complete_hardware, replace_spec,
+    check_disk_images_unchanged, check_macs_free, check_not_tied_to_host, check_pending_hardware,
+    complete_hardware, replace_spec,
 };
 use crate::compute::reconciler::{Reconciler, check_port_change};
 use crate::compute::recycle_bin::RecycleBin;
@@ -343,6 +344,9 @@ impl InstanceManager {
             }
             check_disk_images_unchanged(current, &body.spec)?;
             check_macs_free(current.id, &body.spec, records)?;
+            if current.intent.replication.is_some() || current.active_migration().is_some() {
+                check_not_tied_to_host(&body.spec)?;
+            }
             if !preserves_disks(&current.spec, &body.spec) {
                 return Err(InstanceError::DiskShrink { generation });
             }
