@@ -378,6 +378,16 @@ mod tests {
     }
 
     #[test]
+    fn lan_only_instance_requires_a_newer_agent() {
+        let mut spec = spec_pinned_to(None);
+        spec.networks = serde_json::from_str(r#"[{"lan": {}}]"#).unwrap();
+        assert_eq!(
+            needs_of(&spec, &BTreeMap::new()).features,
+            [planner::inventory::HostFeature::HardwareSettings]
+        );
+    }
+
+    #[test]
     fn network_limit_requires_microvm() {
         let mut spec = spec_pinned_to(None);
         let needed = |spec: &InstanceSpec| needs_of(spec, &BTreeMap::new()).engine;

@@ -25,7 +25,7 @@ pub(super) fn provided_features(support: &HardwareSupport) -> Vec<HostFeature> {
 /// reason given for an older agent.
 pub(super) fn required_features(spec: &InstanceSpec) -> Vec<HostFeature> {
     let hardware = spec.hardware();
-    if hardware.is_default() && spec.image().is_some() {
+    if !spec.needs_hardware_support() {
         return Vec::new();
     }
     let cpu_model = (hardware.cpu_model.clone())
