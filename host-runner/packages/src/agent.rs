@@ -141,8 +141,10 @@ impl AgentBinaries {
                 LICENSE.as_bytes(),
             );
         let files = self.add_notices(files, "usr/share/doc/millpond-agent");
+        // virtiofsd is not a runtime dependency, because Debian 12 has no such package for provisioning to install.
         let control = format!(
-            "Depends: libc6 (>= {}), passwd\nRecommends: {}\nDescription: Millpond agent, which runs virtual machines on this host\n \
+            "Depends: libc6 (>= {}), passwd\nRecommends: {}\nSuggests: virtiofsd\n\
+             Description: Millpond agent, which runs virtual machines on this host\n \
              Hosts with this agent form a pool (cluster) that the desktop app in\n the millpond package manages over SSH.\n",
             self.libc,
             recommends_field()

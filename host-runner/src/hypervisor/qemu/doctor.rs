@@ -8,7 +8,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::probe::PROBE_TIMEOUT;
-use super::{QEMU_BINARY, tpm, uefi};
+use super::{QEMU_BINARY, VIRTIOFSD_INSTALL_HINT, find_virtiofsd, tpm, uefi};
 use crate::hypervisor::HypervisorDiagnosis;
 
 /// The first QEMU with all the options the agent uses; it added `-action` and JSON syntax for `-object`.
@@ -27,7 +27,20 @@ enum VersionCheck {
 pub async fn diagnose() -> HypervisorDiagnosis {
     let diagnosis = interpret(&check_version(QEMU_BINARY).await);
     let has_secure_boot = uefi::firmware_kinds().contains(&Firmware::SecureBoot);
-    with_windows_support(diagnosis, has_secure_boot, tpm::has_tpm())
+    let diagnosis = with_windows_support(diagnosis, has_secure_boot, tpm::has_tpm());
+    with_folder_support(diagnosis, find_virtiofsd().is_some())
+}
+
+/// Notes that folders cannot be shared. Other guests are unaffected, so the state and an earlier remedy stay.
+fn with_folder_support(diagnosis: HypervisorDiagnosis, has_virtiofsd: bool) -> HypervisorDiagnosis {
+    if has_virtiofsd || diagnosis.state != CapabilityState::Ok {
+        return diagnosis;
+    }
+    HypervisorDiagnosis {
+        message: format!("{}; shared folders need virtiofsd", diagnosis.message),
+        remedy: diagnosis.remedy.or(Some(VIRTIOFSD_INSTALL_HINT)),
+        ..diagnosis
+    }
 }
 
 /// Notes what Windows 11 would lack. Other guests are unaffected, so the state stays.
@@ -138,6 +151,13 @@ mod tests {
         let diagnosis = with_windows_support(interpret(&VersionCheck::Installed(7, 2)), true, false);
         assert_eq!(diagnosis.state, CapabilityState::Ok);
         assert!(diagnosis.remedy.unwrap().contains("swtpm"));
+    }
+
+    #[test]
+    fn missing_virtiofsd_has_remedy_but_limits_nothing_else() {
+        let diagnosis = with_folder_support(interpret(&VersionCheck::Installed(7, 2)), false);
+        assert_eq!(diagnosis.state, CapabilityState::Ok);
+        assert_eq!(diagnosis.remedy, Some(VIRTIOFSD_INSTALL_HINT));
     }
 
     #[tokio::test]
