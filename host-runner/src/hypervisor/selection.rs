@@ -61,6 +61,15 @@ impl LaunchBlocker {
                 caused_by_cpu: false,
             });
         }
+        if spec.networks.len() > InstanceSpec::MICROVM_NICS_MAX && hypervisor.kind != HypervisorKind::Qemu {
+            const REMEDY: &str = "remove the additional NICs";
+            return Some(Self {
+                reason: format!("{} supports at most two NICs", hypervisor.name),
+                remedy: REMEDY,
+                remedy_without_fallback: REMEDY,
+                caused_by_cpu: false,
+            });
+        }
         if started_by == BootMethod::Uefi && !has_uefi() {
             return Some(Self {
                 reason: "the guest boots with UEFI, and this host has no UEFI firmware".to_owned(),
@@ -330,6 +339,16 @@ mod tests {
             "AMD-V through KVM; using QEMU because the microVM hypervisor exited during startup (exit code 1): no memory"
         );
         assert!(fall_back(HypervisorRequest::Microvm).is_err());
+    }
+
+    #[test]
+    fn third_nic_requires_qemu() {
+        let mut spec = spec_requesting(HypervisorRequest::Auto);
+        spec.networks = vec![api::NetworkSpec::default(); 3];
+        let is_blocked =
+            |kind| LaunchBlocker::missing_feature(describe(kind), &spec, BootMethod::DirectKernel).is_some();
+        assert!(is_blocked(HypervisorKind::Microvm));
+        assert!(!is_blocked(HypervisorKind::Qemu));
     }
 
     #[test]
