@@ -271,6 +271,12 @@ async fn cloud_guest_migrates_live_and_clipboard_guest_still_migrates() {
         let is_taken =
             |instance: &Instance| is_running(instance) && instance.snapshots[0].consistency.is_some();
         let before = wait_for_instance(&atlas, id, "the snapshot is complete", is_taken).await;
+        let pending = api::HardwareConfig {
+            memory_mib: Mib(640),
+            ..before.spec.hardware_config()
+        };
+        let changed = atlas.client.set_hardware(&atlas.context, id, &pending).await;
+        changed.expect("change is accepted");
         migrate(&atlas, &borea, id).await;
         let after = wait_for_instance(
             &borea,
@@ -279,6 +285,11 @@ async fn cloud_guest_migrates_live_and_clipboard_guest_still_migrates() {
             is_running,
         )
         .await;
+        // The destination admitted the present hardware, even if the guest restarts there.
+        assert_eq!(
+            (after.spec.memory_mib, after.pending_hardware.as_deref()),
+            (Mib(512), Some(&pending))
+        );
         if is_cloud {
             assert!(before.snapshots[0].memory_mib.is_some(), "{}", atlas.agent.log());
             assert_eq!(after.started_at, before.started_at, "{}", atlas.agent.log());

@@ -147,6 +147,7 @@ impl InstanceManager {
         });
         record.intent.replication =
             (original.intent.replication.as_ref()).map(|job| ReplicationJob::new(job.settings));
+        (record.intent.pending_hardware).clone_from(&original.intent.pending_hardware);
         record
             .intent
             .snapshot_job

@@ -200,6 +200,7 @@ pub fn record_from_replica(metadata: &ReplicaMetadata, start: bool) -> Option<In
     };
     if start {
         intent.power_on();
+        intent.defers_hardware = intent.pending_hardware.is_some();
     }
     record.intent = intent;
     release_internal_snapshots(&mut record, |_| false);

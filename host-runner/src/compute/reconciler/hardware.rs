@@ -160,22 +160,20 @@ impl LiveHardware {
     }
 }
 
-/// Returns whether the pending hardware of an instance without a guest should be applied now.
-///
-/// A guest that continues from memory needs its old hardware. So does one that a failover restarts: the pool
-/// reserved capacity for that, and nobody may be present to fix a change that fails.
+/// Returns whether the pending hardware of an instance without a guest should be applied now. A guest that
+/// continues from memory needs its old hardware.
 pub fn is_pending_due(record: &InstanceRecord) -> bool {
     let intent = &record.intent;
     let continues = intent.resume_from.is_some()
         || intent.suspended_to.is_some()
         || intent.incoming_migration.is_some()
         || record.active_migration().is_some();
-    let is_failover = intent.wanted_running && intent.recovered.is_some();
+    let is_deferred = intent.wanted_running && intent.defers_hardware;
     intent.pending_hardware.is_some()
         && !record.may_be_running()
         && !intent.deleting
         && !continues
-        && !is_failover
+        && !is_deferred
 }
 
 /// Moves the pending hardware into the spec, if that is still due.

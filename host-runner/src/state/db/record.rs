@@ -105,6 +105,10 @@ pub struct InstanceIntent {
     /// Hardware that replaces the spec's once the running guest has exited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pending_hardware: Option<Box<HardwareConfig>>,
+    /// Whether this run keeps the present hardware despite pending changes, because it continues a run from
+    /// another host. Only that hardware was admitted, and nobody may be present to fix a change that fails.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub defers_hardware: bool,
 }
 
 /// Snapshot schedule of one instance, and its progress.
@@ -307,6 +311,7 @@ impl InstanceIntent {
             reinstalled_from: None,
             snapshot_job: None,
             pending_hardware: None,
+            defers_hardware: false,
         }
     }
 
@@ -314,7 +319,7 @@ impl InstanceIntent {
     pub fn power_on(&mut self) {
         // A new run is no longer the result of a migration or failover.
         (self.incoming_migration, self.recovered) = (None, None);
-        self.may_reassign_ports = false;
+        (self.may_reassign_ports, self.defers_hardware) = (false, false);
         self.reassigned_ports.clear();
         self.wanted_running = true;
         self.run = self.run.saturating_add(1);
