@@ -14,9 +14,9 @@ use crate::support::{AgentOptions, DEFAULT_TIMEOUT, TestAgent, eventually, guest
 async fn agent_with_images(disks: u8, cds: u8) -> TestAgent {
     let agent = TestAgent::start(AgentOptions::default()).await;
     let import = |name: String, build: fn(&str) -> Vec<u8>| {
-        let file = tempfile::NamedTempFile::new().unwrap();
+        let file = tempfile::NamedTempFile::new().unwrap().into_temp_path();
         std::fs::write(&file, build(&name)).unwrap();
-        let path = file.path().to_str().unwrap();
+        let path = file.to_str().unwrap();
         let mut command = agent.command(&["image", "import", "--name", &name, "--disk", path]);
         let output = command.output().unwrap();
         assert!(output.status.success(), "{output:?}");
