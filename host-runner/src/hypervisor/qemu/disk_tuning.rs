@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::probe::QemuCapabilities;
 use super::version::QemuVersion;
+use crate::hypervisor::LaunchConfig;
 use crate::storage::disks::LayerFormat;
 use crate::sys::fs::{FileError, write_private};
 
@@ -56,10 +57,13 @@ pub struct DiskTuning {
 
 impl DiskTuning {
     /// Chooses the settings for a new process.
-    pub fn choose(capabilities: &QemuCapabilities) -> Self {
+    pub fn choose(capabilities: &QemuCapabilities, config: &LaunchConfig) -> Self {
+        // The destination of a live migration exports its disks over NBD. QEMU 7.2.22 aborts in
+        // `nbd_blockdev_client_closed` when a client of an export in an I/O thread disconnects.
+        let serves_nbd = config.restores_state && config.memory_file.is_none();
         Self {
             aio: Some(best_engine(&capabilities.aio_engines, read_sysctl)),
-            has_iothread: has_safe_iothreads(capabilities.version),
+            has_iothread: !serves_nbd && has_safe_iothreads(capabilities.version),
         }
     }
 

@@ -341,7 +341,7 @@ impl Hypervisor for QemuDriver {
         let platform =
             PlatformDevices::prepare(config, &hardware, &self.files.state_dir(config.id), user).await?;
         let (tpm, tpm_socket) = platform.tpm.unzip();
-        let tuning = DiskTuning::choose(&capabilities);
+        let tuning = DiskTuning::choose(&capabilities, config);
         tuning.save(&self.files.runtime_dir(config.id))?;
         let layers = self.open_disks(config, tuning).await?;
         let (fd_arguments, fds) = (layers.arguments, layers.descriptors);
