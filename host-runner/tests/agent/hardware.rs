@@ -223,7 +223,7 @@ async fn unsuitable_images_are_refused() {
     let id = create(&agent, &request("media", false, json!({}))).await.id;
     let set = |field: &'static str, image: &'static str| {
         set_hardware(&agent, id, move |config| {
-            config["hardware"][field] = json!([{"image": image}])
+            config["hardware"][field] = json!([{"image": image}]);
         })
     };
     set("cd_drives", "missing")

@@ -256,7 +256,7 @@ pub enum DiskBus {
 pub enum ScsiController {
     /// VirtIO SCSI.
     Virtio,
-    /// VMware PVSCSI.
+    /// VMware PVSCSI. UEFI cannot boot from it.
     Pvscsi,
     /// LSI 53C895A. UEFI cannot boot from it.
     Lsi,
