@@ -8,7 +8,8 @@ describe() {
     elif [ -b "$1" ]; then
         printf 'block %s 0 - %s\n' "$(blockdev --getsize64 "$1")" "$real"
     elif [ -f "$1" ]; then
-        printf 'file %s %s\n' "$(stat -L -c '%s/%b/%s-%y' "$1" | tr ' /' '_ ')" "$real"
+        # ESXi has no tr.
+        printf 'file %s %s\n' "$(stat -L -c '%s/%b/%s-%y' "$1" | sed 's/ /_/g; s,/, ,g')" "$real"
     elif [ -d "$1" ]; then
         printf 'folder 0 0 - %s\n' "$real"
     else

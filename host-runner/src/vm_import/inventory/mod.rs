@@ -167,10 +167,11 @@ impl Report {
         // Random, because a definition can contain any text.
         let boundary = format!("{:032x} ", rand::random::<u128>());
         let only = api::client::ssh::shell_quote(only.unwrap_or_default());
+        // The shell of ESXi has `type`, but no `command`.
         let output = host.run(&format!(
             "only={only} boundary={boundary}
             section() {{ printf '\\n{boundary}%s\\n' \"$*\"; }}
-            command -v {tool} >/dev/null || {{ echo '{tool} is not installed; check the kind of source' >&2; exit 1; }}
+            type {tool} >/dev/null 2>&1 || {{ echo '{tool} is not installed; check the kind of source' >&2; exit 1; }}
             {script}"
         ))?;
         let mut sections: Vec<(String, Vec<u8>)> = Vec::new();

@@ -238,7 +238,7 @@ async fn esxi_needs_only_busybox_and_its_password_is_never_stored() {
     for (name, disk) in [("web", "web.vmdk"), ("db", "web.vmdk"), ("snap", "delta.vmdk")] {
         importer.write(&format!("my vm/{name}.vmx"), vmx(name, disk));
     }
-    importer.shell("for tool in sh awk head tail readlink stat tr wc sleep; do ln -s /bin/busybox bin/$tool; done; touch hold; chmod -R a+rX .");
+    importer.shell("for tool in sh awk head tail readlink stat sed wc sleep; do ln -s /bin/busybox bin/$tool; done; touch hold; chmod -R a+rX .");
     let host = TestHost::new().unwrap();
     let options = SshServerOptions {
         config: format!(
