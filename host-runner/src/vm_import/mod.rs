@@ -134,7 +134,7 @@ impl VmImporter {
     pub async fn key(&self) -> Result<ImportKey, VmImportError> {
         let _permit = self.housekeeping.acquire().await;
         create_private_dir(&self.workspace.root)?;
-        let public_key = SshHost::public_key(&self.workspace.root).await;
+        let public_key = SshHost::public_key(&self.workspace.root);
         let public_key = public_key.map_err(|error| file_error(error.operation, &error.path)(error.err))?;
         Ok(ImportKey { public_key })
     }

@@ -1,7 +1,7 @@
 //! The directories of imports, and access to their sources.
 //!
 //! ```text
-//! STATE/imports/.ssh/id_ed25519         the key for logging in to sources
+//! STATE/imports/.ssh/id_ecdsa           the key for logging in to sources
 //!               uploads/UPLOAD/         see `uploads`
 //!               jobs/ID/import.json     the request, while the import can be resumed
 //!                       instance/       the future instance directory, with checkpoint.json

@@ -45,9 +45,8 @@ fn isolated_options() -> SshOptions {
 
 impl SshHost {
     /// Returns the public key in `key_home/.ssh`, generating the key pair on first use.
-    pub async fn public_key(key_home: &Path) -> Result<String, ssh::UserKeyError> {
-        let keys = ssh::public_keys(key_home, &isolated_options()).await?;
-        Ok(keys.into_iter().next().unwrap_or_default())
+    pub fn public_key(key_home: &Path) -> Result<String, ssh::UserKeyError> {
+        ssh::ecdsa_public_key(key_home)
     }
 
     /// Logs in with the server's password, or else with the key in `key_home/.ssh`. Sends no credentials

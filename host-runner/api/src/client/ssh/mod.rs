@@ -49,7 +49,7 @@ pub use options::{SshDeadlines, SshOptions, SshTarget};
 pub use process::RemoteProcess;
 pub use session::{CloseReason, SshSession, connect, shell_quote};
 pub use shell::Shell;
-pub use user_keys::{UserKeyError, public_keys};
+pub use user_keys::{UserKeyError, ecdsa_public_key, public_keys};
 
 #[doc(hidden)]
 pub use crate::deprecated::client_ssh::*;

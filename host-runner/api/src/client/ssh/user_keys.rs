@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use russh::keys::agent::AgentIdentity;
 use russh::keys::ssh_key::LineEnding;
-use russh::keys::{Algorithm, PrivateKey, PublicKey};
+use russh::keys::{Algorithm, EcdsaCurve, PrivateKey, PublicKey};
 
 use super::auth::{list_identities, open_agent};
 use super::options::{SshOptions, SshTarget};
@@ -14,6 +14,7 @@ use super::route;
 
 /// Default name of a key from `ssh-keygen`, which `ssh` uses without configuration.
 const DEFAULT_KEY_NAME: &str = "id_ed25519";
+const ECDSA_KEY_NAME: &str = "id_ecdsa";
 /// Larger `.pub` files are ignored.
 const PUBLIC_KEY_BYTES_MAX: u64 = 16 * 1024;
 
@@ -49,9 +50,23 @@ pub async fn public_keys(home: &Path, options: &SshOptions) -> Result<Vec<String
         }
     }
     if keys.is_empty() {
-        keys.push(generate_key(&ssh_dir)?);
+        keys.push(generate_key(&ssh_dir, DEFAULT_KEY_NAME, Algorithm::Ed25519)?);
     }
     Ok(keys)
+}
+
+/// Returns the ECDSA key in `home/.ssh` as an `authorized_keys` line, and generates it if it is missing. Servers
+/// in FIPS mode, as `ESXi` is, refuse Ed25519 keys.
+///
+/// # Errors
+/// Fails if the key is missing and cannot be generated.
+pub fn ecdsa_public_key(home: &Path) -> Result<String, UserKeyError> {
+    let ssh_dir = home.join(".ssh");
+    let algorithm = Algorithm::Ecdsa {
+        curve: EcdsaCurve::NistP256,
+    };
+    read_public_key_line(&ssh_dir.join(ECDSA_KEY_NAME).with_extension("pub"))
+        .map_or_else(|| generate_key(&ssh_dir, ECDSA_KEY_NAME, algorithm), Ok)
 }
 
 /// Returns the public keys in the ssh-agent that `ssh` would use.
@@ -121,13 +136,13 @@ fn read_public_key_line(path: &Path) -> Option<String> {
     Some(line.to_owned())
 }
 
-fn generate_key(ssh_dir: &Path) -> Result<String, UserKeyError> {
-    let path = ssh_dir.join(DEFAULT_KEY_NAME);
+fn generate_key(ssh_dir: &Path, name: &str, algorithm: Algorithm) -> Result<String, UserKeyError> {
+    let path = ssh_dir.join(name);
     let key_error = |operation, path: &Path| {
         let path = path.to_owned();
         move |err| UserKeyError { operation, path, err }
     };
-    let key = PrivateKey::random(&mut rand::rng(), Algorithm::Ed25519)
+    let key = PrivateKey::random(&mut rand::rng(), algorithm)
         .map_err(io::Error::other)
         .map_err(key_error("generate key", &path))?;
     let text = key.to_openssh(LineEnding::LF).map_err(io::Error::other);
@@ -190,12 +205,20 @@ mod tests {
         assert!(russh::keys::decode_secret_key(&private, None).is_ok());
     }
 
+    #[test]
+    fn generates_ecdsa_key_once() {
+        let home = tempfile::tempdir().unwrap();
+        let generated = ecdsa_public_key(home.path()).unwrap();
+        assert!(generated.starts_with("ecdsa-sha2-nistp256 AAAA"), "{generated}");
+        assert_eq!(ecdsa_public_key(home.path()).unwrap(), generated);
+    }
+
     #[tokio::test]
     async fn lists_default_key_first_and_skips_invalid_files() {
         let home = tempfile::tempdir().unwrap();
         let ssh_dir = home.path().join(".ssh");
         fs::create_dir(&ssh_dir).unwrap();
-        let key = generate_key(&ssh_dir).unwrap();
+        let key = generate_key(&ssh_dir, DEFAULT_KEY_NAME, Algorithm::Ed25519).unwrap();
         fs::write(ssh_dir.join("a.pub"), format!("# old\n{key} at work\n")).unwrap();
         fs::write(ssh_dir.join("b.pub"), "no key").unwrap();
         assert_eq!(
