@@ -304,6 +304,19 @@ async fn uploaded_vm_boots_for_a_test_with_a_snapshot_and_no_network() {
     .await;
 }
 
+#[tokio::test]
+async fn vhdx_that_a_checkpoint_has_superseded_is_refused() {
+    let importer = Importer::start().await;
+    importer.shell(
+        "qemu-img create -f vhdx web.vhdx 8M; cp web.vhdx 'web_my data.vhdx'
+        touch 'web_my data_0A1B2C3D-0000-4000-8000-0123456789AB.avhdx'",
+    );
+    let vms = importer.scan(&importer.files("web.vhdx")).await;
+    assert!(vms[0].can_import(), "{vms:?}");
+    let vms = importer.scan(&importer.files("web_my data.vhdx")).await;
+    assert!(obstacle(&vms[0]).contains("checkpoint"), "{vms:?}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn command_imports_a_vhdx_onto_a_storage_pool() {
     let importer = Importer::start().await;
