@@ -11,6 +11,7 @@ use std::collections::VecDeque;
 use std::fmt::Write as _;
 use std::io;
 use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use api::client::ssh::{RemoteProcess, shell_quote};
@@ -35,8 +36,9 @@ const LINE_BYTES_MAX: usize = 8192;
 const PREAMBLE_LINES_MAX: usize = 1000;
 const READY: &str = "millpond-files-ready";
 const READ_AHEAD_BYTES_MAX: u64 = 4 << 20;
-/// Number of recently read spans that are kept for each file.
-const CACHED_SPANS_MAX: usize = 6;
+/// Number of recently read spans that are kept. The limit is for all files together, since a split VMDK has
+/// hundreds.
+const CACHED_SPANS_MAX: usize = 16;
 
 fn protocol_error() -> VmImportError {
     script_error("its output is not what was requested; the file may have changed")
@@ -140,6 +142,17 @@ impl Conversation {
 pub struct FileServer {
     link: Arc<Link>,
     conversation: Mutex<Option<Conversation>>,
+    next_file_id: AtomicU64,
+    /// Oldest first.
+    cache: Mutex<VecDeque<CachedSpan>>,
+}
+
+/// A recently read part of a [`ServedFile`].
+#[derive(Debug)]
+struct CachedSpan {
+    file_id: u64,
+    start: u64,
+    bytes: Vec<u8>,
 }
 
 impl FileServer {
@@ -147,6 +160,8 @@ impl FileServer {
         Arc::new(Self {
             link,
             conversation: Mutex::new(None),
+            next_file_id: AtomicU64::new(0),
+            cache: Mutex::default(),
         })
     }
 
@@ -208,7 +223,7 @@ impl FileServer {
         Arc::new(ServedFile {
             server: Arc::clone(self),
             info: info.clone(),
-            cache: Mutex::default(),
+            id: self.next_file_id.fetch_add(1, Ordering::Relaxed),
         })
     }
 }
@@ -217,8 +232,8 @@ impl FileServer {
 struct ServedFile {
     server: Arc<FileServer>,
     info: FileInfo,
-    /// Recently read spans with their offsets, oldest first.
-    cache: Mutex<VecDeque<(u64, Vec<u8>)>>,
+    /// Differs each time that a file is opened, since it may have changed in between.
+    id: u64,
 }
 
 impl ServedFile {
@@ -260,7 +275,7 @@ impl ServedFile {
         Ok(())
     }
 
-    fn fetch_span(&self, range: Range<u64>) -> io::Result<(u64, Vec<u8>)> {
+    fn fetch_span(&self, range: Range<u64>) -> io::Result<CachedSpan> {
         let (start, index) = (range.start, |offset: u64| {
             usize::try_from(offset).unwrap_or(usize::MAX)
         });
@@ -270,21 +285,30 @@ impl ServedFile {
             Ok(())
         });
         fetched.map_err(|error| io::Error::other(error.to_string()))?;
-        Ok((start, span))
+        Ok(CachedSpan {
+            file_id: self.id,
+            start,
+            bytes: span,
+        })
     }
 }
 
 impl RemoteFile for ServedFile {
     fn read_exact_at(&self, mut buffer: &mut [u8], mut offset: u64) -> io::Result<()> {
-        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.server.cache.lock().unwrap_or_else(PoisonError::into_inner);
         while !buffer.is_empty() {
             if offset >= self.info.size {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            let cached = cache.iter().find_map(|(start, span)| {
-                let rest = span.get(usize::try_from(offset.checked_sub(*start)?).ok()?..)?;
-                (!rest.is_empty()).then_some(rest)
-            });
+            let cached = cache
+                .iter()
+                .filter(|span| span.file_id == self.id)
+                .find_map(|span| {
+                    let rest = span
+                        .bytes
+                        .get(usize::try_from(offset.checked_sub(span.start)?).ok()?..)?;
+                    (!rest.is_empty()).then_some(rest)
+                });
             if let Some(cached) = cached {
                 let count = cached.len().min(buffer.len());
                 let (filled, rest) = std::mem::take(&mut buffer).split_at_mut(count);
@@ -294,8 +318,10 @@ impl RemoteFile for ServedFile {
             }
             // A read that continues a span gets twice as much, which hides the latency from sequential readers.
             let start = offset - offset % BLOCK_BYTES;
-            let continued = cache.iter().find(|(at, span)| at + span.len() as u64 == start);
-            let read_ahead = continued.map_or(0, |(_, span)| 2 * span.len() as u64);
+            let continued = cache
+                .iter()
+                .find(|span| span.file_id == self.id && span.start + span.bytes.len() as u64 == start);
+            let read_ahead = continued.map_or(0, |span| 2 * span.bytes.len() as u64);
             let length = (buffer.len() as u64).max(read_ahead).min(READ_AHEAD_BYTES_MAX);
             let span = self.fetch_span(self.aligned(&(offset..offset + length)))?;
             if cache.len() == CACHED_SPANS_MAX {
