@@ -6,7 +6,8 @@ use super::{ListedVm, Report};
 use crate::vm_import::error::VmImportError;
 use crate::vm_import::host::SourceHost;
 
-/// Each call of `qm` takes about a second, so the configurations are read from their files.
+/// Each call of `qm` takes about a second, so the configurations are read from their files. The task index
+/// is renamed every few hundred tasks, which must not look like a start of the VM.
 const SCRIPT: &str = r#"
 vms=$(qm list) || exit
 section vms
@@ -16,7 +17,8 @@ for id in $(printf '%s\n' "$vms" | awk '$1 ~ /^[0-9]+$/ { print $1 }'); do
     section config "$id"
     cat "/etc/pve/qemu-server/$id.conf" 2>/dev/null || qm config "$id" --current
     section last-start "$id"
-    [ -z "$only" ] || grep -E ":(qmstart|qmrollback|qmrestore|resize):$id:" /var/log/pve/tasks/index | tail -n 1
+    [ -z "$only" ] || cat /var/log/pve/tasks/index.1 /var/log/pve/tasks/index 2>/dev/null |
+        grep -E ":(qmstart|qmrollback|qmrestore|resize):$id:" | tail -n 1
 done
 exit 0
 "#;
