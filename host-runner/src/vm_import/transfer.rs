@@ -385,12 +385,12 @@ impl Transfer<'_> {
                 return Err(error.into());
             }
             tracing::warn!(instance = %self.instance, %error, "importing a VM without part of its firmware state");
-            spec.note = Some(
-                format!("Not imported: {error}")
-                    .chars()
-                    .take(NOTE_CHARS_MAX)
-                    .collect(),
-            );
+            let note = match &spec.note {
+                Some(earlier) => format!("Not imported: {error}. {earlier}"),
+                None => format!("Not imported: {error}"),
+            };
+            let shortened: String = note.chars().take(NOTE_CHARS_MAX).collect();
+            spec.note = Some(shortened.trim_end().to_owned());
         }
         Ok(())
     }
