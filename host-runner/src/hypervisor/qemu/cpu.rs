@@ -17,8 +17,9 @@ const HYPER_V_ENLIGHTENMENTS: &str = "hv-relaxed,hv-vapic,hv-spinlocks=0x1fff,hv
 /// Adds the CPU model and topology.
 pub fn add_cpus(line: &mut CommandLine, config: &LaunchConfig, accelerator: Accelerator) {
     let (hardware, is_kvm) = (line.hardware, accelerator == Accelerator::Kvm);
+    let model = hardware.cpu_argument();
     let cpu = [
-        Some(hardware.cpu.as_str()),
+        Some(model.as_str()),
         (is_kvm && hardware.cpu_model.is_some()).then_some(NAMED_MODEL_FLAGS),
         (is_kvm && guest_os::is_windows(config)).then_some(HYPER_V_ENLIGHTENMENTS),
     ];

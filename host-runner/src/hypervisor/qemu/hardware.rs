@@ -71,8 +71,9 @@ pub struct PinnedHardware {
     /// The version that the spec asks for, if any. `machine` differs from it if it was not available.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     requested_machine: Option<String>,
-    /// CPU model in the syntax of `-cpu`, including extra feature flags.
-    pub cpu: String,
+    /// The accelerator's own default CPU, in the syntax of `-cpu`. Earlier releases read only this and pass it
+    /// to QEMU unchecked, so it is never a named model, which their host may lack.
+    cpu: String,
     /// Name of the CPU model. `None` for the accelerator's own default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_model: Option<String>,
@@ -170,12 +171,17 @@ impl PinnedHardware {
         } else {
             Some(self.cpu_name().to_owned())
         };
-        self.cpu = model.map_or_else(|| accelerator.default_cpu().to_owned(), cpu_model::qemu_syntax);
+        accelerator.default_cpu().clone_into(&mut self.cpu);
         self.cpu_model = model.map(str::to_owned);
         self.is_cpu_requested = requested.is_some();
         let after = self.cpu_name();
         let before = before.filter(|before| before != after);
         Ok(before.map(|before| format!("the CPU model changes from {before} to {after}")))
+    }
+
+    /// Returns the CPU in the syntax of `-cpu`, including extra feature flags.
+    pub fn cpu_argument(&self) -> String {
+        (self.cpu_model.as_deref()).map_or_else(|| self.cpu.clone(), cpu_model::qemu_syntax)
     }
 
     fn cpu_name(&self) -> &str {
@@ -251,7 +257,7 @@ mod tests {
     fn pinned_hardware_outlasts_changes_of_the_host_and_the_pool() {
         let (pinned, change) = ROME.start(None, &Hardware::default()).unwrap();
         assert_eq!(
-            (pinned.machine.as_str(), pinned.cpu.as_str()),
+            (pinned.machine.as_str(), pinned.cpu_name()),
             ("pc-q35-7.2", "EPYC-Rome-v2")
         );
         assert_eq!(change, None);
@@ -296,9 +302,16 @@ mod tests {
     #[test]
     fn cleared_cpu_model_returns_to_the_default() {
         let (pinned, change) = ROME.start(None, &with_cpu("host")).unwrap();
-        assert_eq!((pinned.cpu.as_str(), change), ("host", None));
+        assert_eq!((pinned.cpu_name(), change), ("host", None));
         let (cleared, _) = ROME.start(Some(&pinned), &Hardware::default()).unwrap();
-        assert_eq!(cleared.cpu, "EPYC-Rome-v2");
+        assert_eq!(cleared.cpu_name(), "EPYC-Rome-v2");
+    }
+
+    #[test]
+    fn earlier_release_that_takes_over_a_guest_reads_the_host_cpu() {
+        let (pinned, _) = ROME.start(None, &Hardware::default()).unwrap();
+        assert_eq!(pinned.cpu_argument(), "EPYC-Rome-v2");
+        assert_eq!(serde_json::json!(pinned)["cpu"], "host");
     }
 
     #[test]
