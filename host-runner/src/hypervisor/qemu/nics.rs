@@ -9,13 +9,15 @@ use super::arguments::CommandLine;
 use super::hardware::PinnedHardware;
 use super::nic_placement::NicPlacement;
 use super::pci_slots::PciDevice;
-use super::{boot_order, guest_os};
+use super::{boot_order, guest_os, machine_type};
 use crate::hypervisor::{GuestNic, LaunchConfig};
 use crate::network::forward_listen_address;
 use crate::state::device_name::device_name;
 
 /// Each queue pair takes a vhost thread and two interrupt vectors, and more than this rarely helps.
 const QUEUE_PAIRS_MAX: u32 = 8;
+/// The first machine type, and the first QEMU, with `VIRTIO_F_RING_RESET`.
+const QUEUE_RESET_VERSION: [u32; 2] = [7, 2];
 
 fn model(config: &LaunchConfig, index: usize) -> NicModel {
     match config.requested.nic(index).model {
@@ -70,6 +72,13 @@ pub fn add_nics(line: &mut CommandLine, config: &LaunchConfig) {
         if let Some(tap) = nic.tap.as_ref().filter(|_| model == NicModel::Virtio) {
             // Advertise the MTU through the device, because not every guest requests it over DHCP.
             let _ = write!(device, ",host_mtu={}", tap.mtu);
+            // The vhost-net of older kernels, such as Debian 12's, lacks this feature. A guest that has
+            // negotiated it could not migrate there.
+            if line.hardware.is_tuned
+                && machine_type::is_at_least(&line.hardware.machine, QUEUE_RESET_VERSION)
+            {
+                device.push_str(",queue_reset=off");
+            }
         }
         if queue_pairs > 1 {
             // One vector for each queue, one for the control queue and one for configuration changes.
@@ -148,7 +157,7 @@ mod tests {
         config.vcpus = 32;
         let [backend, device] = arguments(&config, true);
         assert!(backend.ends_with(",vhost=on,queues=8"), "{backend}");
-        assert!(device.ends_with(",mq=on,vectors=18"), "{device}");
+        assert!(device.ends_with(",queue_reset=off,mq=on,vectors=18"), "{device}");
         assert_eq!(
             arguments(&config, false),
             [
