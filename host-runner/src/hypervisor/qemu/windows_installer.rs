@@ -41,7 +41,8 @@ impl WindowsInstaller {
         }
         // The disk of an incoming guest is still being written.
         let is_blank = !config.restores_state && windows_setup::is_first_disk_blank(&config.disks)?;
-        let answers_cd = setup.map(|setup| windows_setup::write_cd(dir, &config.name, setup, is_blank));
+        let may_install = is_blank && !windows_setup::has_unpartitioned_data(&config.disks)?;
+        let answers_cd = setup.map(|setup| windows_setup::write_cd(dir, &config.name, setup, may_install));
         Ok(Self {
             answers_cd: answers_cd.transpose()?,
             awaits_key: is_blank && config.cd_media.iter().any(Option::is_some),

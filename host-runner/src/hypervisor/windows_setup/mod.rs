@@ -21,17 +21,43 @@ use crate::sys::fs::{FileError, file_error, write_atomic};
 const CD_FILE: &str = "windows-setup.iso";
 /// A disk counts as blank if this much of its start is zero, which covers every partition table.
 const BLANK_CHECK_BYTES: usize = 1 << 20;
+/// Ends the first sector of a disk with an MBR or GPT partition table.
+const MBR_SIGNATURE: [u8; 2] = [0x55, 0xAA];
 
 /// Returns whether the guest has a first disk and nothing is installed on it. Blocks.
 pub(super) fn is_first_disk_blank(disks: &[GuestDisk]) -> Result<bool, FileError> {
-    let Some((disk, top)) = disks.first().and_then(|disk| Some((disk, disk.chain.first()?))) else {
-        return Ok(false);
+    let start = disks.first().map(read_start).transpose()?.flatten();
+    Ok(start.is_some_and(|start| is_blank(&start)))
+}
+
+/// Returns whether a disk has data but no partition table, such as a file system on the whole disk. Windows
+/// takes it for empty and may number it 0, in which case the answers would format it. Blocks.
+pub(super) fn has_unpartitioned_data(disks: &[GuestDisk]) -> Result<bool, FileError> {
+    for disk in disks {
+        if read_start(disk)?.is_some_and(|start| is_unpartitioned_data(&start)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn is_blank(start: &[u8]) -> bool {
+    start.iter().all(|byte| *byte == 0)
+}
+
+fn is_unpartitioned_data(start: &[u8]) -> bool {
+    !is_blank(start) && start.get(510..512) != Some(MBR_SIGNATURE.as_slice())
+}
+
+fn read_start(disk: &GuestDisk) -> Result<Option<Vec<u8>>, FileError> {
+    let Some(top) = disk.chain.first() else {
+        return Ok(None);
     };
     let mut start = vec![0; BLANK_CHECK_BYTES];
     DiskReader::open(&disk.chain)
         .and_then(|reader| reader.read_at(&mut start, 0))
         .map_err(file_error("read", &top.path))?;
-    Ok(start.iter().all(|byte| *byte == 0))
+    Ok(Some(start))
 }
 
 /// Writes the CD for the instance `name` to its directory `dir`, and returns its path.
@@ -39,10 +65,10 @@ pub(super) fn write_cd(
     dir: &Path,
     name: &str,
     setup: &WindowsSetup,
-    is_disk_blank: bool,
+    may_install: bool,
 ) -> Result<PathBuf, FileError> {
     let path = dir.join(CD_FILE);
-    let answers = if is_disk_blank {
+    let answers = if may_install {
         Some(answer_file::render(setup, name, &ensure_password(dir)?))
     } else {
         None
@@ -67,6 +93,17 @@ fn ensure_password(dir: &Path) -> Result<String, FileError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn data_without_a_partition_table_is_detected() {
+        let mut start = vec![0; 4096];
+        assert!(!is_unpartitioned_data(&start));
+        // The magic number of ext4.
+        start[1080..1082].copy_from_slice(&[0x53, 0xEF]);
+        assert!(is_unpartitioned_data(&start));
+        start[510..512].copy_from_slice(&MBR_SIGNATURE);
+        assert!(!is_unpartitioned_data(&start));
+    }
 
     #[test]
     fn cd_has_answers_only_for_a_blank_disk() {
