@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Subcommand;
 
 use super::instance::TargetArgs;
-use crate::state::device_validation::check_folder_name;
+use crate::state::validation::devices::check_folder_name;
 
 /// Subcommands of `device`.
 #[derive(Debug, Subcommand)]

@@ -4,7 +4,7 @@
 
 use api::WindowsSetup;
 
-use crate::state::windows_setup::computer_name;
+use crate::state::validation::windows_setup::computer_name;
 
 /// Letters that the driver CD may get. Setup skips paths that do not exist.
 const CD_LETTERS: [char; 4] = ['D', 'E', 'F', 'G'];

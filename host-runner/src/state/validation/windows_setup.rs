@@ -2,7 +2,7 @@
 
 use api::{Firmware, InstanceSpec, WindowsSetup};
 
-use super::hardware_validation::HardwareViolation;
+use super::hardware::HardwareViolation;
 
 /// Longest name that Windows accepts for a computer.
 const COMPUTER_NAME_CHARS_MAX: usize = 15;

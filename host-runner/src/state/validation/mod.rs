@@ -1,6 +1,11 @@
 //! Validates instance specs and other request bodies before admission. All functions are pure; the limits
 //! come from [the API contract](api::SPEC_BOUNDS).
 
+pub mod devices;
+mod hardware;
+mod networks;
+pub mod windows_setup;
+
 use std::collections::HashSet;
 
 use api::{
@@ -10,8 +15,7 @@ use api::{
     StopInstance, StopMode, TakeSnapshot,
 };
 
-use crate::state::hardware_validation::{self, HardwareViolation};
-use crate::state::network_validation;
+use self::hardware::HardwareViolation;
 use crate::state::user_data::{self, UserDataError};
 
 /// Maximum length of a hostname label (RFC 1123).
@@ -134,7 +138,7 @@ pub fn check_name(given: &str) -> Result<(), ValidationError> {
     check_label("name", given)
 }
 
-pub(super) fn check_label(field: &'static str, given: &str) -> Result<(), ValidationError> {
+fn check_label(field: &'static str, given: &str) -> Result<(), ValidationError> {
     let invalid = |rule| {
         Err(ValidationError::InvalidName {
             field,
@@ -157,7 +161,7 @@ pub(super) fn check_label(field: &'static str, given: &str) -> Result<(), Valida
     Ok(())
 }
 
-pub(super) fn check_range(field: &'static str, value: u32, bounds: Bounds) -> Result<(), ValidationError> {
+fn check_range(field: &'static str, value: u32, bounds: Bounds) -> Result<(), ValidationError> {
     if bounds.contains(value) {
         return Ok(());
     }
@@ -171,7 +175,7 @@ pub(super) fn check_range(field: &'static str, value: u32, bounds: Bounds) -> Re
 }
 
 /// Checks the length of a list.
-pub(super) fn check_count<T>(field: &'static str, list: &[T], bounds: Bounds) -> Result<(), ValidationError> {
+fn check_count<T>(field: &'static str, list: &[T], bounds: Bounds) -> Result<(), ValidationError> {
     check_range(field, u32::try_from(list.len()).unwrap_or(u32::MAX), bounds)
 }
 
@@ -198,7 +202,7 @@ fn check_ports(spec: &InstanceSpec) -> Result<(), ValidationError> {
     Ok(())
 }
 
-pub(super) fn check_optional_range(
+fn check_optional_range(
     field: &'static str,
     value: Option<u32>,
     bounds: Bounds,
@@ -309,10 +313,10 @@ pub fn check_create(body: &CreateInstance) -> Result<(), ValidationError> {
     check_range("vcpus", spec.vcpus, SPEC_BOUNDS.vcpus)?;
     check_range("memory_mib", spec.memory_mib.0, SPEC_BOUNDS.memory_mib)?;
     check_disks(&spec.disks)?;
-    network_validation::check(spec)?;
-    hardware_validation::check(spec)?;
-    super::device_validation::check(spec.hardware())?;
-    super::windows_setup::check(spec)?;
+    networks::check(spec)?;
+    hardware::check(spec)?;
+    devices::check(spec.hardware())?;
+    windows_setup::check(spec)?;
     check_ports(spec)?;
     check_range(
         "autostart.priority",

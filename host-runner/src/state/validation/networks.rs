@@ -7,8 +7,8 @@ use api::{
     NicPciAddress, SPEC_BOUNDS,
 };
 
-use super::mac_address::MacAddress;
-use super::validation::{ValidationError, check_count, check_label, check_optional_range, check_range};
+use super::{ValidationError, check_count, check_label, check_optional_range, check_range};
+use crate::state::mac_address::MacAddress;
 
 const VLAN_BOUNDS: Bounds = Bounds { min: 1, max: 4_094 };
 /// Each tagged VLAN takes up to three devices on the host.

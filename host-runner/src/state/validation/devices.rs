@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use api::{Bounds, DeviceBus, DeviceRequest, Hardware};
 
-use crate::state::hardware_validation::HardwareViolation;
+use super::hardware::HardwareViolation;
 
 /// A folder's name is its virtiofs tag, which has at most 36 bytes.
 const FOLDER_NAME_BYTES_MAX: usize = 36;
