@@ -113,6 +113,8 @@ fn locate(drive: Element<'_>, subject: &str, draft: &mut Draft) -> Option<Foreig
         .is_some()
     {
         "The disk is encrypted by libvirt".to_owned()
+    } else if drive.find("source/slices").is_some() {
+        "The disk is only a slice of its file".to_owned()
     } else if format.is_none() {
         format!("The disk format {} is not supported", excerpt(format_name))
     } else if let Some(path) = source("file").or(source("dev")).or(source("volume")) {
