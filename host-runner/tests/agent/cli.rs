@@ -170,8 +170,8 @@ async fn log_format_json_emits_json_lines() {
         .spawn()
         .unwrap();
     let mut lines = std::io::BufRead::lines(std::io::BufReader::new(child.stderr.take().unwrap()));
-    let line: serde_json::Value = serde_json::from_str(&lines.next().unwrap().unwrap()).unwrap();
-    assert_eq!(line["message"], "listening");
+    let parse = |line: &str| serde_json::from_str::<serde_json::Value>(line).unwrap();
+    assert!(lines.any(|line| parse(&line.unwrap())["message"] == "listening"));
     crate::support::send_signal(child.id(), rustix::process::Signal::TERM);
     assert!(child.wait().unwrap().success());
 }

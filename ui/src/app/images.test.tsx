@@ -230,7 +230,7 @@ it('fills the “Add image” form from each dropped file, replacing the previou
   const app = openScene('one_running');
   session = app.session;
   for (const [path, name] of [
-    ['/home/ada/Shop 2019.ova', 'shop-2019'],
+    ['/home/ada/Shop 2019.vmdk', 'shop-2019'],
     ['/home/ada/debian.iso', 'debian'],
   ] as const) {
     act(() => app.platform.emit({ kind: 'file_dropped', path, x: 0, y: 0 }));
