@@ -5,7 +5,7 @@ use std::path::Path;
 use api::{CreateInstance, InstanceSpec};
 use uuid::Uuid;
 
-use crate::compute::hardware::complete_hardware;
+use crate::compute::hardware_rules::complete_hardware;
 use crate::compute::manager::{InstanceError, InstanceManager, check_id};
 use crate::compute::start_checks::AdmissionInputs;
 use crate::hypervisor::cloud_init;

@@ -15,7 +15,7 @@ use tokio::net::UnixStream;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
-use crate::compute::hardware::{
+use crate::compute::hardware_rules::{
     check_disk_images_unchanged, check_macs_free, check_not_tied_to_host, check_pending_hardware,
     complete_hardware, replace_spec,
 };

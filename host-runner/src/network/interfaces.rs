@@ -150,17 +150,12 @@ fn classify_all(sysfs: &Path) -> Vec<(String, InterfaceKind)> {
         .filter(|name| name != "lo" && !name.starts_with(INTERFACE_PREFIX));
     // Some kernels create fallback tunnels such as sit0 in every namespace; they stay down.
     foreign
-        .filter(|name| is_up(&sysfs.join(name)))
+        .filter(|name| tap::is_up(name))
         .map(|name| {
             let kind = classify(&name, &sysfs.join(&name));
             (name, kind)
         })
         .collect()
-}
-
-pub(super) fn is_up(device: &Path) -> bool {
-    let flags = read_attribute(device, "flags");
-    i32::from_str_radix(flags.trim_start_matches("0x"), 16).is_ok_and(|flags| flags & libc::IFF_UP != 0)
 }
 
 fn classify(name: &str, device: &Path) -> InterfaceKind {

@@ -12,16 +12,14 @@
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::{self, Write as _};
+use std::fmt::Write as _;
 use std::net::Ipv4Addr;
-use std::num::ParseIntError;
-use std::str::FromStr;
 
 use serde::Deserialize;
-use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
 use super::address::{MESH_INTERFACE, mesh_subnet};
+use super::isolated_id::{BRIDGE_PREFIX, IsolatedNetworkId, VXLAN_PREFIX};
 use super::switch_port::{ISOLATED_TAP_PREFIX, SwitchPort, delete_devices};
 use super::tap::{disable_ipv6, exists, ip_batch, is_up, master};
 use super::{ClusterTopology, NetworkError, PortFailures, command};
@@ -30,8 +28,6 @@ use super::{ClusterTopology, NetworkError, PortFailures, command};
 /// carries is fragmented between hosts, or the kernel returns an ICMP error if the sender forbids that.
 pub const MTU: u32 = 1_500;
 
-const BRIDGE_PREFIX: &str = "pondb-";
-const VXLAN_PREFIX: &str = "pondx-";
 /// Not the standard port 4789, which container networks use.
 const VXLAN_PORT: u16 = 7777;
 /// VXLAN's source ports. They are privileged, so neither a local user nor a guest with user-mode networking
@@ -41,53 +37,6 @@ const SOURCE_PORTS: std::ops::Range<u16> = 512..1_024;
 const GROUP_FORWARD_MASK: &str = "0xfff8";
 /// The forwarding entry for broadcasts and unknown destinations.
 const FLOOD_ENTRY: &str = "00:00:00:00:00:00";
-
-/// Identifies an isolated network throughout the pool: a digest of its isolation group and its name.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct IsolatedNetworkId(u128);
-
-impl IsolatedNetworkId {
-    /// Returns the ID of the network `name` of an isolation group.
-    pub fn new(group: Option<&str>, name: &str) -> Self {
-        // A name contains no slash, so the text is unambiguous.
-        let text = group.map_or_else(|| name.to_owned(), |group| format!("{name}/{group}"));
-        let digest = Sha256::digest(text);
-        Self((digest.iter().take(16)).fold(0, |id, byte| (id << 8) | u128::from(*byte)))
-    }
-
-    /// Returns the 24-bit VNI. Two networks may have the same one, so it never decides who is connected.
-    fn vni(self) -> u32 {
-        let [first, second, third, ..] = self.0.to_be_bytes();
-        u32::from_be_bytes([0, first, second, third])
-    }
-
-    /// Returns whether this is a different network that cannot be on the same host as `other`.
-    pub fn collides_with(self, other: Self) -> bool {
-        self != other && self.vni() == other.vni()
-    }
-
-    fn bridge_name(self) -> String {
-        format!("{BRIDGE_PREFIX}{:06x}", self.vni())
-    }
-
-    fn vxlan_name(self) -> String {
-        format!("{VXLAN_PREFIX}{:06x}", self.vni())
-    }
-}
-
-impl fmt::Display for IsolatedNetworkId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:032x}", self.0)
-    }
-}
-
-impl FromStr for IsolatedNetworkId {
-    type Err = ParseIntError;
-
-    fn from_str(text: &str) -> Result<Self, ParseIntError> {
-        u128::from_str_radix(text, 16).map(Self)
-    }
-}
 
 /// This host's part of an isolated network.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -35,6 +35,7 @@ mod foreign_firewalls;
 mod forwarding;
 mod interfaces;
 mod isolated;
+mod isolated_id;
 mod lan;
 mod port_reservations;
 mod remote_peers;
@@ -61,7 +62,7 @@ pub use self::address::{
 pub use self::conflicts::NetworkStatus;
 pub use self::dnsmasq::DNS_PORT;
 pub use self::interfaces::is_container_interface;
-pub use self::isolated::IsolatedNetworkId;
+pub use self::isolated_id::IsolatedNetworkId;
 pub use self::port_reservations::PortReservation;
 pub use self::remote_peers::{ClusterTopology, IngressRoute, IngressTarget, MeshInterface};
 pub use self::switch_port::{SwitchPort, SwitchedNetwork};
@@ -91,6 +92,14 @@ const ROUTE_TABLE_PATH: &str = "/proc/net/route";
 
 /// Guests' MTU, which leaves space for WireGuard's headers and authentication tag between hosts.
 pub const MTU: u32 = 1420;
+
+/// Returns the MTU of the network that a port is on.
+pub fn port_mtu(port: &SwitchPort) -> u32 {
+    match port.isolated_network() {
+        Some(_) => isolated::MTU,
+        None => lan::uplink_mtu(),
+    }
+}
 
 /// An instance's network interface in the pool network.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use api::RemoteInstance;
 use uuid::Uuid;
 
-use super::isolated::IsolatedNetworkId;
+use super::isolated_id::IsolatedNetworkId;
 
 /// The cluster state that this host's firewall rules and DNS records depend on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use api::NicAttachment;
 use uuid::Uuid;
 
 use super::NetworkError;
-use super::isolated::IsolatedNetworkId;
+use super::isolated_id::IsolatedNetworkId;
 use super::tap::{self, exists, has_carrier, ip_batch, list_interfaces};
 use crate::state::db::InstanceRecord;
 use crate::state::mac_address::MacAddress;
@@ -113,14 +113,6 @@ impl SwitchPort {
             SwitchedNetwork::Isolated(_) => ISOLATED_TAP_PREFIX,
         };
         format!("{prefix}{}", self.id)
-    }
-
-    /// Returns the MTU of the port's network.
-    pub fn mtu(&self) -> u32 {
-        match self.network {
-            SwitchedNetwork::Lan { .. } => super::lan::uplink_mtu(),
-            SwitchedNetwork::Isolated(_) => super::isolated::MTU,
-        }
     }
 
     /// Returns the port's isolated network, if it is on one.

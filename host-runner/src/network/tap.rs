@@ -148,7 +148,9 @@ pub fn exists(interface: &str) -> bool {
 
 /// Returns whether an interface exists and is administratively up.
 pub fn is_up(interface: &str) -> bool {
-    super::interfaces::is_up(&Path::new(SYSFS_NET).join(interface))
+    let flags = fs::read_to_string(Path::new(SYSFS_NET).join(interface).join("flags")).unwrap_or_default();
+    i32::from_str_radix(flags.trim().trim_start_matches("0x"), 16)
+        .is_ok_and(|flags| flags & libc::IFF_UP != 0)
 }
 
 /// Returns the bridge that an interface is a port of.

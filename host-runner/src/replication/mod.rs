@@ -625,7 +625,7 @@ fn check_transferable(record: &InstanceRecord) -> Result<(), InstanceError> {
         return Err(InstanceError::Migrating);
     }
     (record.pending_spec().iter().chain([&record.spec]))
-        .try_for_each(crate::compute::hardware::check_not_tied_to_host)
+        .try_for_each(crate::compute::hardware_rules::check_not_tied_to_host)
 }
 
 /// Marks internal snapshots for deletion, except those for which `should_retain` returns true.

@@ -8,7 +8,7 @@ use api::{ApiError, NetworkMode, NetworkSpec};
 use super::ReconcilerContext;
 use super::network_fallback::{self, NetworkFallback};
 use crate::hypervisor::{GuestNic, TapDevice};
-use crate::network::{InstanceAddress, MTU, SwitchPort, tap_name_for};
+use crate::network::{InstanceAddress, MTU, SwitchPort, port_mtu, tap_name_for};
 use crate::state::db::InstanceRecord;
 use crate::state::mac_address::MacAddress;
 
@@ -96,7 +96,7 @@ impl GuestNetwork {
                 let port = ports.iter().find(|port| port.index == index);
                 port.map(|port| TapDevice {
                     name: port.tap_name(),
-                    mtu: port.mtu(),
+                    mtu: port_mtu(port),
                 })
             };
             GuestNic {

@@ -7,7 +7,7 @@ use api::{ApiError, CdDrive};
 
 use super::ReconcilerContext;
 use crate::compute::error::InstanceError;
-use crate::compute::hardware::replace_spec;
+use crate::compute::hardware_rules::replace_spec;
 use crate::hypervisor::Guest;
 use crate::images::ImageRef;
 use crate::state::db::{InstanceDbError, InstanceRecord};
