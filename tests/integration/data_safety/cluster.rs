@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use api::client::ClientError;
 use api::{
@@ -304,10 +304,12 @@ impl Cluster {
 
     /// Replicates immediately and, if HA is enabled, waits until it protects the instance.
     pub async fn replicate(&self, owner: HostSlot, target: HostSlot) {
-        let taken_at = |state: &Instance| state.copy.as_ref().and_then(|copy| copy.taken_at);
-        let before = self.instance(owner).await.as_ref().and_then(taken_at);
+        // A replication that is already under way may lack the latest writes, so it does not count.
+        let requested_at = UNIX_EPOCH.elapsed().expect("the clock is set").as_millis();
+        let requested_at = i64::try_from(requested_at).expect("the time is in range");
         self.set_replica_host(owner, target).await;
-        let is_done = |state: &Instance| taken_at(state).is_some() && taken_at(state) != before;
+        let taken_at = |state: &Instance| state.copy.as_ref().and_then(|copy| copy.taken_at);
+        let is_done = |state: &Instance| taken_at(state).is_some_and(|at| at.unix_ms() >= requested_at);
         self.wait_for(owner, "the instance is replicated", is_done).await;
         self.wait_until_protected(owner).await;
     }
