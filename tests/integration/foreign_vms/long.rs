@@ -99,7 +99,7 @@ impl Site {
     fn guest_facts(&self) -> GuestFacts {
         let script = format!(
             "cd /sys/class/net; echo en* $(cat en*/address); echo $(cat /root/marker /srv/marker); \
-             cat /sys/class/dmi/id/product_uuid; echo $(tail -c +5 {MARKER_VARIABLE})"
+             cat /sys/class/dmi/id/product_uuid; echo $(cut -c 5- {MARKER_VARIABLE})"
         );
         let output = wait_until("the guest answers over SSH", LOGIN_TIMEOUT, || self.ssh(&script));
         let output = output.unwrap_or_else(|err| panic!("{err}\n{}", self.pool.agent.log()));
