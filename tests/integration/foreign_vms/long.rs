@@ -242,6 +242,8 @@ async fn libvirt_vm_keeps_its_identity_through_import_and_export() {
         .arg(&exported))
     .expect("export succeeds");
     site.delete(id).await;
+    // The test must also run on computers without hardware virtualization.
+    site.script(r#"sed -i 's/<domain type="kvm">/<domain type="qemu">/' exported/file-server.xml"#);
     site.source.virsh(&["undefine", "--keep-nvram", DOMAIN]);
     site.source
         .define_and_start("file-server", &exported.join("file-server.xml"));
