@@ -6,12 +6,13 @@ use std::collections::BTreeSet;
 use cargo_metadata::{DependencyKind, MetadataCommand};
 
 /// Each product crate, with the workspace crates that it may use outside its tests.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 12] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 13] = [
     ("database", &[]),
     ("input", &[]),
     ("http-client", &[]),
     ("packages", &[]),
     ("planner", &["input"]),
+    ("practice", &["input", "planner"]),
     ("microvm-api", &[]),
     ("microvm", &["microvm-api"]),
     ("api", &["input", "planner"]),
@@ -26,6 +27,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 12] = [
             "http-client",
             "input",
             "planner",
+            "practice",
             "microvm-api",
             "vm-formats",
         ],
