@@ -12,8 +12,9 @@ use crate::cli::args::{CommonArgs, DoctorArgs, NetworkChoice};
 use crate::host::{self, HostProbe, HostProbeSettings};
 use crate::images::ImageStore;
 
-/// Timeout for querying the local agent.
-const AGENT_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a listening agent may take to respond. `doctor` is often run on an overloaded host, and without the
+/// response it describes a different agent: one that this user would start.
+const AGENT_QUERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(common: &CommonArgs, options: &DoctorArgs) -> Result<ExitCode, CommandError> {
     let capabilities = collect_capabilities(common).await?;
@@ -69,12 +70,20 @@ async fn probe(common: &CommonArgs) -> Result<Vec<Capability>, CommandError> {
     Ok(probe.doctor(&images).await)
 }
 
-/// Returns the host information from the local agent, or `None` if no agent responds.
+/// Returns the host information from the local agent. Returns `None` if there is no agent, or, with a warning, if
+/// it does not respond.
 async fn query_local_agent(common: &CommonArgs) -> Option<HostInfo> {
-    let query = async {
-        let socket = connect::find_socket(common).await.ok()?;
-        let client = Client::new(Arc::new(LocalConnector { socket }));
-        client.host(&RequestContext::generate()).await.ok()
+    let socket = connect::find_socket(common).await.ok()?;
+    let path = socket.display().to_string();
+    let client = Client::new(Arc::new(LocalConnector { socket }));
+    let context = RequestContext::generate();
+    let cause = match tokio::time::timeout(AGENT_QUERY_TIMEOUT, client.host(&context)).await {
+        Ok(Ok(info)) => return Some(info),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("no response within {} s", AGENT_QUERY_TIMEOUT.as_secs()),
     };
-    tokio::time::timeout(AGENT_QUERY_TIMEOUT, query).await.ok()?
+    eprintln!(
+        "warning: cannot query the agent at {path}: {cause}; this report is for an agent started by this user"
+    );
+    None
 }
