@@ -14,6 +14,8 @@ BUILT := $(or $(CARGO_TARGET_DIR),target)
 APP := -p host-runner -p microvm -p millpond --bins --no-default-features --features millpond/window,millpond/dev-server
 # What `make test` builds: everything except the optimal solver, which alone takes 15 minutes. `make test-long` tests it.
 TESTED := --locked --workspace --no-default-features --features millpond/window,millpond/dev-server
+# Builds the practice pool's WebAssembly module, which the UI embeds.
+BUILD_WASM := CARGO='$(CARGO)' host-runner/practice/build-wasm.sh
 # Target of the agent's binaries: glibc 2.28 and newer.
 OLDEST := x86_64-unknown-linux-gnu.2.28
 # For `make dev`: a simulated pool to show instead of this host.
@@ -32,7 +34,7 @@ $(if $(filter-out all,$(LAB)),$(error LAB must be empty or all; got $(LAB)))
 # For `make lab`: the command to run on the lab host.
 CMD ?= $(BUILT)/debug/host-runner --state-dir /run/state --runtime-dir /run/agent doctor
 
-.PHONY: help setup run package package-windows dev demo gallery test test-long check chaos sequences lab bench fuzz clean
+.PHONY: help setup run practice package package-windows dev demo gallery test test-long check chaos sequences lab bench fuzz clean
 
 # Runs tests, reports skipped ones, and fails on leaked processes. Most tests spend half their time waiting for guests and timeouts.
 RUN_TESTS = LAB='$(LAB)' $(BUILT)/debug/run-tests
@@ -61,23 +63,31 @@ run: ## Start the desktop app; runs `make demo` if there is no display
 		echo 'No display found (neither DISPLAY nor WAYLAND_DISPLAY is set): running `make demo` instead.'
 		exec $(MAKE) --no-print-directory demo
 	fi
+	tests/setup.sh practice && $(BUILD_WASM) || echo 'Continuing without the practice pool; `make practice` adds it.'
 	$(CARGO) build --locked $(APP)
 	$(BUILT)/debug/host-runner image build-tiny
 	exec $(BUILT)/debug/millpond
+
+practice: ## Build the practice pool as one file: target/practice/millpond-practice.html
+	tests/setup.sh practice
+	$(BUILD_WASM)
+	npm --prefix ui run --silent build:practice -- --logLevel warn
+	echo 'Open target/practice/millpond-practice.html in a browser.'
 
 dev: ## Serve the UI in a browser with hot reload; with a simulated pool: make dev SCENE=seven
 	tests/setup.sh run
 	[ -n '$(SCENE)' ] || $(CARGO) build --locked $(APP)
 	exec node ui/dev.js $(SCENE)
 
-package: ## Build the Debian packages of the app and the agent in target/packages
+package: practice ## Build the Debian packages of the app and the agent in target/packages
 	tests/setup.sh package
 	$(PROGRAMS_OF_AGENT)
 	$(CARGO) build --locked --release -p packages -p millpond --bins --no-default-features --features millpond/window
 	strip -o $(BUILT)/packages/programs/millpond $(BUILT)/release/millpond
+	cp target/practice/millpond-practice.html $(BUILT)/packages/programs
 	$(BUILT)/release/make-packages --agent $(BUILT)/packages/programs --app $(BUILT)/packages/programs --out $(BUILT)/packages
 
-package-windows: ## Cross-build the Windows installer in target/packages
+package-windows: practice ## Cross-build the Windows installer in target/packages
 	tests/setup.sh package-windows
 	$(PROGRAMS_OF_AGENT)
 	host-runner/packages/build-for-windows.sh
@@ -85,6 +95,7 @@ package-windows: ## Cross-build the Windows installer in target/packages
 	mkdir -p "$$programs/agent"
 	cp $(BUILT)/packages/programs/{host-runner,microvm,third-party.txt} "$$programs/agent"
 	cp LICENSE "$$programs/LICENSE.txt"
+	cp target/practice/millpond-practice.html "$$programs"
 	release=$(BUILT)/x86_64-pc-windows-gnu/release
 	[ -d "$$release" ] || release=$(BUILT)/windows/x86_64-pc-windows-gnu/release
 	x86_64-w64-mingw32-strip -o "$$programs/millpond.exe" "$$release/millpond.exe"
@@ -105,6 +116,8 @@ gallery: ## Screenshot every UI view in both sizes, languages and themes: target
 
 test: ## Run all checks and tests as CI does; slow tests run only if their inputs changed, or with LAB=all: make test [LAB=all]
 	tests/setup.sh test
+	# Before the lints, because the app's build script builds the UI again whenever the module changes.
+	$(MAKE) --no-print-directory practice
 	$(MAKE) --no-print-directory check
 	# Build all targets together, so that the agent and the app that the tests start come from the same build as the tests.
 	$(CARGO) build $(TESTED) --all-targets
@@ -115,7 +128,7 @@ test: ## Run all checks and tests as CI does; slow tests run only if their input
 	echo '== Rust: unit and integration tests, and drift checks of generated files'
 	$(RUN_TESTS) $(NEXTEST) $(TESTED)
 
-test-long: ## Run the tests that `make test` omits (about an hour): large matrices, the optimal solver, and guests on an emulated KVM host
+test-long: practice ## Run the tests that `make test` omits (about an hour): large matrices, the optimal solver, and guests on an emulated KVM host
 	tests/setup.sh test
 	$(CARGO) build --locked --workspace --all-targets
 	$(RUN_TESTS) npm --prefix tests/e2e run --silent test-long
@@ -148,16 +161,21 @@ lab: ## Run a command on the lab host, which emulates hardware virtualization: m
 	$(CARGO) build --locked -p host-runner -p microvm --bins
 	exec tests/lab/run-in-lab -- $(CMD)
 
-bench: ## Run the benchmarks; each result is a line `bench NAME VALUE UNIT`: make bench [SUITE=app|ha|images|import|moves|net|pool|machines|microvm|qemu|services]
+bench: ## Run the benchmarks; each result is a line `bench NAME VALUE UNIT`: make bench [SUITE=app|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|services]
 	tests/setup.sh bench
 	case '$(SUITE)' in
-		all) suites=(app ha images import moves net pool machines microvm qemu services) ;;
-		app|ha|images|import|moves|net|pool|machines|microvm|qemu|services) suites=('$(SUITE)') ;;
+		all) suites=(app ha images import moves net pool practice machines microvm qemu services) ;;
+		app|ha|images|import|moves|net|pool|practice|machines|microvm|qemu|services) suites=('$(SUITE)') ;;
 		vmm) suites=(microvm) ;; # former name of the suite
-		*) echo 'make bench: unknown suite $(SUITE); expected one of: app, ha, images, import, moves, net, pool, machines, microvm, qemu, services, all' >&2; exit 2 ;;
+		*) echo 'make bench: unknown suite $(SUITE); expected one of: app, ha, images, import, moves, net, pool, practice, machines, microvm, qemu, services, all' >&2; exit 2 ;;
 	esac
-	$(CARGO) build --locked --release -p host-runner -p microvm -p millpond -p tests --bins --examples
+	[ '$(SUITE)' = practice ] || $(CARGO) build --locked --release -p host-runner -p microvm -p millpond -p tests --bins --examples
 	for suite in "$${suites[@]}"; do
+		if [ $$suite = practice ]; then
+			$(MAKE) --no-print-directory practice
+			node tests/e2e/bench/practice.mjs
+			continue
+		fi
 		$(BUILT)/release/bench-$$suite
 		case $$suite in app) (cd tests/e2e && node bench/run.mjs) ;; esac
 	done

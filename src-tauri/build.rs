@@ -18,6 +18,7 @@ fn main() {
     let ui = PathBuf::from("../ui");
     for source in [
         "src",
+        "plugins",
         "public",
         "index.html",
         "package.json",
@@ -34,10 +35,21 @@ fn main() {
     if std::env::var(SKIP_UI_BUILD_VAR).is_ok_and(|skip| skip == "1") {
         write_placeholder_page(&ui);
     } else {
+        watch_practice_module();
         build_ui(&ui);
     }
     #[cfg(feature = "window")]
     tauri_build::build();
+}
+
+/// The UI embeds the practice pool's WebAssembly module once `make practice` has built it.
+fn watch_practice_module() {
+    let dir = Path::new("../target/practice");
+    let module = dir.join("practice.wasm");
+    // Cargo treats a missing file as changed, so an empty file stands for a module that is not built yet.
+    if module.exists() || (std::fs::create_dir_all(dir).and_then(|()| std::fs::write(&module, []))).is_ok() {
+        println!("cargo:rerun-if-changed={}", module.display());
+    }
 }
 
 fn build_ui(ui: &Path) {

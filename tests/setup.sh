@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # Installs the missing dependencies of a Makefile target, announcing each installation first. Fast when nothing is missing.
 #
-#   tests/setup.sh run|package|package-windows|demo|test|bench
+#   tests/setup.sh run|practice|package|package-windows|demo|test|bench
 #
 #   run      dependencies of the app and of local guests
+#   practice only what builds the practice pool: Node.js, and Rust for WebAssembly
 #   package  also the packaging tools; package-windows adds the tools for the Windows installer
 #   demo     as for run, plus a headless display and a temporary SSH server
 #   test     also the test dependencies
@@ -16,7 +17,7 @@ export PATH=$PATH:/usr/sbin:/sbin:$HOME/.cargo/bin
 
 readonly RUST_MIN=90 NODE_MIN=18
 goal=${1:-run}
-case $goal in run | package | package-windows | demo | test | bench) ;; *) sed -n '2,13p' "$0" >&2; exit 2 ;; esac
+case $goal in run | practice | package | package-windows | demo | test | bench) ;; *) sed -n '2,14p' "$0" >&2; exit 2 ;; esac
 
 say() { printf 'setup: %s\n' "$*"; }
 stop() { printf 'setup: %s\n' "$@" >&2; exit 1; }
@@ -40,6 +41,13 @@ has_libclang() {
 # Prints the Debian names of the missing packages, one per line.
 missing_packages() {
   has cc && has c++ && has make || echo build-essential
+  has curl || has cargo || printf '%s\n' curl ca-certificates
+  if ! node_is_recent; then
+    # NodeSource's packages include npm.
+    has node || echo nodejs
+    has npm || echo npm
+  fi
+  [ "$goal" = practice ] && return
   has pkg-config || echo pkg-config
   pkg-config --exists webkit2gtk-4.1 2>/dev/null || echo libwebkit2gtk-4.1-dev
   has qemu-system-x86_64 || echo qemu-system-x86
@@ -55,12 +63,6 @@ missing_packages() {
   [ -x /bin/busybox ] || echo busybox-static
   has xz || echo xz-utils
   has zstd || echo zstd
-  has curl || has cargo || printf '%s\n' curl ca-certificates
-  if ! node_is_recent; then
-    # NodeSource's packages include npm.
-    has node || echo nodejs
-    has npm || echo npm
-  fi
   [ "$goal" = run ] && return
   if [ "$goal" != demo ]; then
     # The optimal solver, HiGHS, is built from C++ sources.
@@ -213,6 +215,18 @@ if [ "$goal" = test ]; then
   }
 fi
 
+# Prefer the prebuilt standard library for WebAssembly. Where rustup cannot download it, Debian's Rust builds it from source.
+has_wasm_library() { [ -d "$(rustc --print target-libdir --target wasm32-unknown-unknown 2>/dev/null)" ]; }
+has_rust_sources() { [ -d "$(/usr/bin/rustc --print sysroot 2>/dev/null)/lib/rustlib/src/rust/library" ] && has wasm-ld; }
+if [ "$goal" = practice ] && ! has_wasm_library && ! has_rust_sources; then
+  say "installing Rust's WebAssembly target: rustup target add wasm32-unknown-unknown"
+  if ! timeout 300 rustup target add wasm32-unknown-unknown; then
+    is_debian || stop "cannot install Rust's standard library for wasm32-unknown-unknown" \
+      'install it with rustup or with your package manager and try again'
+    install_packages rustc-web cargo-web rust-web-src lld
+  fi
+fi
+
 # Zig's C compiler bundles the headers of every glibc version, so it can link for older hosts.
 readonly ZIG=${CARGO_TARGET_DIR:-target}/zig ZIG_PACKAGES='cargo-zigbuild==0.24.1 ziglang==0.17.1'
 if [[ $goal = package* ]] && [ "$(cat "$ZIG/made-of" 2>/dev/null)" != "$ZIG_PACKAGES" ]; then
@@ -237,6 +251,7 @@ install_modules() {
 }
 
 install_modules ui
+[ "$goal" != practice ] || exit 0
 case $goal in test | bench) install_modules tests/e2e ;; esac
 
 # The agent builds Tiny Linux from a package that must be in apt's lists.

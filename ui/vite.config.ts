@@ -2,6 +2,9 @@ import react from '@vitejs/plugin-react';
 import type { Plugin } from 'vite';
 import { defineConfig } from 'vitest/config';
 
+import { PRACTICE_DIR, practiceWasm } from './plugins/practiceWasm';
+import { singleFile } from './plugins/singleFile';
+
 /**
  * Makes the first painted frame the final one. Blocks rendering until the script has run, and preloads the fonts so
  * that the first layout does not search for fallbacks.
@@ -28,9 +31,14 @@ function firstFrame(): Plugin {
 /**
  * `vite build` builds the UI. `vite build --mode testing` builds the test page, which runs the UI against a scripted
  * pool for screenshots and the drag benchmark. The production bundle never contains the scripted pool.
+ * `vite build --mode practice` builds the practice pool as one HTML file.
  */
 export default defineConfig(({ mode }) => ({
-  plugins: [react(), firstFrame()],
+  plugins: [
+    react(),
+    practiceWasm({ required: mode === 'practice' }),
+    mode === 'practice' ? singleFile({ entry: 'practice.html', outDir: PRACTICE_DIR, fileName: 'millpond-practice.html' }) : firstFrame(),
+  ],
   // Relative URLs work under both Tauri's custom protocol and the development server.
   base: './',
   build: {

@@ -1,15 +1,16 @@
 // Collects the licences of the third-party code in the binaries into one file for the packages.
 //
-//   node notices.mjs FILE
+//   node notices.mjs FILE             for the packages
+//   node notices.mjs FILE practice    for the practice pool's HTML file
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-const [target] = process.argv.slice(2);
+const [target, product] = process.argv.slice(2);
 const root = join(dirname(fileURLToPath(import.meta.url)), '../..');
-const PLATFORMS = ['x86_64-unknown-linux-gnu', 'x86_64-pc-windows-gnu'];
-const PROGRAMS = ['host-runner', 'microvm', 'millpond'];
+const PLATFORMS = product === 'practice' ? ['wasm32-unknown-unknown'] : ['x86_64-unknown-linux-gnu', 'x86_64-pc-windows-gnu'];
+const PROGRAMS = product === 'practice' ? ['practice'] : ['host-runner', 'microvm', 'millpond'];
 const IS_LICENCE = /^(licen[cs]e|copying|copyright|notice|unlicense)/i;
 
 /** Returns the Rust packages linked into the binaries on one platform. */

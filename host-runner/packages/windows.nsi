@@ -2,7 +2,7 @@
 ;
 ;   makensis -DVERSION=0.1.0 -DPROGRAMS=DIR -DICON=FILE -DOUT=FILE windows.nsi
 ;
-; DIR contains millpond.exe, WebView2Loader.dll, and in `agent` the files that the app installs on new hosts.
+; DIR contains millpond.exe, WebView2Loader.dll, millpond-practice.html, and in `agent` the files that the app installs on new hosts.
 Unicode true
 SetCompressor /SOLID lzma
 !include MUI2.nsh
@@ -34,6 +34,7 @@ Section
   File "${PROGRAMS}/millpond.exe"
   File "${PROGRAMS}/WebView2Loader.dll"
   File "${PROGRAMS}/LICENSE.txt"
+  File "${PROGRAMS}/millpond-practice.html"
   SetOutPath "$INSTDIR\agent"
   File "${PROGRAMS}/agent/host-runner"
   File "${PROGRAMS}/agent/microvm"
@@ -62,6 +63,7 @@ Section "Uninstall"
   Delete "$INSTDIR\millpond.exe"
   Delete "$INSTDIR\WebView2Loader.dll"
   Delete "$INSTDIR\LICENSE.txt"
+  Delete "$INSTDIR\millpond-practice.html"
   Delete "$INSTDIR\uninstall.exe"
   RMDir "$INSTDIR"
   Delete "$SMPROGRAMS\Millpond.lnk"

@@ -1,1 +1,7 @@
 /// <reference types="vite/client" />
+
+/** The practice pool's WebAssembly module in Base64; empty if it has not been built. */
+declare module 'virtual:practice-wasm' {
+  const base64: string;
+  export default base64;
+}

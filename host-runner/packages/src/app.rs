@@ -8,6 +8,7 @@ use crate::tree::FileTree;
 use crate::{PackageError, required_libc};
 
 const LICENSE: &str = include_str!("../../../LICENSE");
+const PRACTICE_FILE: &str = "millpond-practice.html";
 const ICONS: [(&str, &[u8]); 3] = [
     ("32x32", include_bytes!("../../../icons/32x32.png")),
     ("128x128", include_bytes!("../../../icons/128x128.png")),
@@ -24,13 +25,13 @@ Categories=System;
 StartupWMClass=millpond
 ";
 
-/// Builds the Debian package `millpond`: the desktop app with the agent and VMM binaries.
+/// Builds the Debian package `millpond`: the desktop app with the agent and VMM binaries, and the practice pool.
 ///
 /// The app runs these binaries as the current user and installs them on hosts that join the pool. The package
 /// shares no files with `millpond-agent`, so both can be installed.
 ///
 /// # Errors
-/// Fails if the app's binary is missing or is not an x86-64 Linux executable.
+/// Fails if a file is missing from `dir`, or the app is not an x86-64 Linux executable.
 pub fn app_package(dir: &Path, agent: &AgentBinaries, version: &str) -> Result<Vec<u8>, PackageError> {
     let app = read_binary(dir, "millpond")?;
     let libc = required_libc("millpond", &app)?.max(agent.libc());
@@ -42,6 +43,11 @@ pub fn app_package(dir: &Path, agent: &AgentBinaries, version: &str) -> Result<V
             "usr/share/applications/millpond.desktop",
             0o644,
             DESKTOP_ENTRY.as_bytes(),
+        )
+        .file(
+            &format!("usr/share/millpond/{PRACTICE_FILE}"),
+            0o644,
+            read_binary(dir, PRACTICE_FILE)?,
         )
         .file("usr/share/doc/millpond/copyright", 0o644, LICENSE.as_bytes());
     // Next to the agent's binaries, so that the licences are installed on other hosts with them.

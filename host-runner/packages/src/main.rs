@@ -13,7 +13,7 @@ struct Arguments {
     /// Directory that contains host-runner and microvm
     #[arg(long, value_name = "DIR")]
     agent: PathBuf,
-    /// Directory that contains millpond; if omitted, only the agent package is built
+    /// Directory that contains millpond and millpond-practice.html; if omitted, only the agent package is built
     #[arg(long, value_name = "DIR")]
     app: Option<PathBuf>,
     /// Output directory

@@ -8,8 +8,10 @@
 
 pub mod action;
 pub mod event;
+pub mod request;
 pub mod setup;
 pub mod snapshot;
+pub mod wasm;
 
 pub use action::{Action, ActionError, TimedAction};
 pub use event::{Event, EventKind};

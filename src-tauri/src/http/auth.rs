@@ -22,8 +22,9 @@ use super::sessions::Session;
 use crate::commands::malformed_request;
 
 /// Mirrors the desktop window's policy (`tauri.conf.json`).
-const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; \
-    font-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+const CSP: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; style-src 'self' 'unsafe-inline'; \
+    img-src 'self' data:; font-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; \
+    frame-ancestors 'none'";
 
 /// A browser cannot set headers on a WebSocket, so it offers the token as a subprotocol with this prefix.
 const TOKEN_PROTOCOL_PREFIX: &str = "bearer.";
