@@ -128,9 +128,14 @@ pub enum ErrorCode {
     ExportFailed,
     /// The instance may be running on the host that has its replica. Details: `machine` (host ID), `remedy`.
     MayRunElsewhere,
-    /// The token is missing, unknown or expired, or lacks a permission. Details: `right`, if a permission is
-    /// missing.
+    /// The token or secret is missing, unknown or expired, or does not permit the request. Details: `right`, if a
+    /// token lacks a permission, and `why` set to `expired` after a user's end date.
     NotAllowed,
+    /// No user has this ID. Details: `id`.
+    UserNotFound,
+    /// The request would exceed a user's quota. Details: `user`, `resource` (a field of the quota), `needed` (the
+    /// increase), `used`, `limit`.
+    QuotaExceeded,
     /// The desktop app's database failed.
     Storage,
     /// The caller cancelled the operation.
@@ -151,6 +156,7 @@ impl ErrorCode {
             | Self::InstanceNotFound
             | Self::SnapshotNotFound
             | Self::TaskNotFound
+            | Self::UserNotFound
             | Self::ImageNotFound
             | Self::MachineNotFound => 404,
             Self::ImageCorrupt
@@ -177,6 +183,7 @@ impl ErrorCode {
             | Self::BackupFailed
             | Self::ImportFailed
             | Self::ExportFailed
+            | Self::QuotaExceeded
             | Self::Cancelled => 409,
             Self::EventsLost => 410,
             Self::BodyTooLarge => 413,

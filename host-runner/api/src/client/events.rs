@@ -14,9 +14,10 @@ use tracing::debug;
 use super::error::{BrokenConnection, ClientError};
 use super::http::{HttpConnection, connection_error};
 use super::sse::{EVENT_BYTES_MAX, RawEvent, SseParser};
-use crate::{Event, EventBody, EventCursor};
+use crate::{Event, EventBody, EventCursor, PoolEvent, PoolEventBody};
 
-/// The agent sends a usage sample every 2 s, so this long without data means that it is unreachable.
+/// The agent sends a usage sample every 2 s, and the pool API a comment every 5 s, so this long without data
+/// means that it is unreachable.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 const OPERATION: &str = "read events";
 
@@ -24,25 +25,29 @@ const OPERATION: &str = "read events";
 ///
 /// The last item is always an error: for example [`BrokenConnection::Ended`] if the agent restarts, or
 /// [`ClientError::DeadlineExceeded`] if it sends nothing for 15 s.
-pub struct EventStream {
-    events: BoxStream<'static, Result<Event, ClientError>>,
+pub struct EventStream<T = Event> {
+    events: BoxStream<'static, Result<T, ClientError>>,
 }
 
-impl fmt::Debug for EventStream {
+impl<T> fmt::Debug for EventStream<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("EventStream").finish_non_exhaustive()
     }
 }
 
-impl Stream for EventStream {
-    type Item = Result<Event, ClientError>;
+impl<T> Stream for EventStream<T> {
+    type Item = Result<T, ClientError>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.events.poll_next_unpin(cx)
     }
 }
 
-struct EventReader {
+/// Decodes an event, or returns `None` for one that is skipped.
+type Decoder<T> = fn(&RawEvent) -> Result<Option<T>, ClientError>;
+
+struct EventReader<T> {
+    decode: Decoder<T>,
     body: Incoming,
     /// Keeps the connection open until the stream is dropped.
     _connection: HttpConnection,
@@ -53,7 +58,20 @@ struct EventReader {
 
 impl EventStream {
     pub(super) fn new(connection: HttpConnection, body: Incoming) -> Self {
+        Self::with_decoder(connection, body, decode)
+    }
+}
+
+impl EventStream<PoolEvent> {
+    pub(super) fn for_pool(connection: HttpConnection, body: Incoming) -> Self {
+        Self::with_decoder(connection, body, decode_pool_event)
+    }
+}
+
+impl<T: Send + 'static> EventStream<T> {
+    fn with_decoder(connection: HttpConnection, body: Incoming, decode: Decoder<T>) -> Self {
         let reader = EventReader {
+            decode,
             body,
             _connection: connection,
             parser: SseParser::default(),
@@ -74,11 +92,11 @@ impl EventStream {
     }
 }
 
-impl EventReader {
-    async fn next_event(&mut self) -> Result<Event, ClientError> {
+impl<T> EventReader<T> {
+    async fn next_event(&mut self) -> Result<T, ClientError> {
         loop {
             for raw in self.pending.by_ref() {
-                if let Some(event) = decode(&raw)? {
+                if let Some(event) = (self.decode)(&raw)? {
                     return Ok(event);
                 }
             }
@@ -137,6 +155,14 @@ fn decode(raw: &RawEvent) -> Result<Option<Event>, ClientError> {
         Ok(body) => Ok(Some(Event { cursor, body })),
         Err(err) => Err(invalid(format!("invalid event data: {err}"))),
     }
+}
+
+fn decode_pool_event(raw: &RawEvent) -> Result<Option<PoolEvent>, ClientError> {
+    let event: PoolEvent = serde_json::from_str(&raw.data).map_err(|err| ClientError::BadAnswer {
+        operation: OPERATION,
+        reason: format!("invalid event data: {err}"),
+    })?;
+    Ok(Some(event).filter(|event| event.body != PoolEventBody::Unknown))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
-use hyper::header::{CONNECTION, CONTENT_TYPE, HOST, HeaderName, HeaderValue, UPGRADE};
+use hyper::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, HOST, HeaderName, HeaderValue, UPGRADE};
 use hyper::upgrade::Upgraded;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
@@ -25,7 +25,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::error_text::sanitize;
 use super::ssh::{SshError, WrappedSshError};
 use super::{BoxedStream, BrokenConnection, ClientError, Connector, RequestContext};
-use crate::{ApiError, CONTRACT, CONTRACT_HEADER, REQUEST_ID_HEADER};
+use crate::{ApiError, CONTRACT, CONTRACT_HEADER, ErrorCode, POOL_API_PREFIX, REQUEST_ID_HEADER};
 
 /// Further calls are queued. Event streams and consoles do not count towards this limit.
 const CONCURRENT_CALLS_MAX: usize = 4;
@@ -63,6 +63,8 @@ pub(super) struct HttpTransport {
     call_permits: Semaphore,
     /// The newest contract that the agent has reported; 0 before its first response.
     contract: AtomicU32,
+    /// If set, every request goes to the pool API with this `Authorization` header.
+    pool_credential: Option<HeaderValue>,
 }
 
 /// An HTTP connection and the task that drives it.
@@ -81,16 +83,49 @@ impl HttpTransport {
             idle: Mutex::default(),
             call_permits: Semaphore::new(CONCURRENT_CALLS_MAX),
             contract: AtomicU32::new(0),
+            pool_credential: None,
         }
+    }
+
+    /// Returns a transport over the same connector that reaches nothing but the pool API. That API is selected by
+    /// the path, so an agent that predates it refuses the request instead of granting the socket's rights.
+    pub(super) fn for_pool_api(&self, secret: &str) -> Self {
+        // No valid secret has characters that a header cannot carry; the agent rejects the empty one.
+        let mut credential =
+            HeaderValue::from_str(&format!("Bearer {secret}")).unwrap_or(HeaderValue::from_static("Bearer"));
+        credential.set_sensitive(true);
+        Self {
+            contract: AtomicU32::new(CONTRACT),
+            pool_credential: Some(credential),
+            ..Self::new(Arc::clone(&self.connector))
+        }
+    }
+
+    /// Refuses a raw stream to a client of the pool API, because it would have the connector's rights.
+    fn check_raw_access(&self, operation: &'static str) -> Result<(), ClientError> {
+        if self.pool_credential.is_none() {
+            return Ok(());
+        }
+        let error = ApiError::new(
+            ErrorCode::NotAllowed,
+            format!("only an administrator can {operation}"),
+        );
+        Err(ClientError::Refused {
+            operation,
+            status: error.code.http_status(),
+            error,
+        })
     }
 
     /// See [`Connector::open_port`].
     pub(super) async fn open_port(&self, port: u16) -> Result<BoxedStream, ClientError> {
+        self.check_raw_access("open a port")?;
         with_timeout("open a port", OPEN_TIMEOUT, self.connector.open_port(port)).await
     }
 
     /// See [`Connector::open`].
     pub(super) async fn open(&self) -> Result<BoxedStream, ClientError> {
+        self.check_raw_access("open a connection")?;
         with_timeout("open a connection", OPEN_TIMEOUT, self.connector.open()).await
     }
 
@@ -209,7 +244,10 @@ impl HttpTransport {
         reuse: bool,
     ) -> Result<(Response<Incoming>, HttpConnection), ClientError> {
         let exchanged = self.send(context, call, reuse).await?;
-        self.record_contract(&exchanged.0);
+        // The pool API has only the newest contract, and does not state it.
+        if self.pool_credential.is_none() {
+            self.record_contract(&exchanged.0);
+        }
         Ok(exchanged)
     }
 
@@ -220,7 +258,7 @@ impl HttpTransport {
         call: &ApiCall,
         reuse: bool,
     ) -> Result<(Response<Incoming>, HttpConnection), ClientError> {
-        let mut request = build_request(context, call)?;
+        let mut request = build_request(context, call, self.pool_credential.as_ref())?;
         while let Some(mut connection) = reuse.then(|| self.take_idle()).flatten() {
             // The agent may have closed the connection while it was idle.
             if connection.sender.ready().await.is_err() {
@@ -290,13 +328,24 @@ impl HttpConnection {
     }
 }
 
-fn build_request(context: &RequestContext, call: &ApiCall) -> Result<Request<Full<Bytes>>, ClientError> {
+fn build_request(
+    context: &RequestContext,
+    call: &ApiCall,
+    pool_credential: Option<&HeaderValue>,
+) -> Result<Request<Full<Bytes>>, ClientError> {
+    let uri = match pool_credential {
+        Some(_) => format!("{POOL_API_PREFIX}/{}", call.path.trim_start_matches('/')),
+        None => call.path.clone(),
+    };
     let mut builder = Request::builder()
         .method(call.method.clone())
-        .uri(&call.path)
+        .uri(uri)
         .header(HOST, "host-runner")
         .header(REQUEST_ID_HEADER, context.request_id())
         .header(CONTRACT_HEADER, CONTRACT);
+    if let Some(credential) = pool_credential {
+        builder = builder.header(AUTHORIZATION, credential);
+    }
     let has_content_type = call.headers.iter().any(|(name, _)| *name == CONTENT_TYPE);
     if !call.body.is_empty() && !has_content_type {
         builder = builder.header(CONTENT_TYPE, "application/json");

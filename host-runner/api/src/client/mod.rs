@@ -52,6 +52,7 @@ pub mod ssh;
 mod storage_pools;
 mod tasks;
 mod tokens;
+mod users;
 mod vm_export;
 mod vm_import;
 

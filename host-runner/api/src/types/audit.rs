@@ -124,6 +124,14 @@ pub enum AuditAction {
     TokenCreate,
     /// Revoke an API token.
     TokenRevoke,
+    /// Create or update users.
+    UsersSet,
+    /// Remove a user.
+    UserRemove,
+    /// Issue a new personal secret.
+    UserSecret,
+    /// Merge another host's users.
+    UsersMerge,
     /// Create or update a service.
     ServiceSet,
     /// Scale a service.

@@ -34,6 +34,7 @@ mod storage;
 mod task;
 mod timestamp;
 mod token;
+mod user;
 mod vm_export;
 mod vm_import;
 mod windows;
@@ -131,6 +132,11 @@ pub use timestamp::Timestamp;
 pub use token::{
     CreateToken, CreatedToken, ON_BEHALF_HEADER, PoolEvent, PoolEventBody, PoolToken, PooledHost,
     PooledInstance, TOKEN_GROUPS_MAX, TOKENS_MAX, TokenRight,
+};
+pub use user::{
+    HostCharges, POOL_API_PREFIX, Quota, QuotaCharge, QuotaUsage, RemovedUser, SavedUser, SecretDigest,
+    SetUsers, USER_NAME_CHARS_MAX, USER_TEXT_CHARS_MAX, USERS_MAX, User, UserRecord, UserRole, UserSet,
+    UserSpec, UserStatus,
 };
 pub use vm_export::{
     EXPORT_CHUNK_BYTES, EXPORT_RETENTION_HOURS, ExportCaveat, ExportChunk, ExportFile, ExportFormat,
