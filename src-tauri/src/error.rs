@@ -66,6 +66,10 @@ pub enum AppError {
         "cannot enter maintenance: the plan does not drain the host; exclude the instances that cannot be migrated"
     )]
     IncompleteDrain,
+    #[error("cannot manage users: no host is connected")]
+    NoConnectedHost,
+    #[error("the host's response does not contain the saved user")]
+    UserNotSaved,
     /// No host is able to execute a plan.
     #[error(
         "no host can execute the plan: the hosts involved must be on the cluster network, and at least one must be reachable"
@@ -250,7 +254,8 @@ impl AppError {
             Self::UnknownInstance { id } => self
                 .with_code(ErrorCode::InstanceNotFound)
                 .with("id", id.to_string()),
-            Self::NotConnected { .. } => self.with_code(ErrorCode::Unreachable),
+            Self::NotConnected { .. } | Self::NoConnectedHost => self.with_code(ErrorCode::Unreachable),
+            Self::UserNotSaved => self.with_code(ErrorCode::ProtocolViolation),
             Self::WakeOnLan(_) => self.with_code(ErrorCode::Unreachable).with("why", "wake"),
             Self::UploadFailed { .. } => self.with_code(ErrorCode::Unreachable).with("why", "file"),
             Self::GeneralizeFailed { .. } => self.with_code(ErrorCode::Unreachable).with("why", "identity"),

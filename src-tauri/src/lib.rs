@@ -20,4 +20,5 @@ mod services;
 mod ssh;
 pub mod storage;
 mod user_path;
+mod users;
 mod vm_import;

@@ -17,6 +17,7 @@ mod authorized_key;
 mod backup_jobs;
 mod backups;
 mod chaos;
+mod classroom;
 mod cluster_network;
 mod cluster_setup;
 mod data_safety;

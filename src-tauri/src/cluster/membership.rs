@@ -18,22 +18,24 @@ use crate::app::App;
 use crate::clock;
 use crate::cluster::ingress;
 use crate::cluster::notifications;
+use crate::cluster::pool_sync::SyncSchedule;
 use crate::contract::{ConnectionState, HostAddress, PoolHost};
 use crate::error::AppError;
 use crate::hosts::display_address;
 use crate::storage::{backup_jobs, backups};
+use crate::users::directory;
 
 const SYNC_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Periodically synchronizes notification settings, templates, backup jobs, ingress gateways and the cluster
-/// configuration, until `stop` is cancelled.
+/// Periodically synchronizes notification settings, templates, backup jobs, users, ingress gateways and the
+/// cluster configuration, until `stop` is cancelled.
 pub(crate) async fn run_sync_loop(app: Weak<App>, stop: CancellationToken) {
     // Memberships after the last synchronization. If they did not converge, a retry is only useful once they
     // change.
     let mut last_synced = Vec::new();
     let mut rejected_notification_targets = BTreeSet::new();
     let mut pushed_templates = BTreeMap::new();
-    let mut last_job_sync = None;
+    let mut shared_state_schedule = SyncSchedule::default();
     let mut pushed_gateway_configs = ingress::PushedConfigs::new();
     loop {
         tokio::select! {
@@ -51,7 +53,7 @@ pub(crate) async fn run_sync_loop(app: Weak<App>, stop: CancellationToken) {
         }
         tokio::select! {
             () = stop.cancelled() => return,
-            () = backup_jobs::sync_if_due(&app, &mut last_job_sync) => {}
+            () = sync_shared_state(&app, &mut shared_state_schedule) => {}
         }
         tokio::select! {
             () = stop.cancelled() => return,
@@ -69,6 +71,14 @@ pub(crate) async fn run_sync_loop(app: Weak<App>, stop: CancellationToken) {
             () = sync_cluster_config(&app) => {}
         }
         last_synced = self::connected_memberships(&app);
+    }
+}
+
+async fn sync_shared_state(app: &App, schedule: &mut SyncSchedule) {
+    for hosts in schedule.take_due(app) {
+        let context = RequestContext::generate();
+        backup_jobs::sync(app, &context, &hosts).await;
+        directory::sync_quietly(app, &context, &hosts).await;
     }
 }
 

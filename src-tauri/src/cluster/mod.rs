@@ -7,6 +7,7 @@ pub(crate) mod membership;
 pub(crate) mod mesh;
 pub(crate) mod notifications;
 pub(crate) mod plans;
+pub(crate) mod pool_sync;
 pub(crate) mod power;
 pub(crate) mod tasks;
 pub(crate) mod tokens;

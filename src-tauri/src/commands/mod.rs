@@ -51,6 +51,7 @@ use crate::storage::images;
 use crate::storage::pools;
 use crate::storage::template_files;
 use crate::storage::templates;
+use crate::users::{self, classes, qr, roster};
 use crate::vm_import;
 
 const REQUEST_ID_BYTES_MAX: usize = 64;
@@ -277,6 +278,20 @@ async fn run(app: &Arc<App>, context: &RequestContext, command: Command) -> Resu
         Command::TokensList {} => to_json(tokens::list(app, context).await?),
         Command::TokenCreate { token } => to_json(tokens::create(app, context, &token).await?),
         Command::TokenRevoke { id } => to_json(tokens::revoke(app, context, id).await?),
+        Command::UsersList {} => to_json(users::list(app, context).await?),
+        Command::UsersSave { request } => to_json(users::save(app, context, &request).await?),
+        Command::UserSecretIssue { id } => to_json(users::issue_secret(app, context, id).await?),
+        Command::UserRemove { id, delete_instances } => {
+            to_json(users::remove(app, context, id, delete_instances).await?)
+        }
+        Command::RosterDecode { base64, language } => to_json(roster::decode_upload(&base64, &language)?),
+        Command::ClassPreview { class, roster } => {
+            to_json(classes::preview(app, context, &class, &roster).await?)
+        }
+        Command::StudentEnroll { class, student } => {
+            to_json(classes::enroll(app, context, &class, &student).await?)
+        }
+        Command::QrEncode { texts } => to_json(qr::encode_all(&texts)?),
         Command::PlanApply { plan } => to_json(plans::apply(app, context, plan).await?),
         Command::MigrationsApply { steps } => to_json(plans::apply_migrations(app, context, &steps).await?),
         Command::PlanControl { host, plan, action } => {
@@ -543,6 +558,14 @@ fn wire_name(command: &Command) -> &'static str {
         Command::TokensList {} => "tokens_list",
         Command::TokenCreate { .. } => "token_create",
         Command::TokenRevoke { .. } => "token_revoke",
+        Command::UsersList {} => "users_list",
+        Command::UsersSave { .. } => "users_save",
+        Command::UserSecretIssue { .. } => "user_secret_issue",
+        Command::UserRemove { .. } => "user_remove",
+        Command::RosterDecode { .. } => "roster_decode",
+        Command::ClassPreview { .. } => "class_preview",
+        Command::StudentEnroll { .. } => "student_enroll",
+        Command::QrEncode { .. } => "qr_encode",
         Command::ClusterNetworkLeave { .. } => "machine_unlink",
         Command::PlanApply { .. } => "plan_apply",
         Command::MigrationsApply { .. } => "moves_apply",
@@ -658,6 +681,10 @@ impl CommandTarget {
             | Command::AutomationSet { .. }
             | Command::TokenCreate { .. }
             | Command::TokenRevoke { .. }
+            | Command::UsersSave { .. }
+            | Command::UserSecretIssue { .. }
+            | Command::UserRemove { .. }
+            | Command::StudentEnroll { .. }
             | Command::PlanApply { .. }
             | Command::MigrationsApply { .. }
             | Command::AgentInstall { .. }
@@ -684,6 +711,10 @@ impl CommandTarget {
             | Command::HostLog { host, .. } => target(Some(*host), None, false),
             Command::HostSuggest {}
             | Command::TokensList {}
+            | Command::UsersList {}
+            | Command::RosterDecode { .. }
+            | Command::ClassPreview { .. }
+            | Command::QrEncode { .. }
             | Command::TasksList {}
             | Command::ImportFilesList { .. }
             | Command::ImportPlace { .. }

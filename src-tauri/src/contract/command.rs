@@ -8,8 +8,8 @@ use api::{
     ApiError, AuditPage, Autostart, BackupInfo, BackupLocation, ConsoleLogin, CreateToken, CreatedToken,
     DeletedInstance, DownloadImage, HardwareConfig, HypervisorRequest, ImageDownload, IngressPort, Instance,
     InstanceSpec, LogLine, MetricsRange, Mib, NetworkSpec, PoolToken, PortForwardSpec, PowerAction, Role,
-    ScalingSchedule, ServiceBudget, ServiceScale, ServiceSpec, SetPoolAutomation, SnapshotPolicy, StackPlan,
-    StackTemplate,
+    SavedUser, ScalingSchedule, ServiceBudget, ServiceScale, ServiceSpec, SetPoolAutomation, SetUsers,
+    SnapshotPolicy, StackPlan, StackTemplate,
 };
 use planner::placement::PlacementPreview;
 use serde::{Deserialize, Serialize};
@@ -28,6 +28,7 @@ use super::pool_view::{
 use super::provisioning::{HostSuggestion, InstallConfirmation, InstallProposal};
 use super::recovery::HostRecovery;
 use super::tasks::{TaskAction, TaskList};
+use super::users::{ClassPreview, ClassSettings, Enrollment, QrSymbol, RosterFile, Student, UserDirectory};
 use super::vm_import::{ImportPlacementRequest, ImportUpload, LocalVmFiles};
 
 /// An export, and the folder on this computer that it is saved to.
@@ -653,6 +654,22 @@ pub enum Command {
     TokenCreate { token: CreateToken },
     /// Revokes an API token.
     TokenRevoke { id: Uuid },
+    /// Lists the pool's users.
+    UsersList {},
+    /// Creates or updates users, all or none.
+    UsersSave { request: SetUsers },
+    /// Replaces a user's personal secret.
+    UserSecretIssue { id: Uuid },
+    /// Removes a user. Their instances either stay as they are or move to the recycle bin.
+    UserRemove { id: Uuid, delete_instances: bool },
+    /// Decodes the contents of a roster file. `language` is the UI's, as a hint for legacy encodings.
+    RosterDecode { base64: String, language: String },
+    /// Reads a roster and places its students' instances, without creating anything.
+    ClassPreview { class: ClassSettings, roster: String },
+    /// Creates the user and the instance of one student of a preview. Idempotent.
+    StudentEnroll { class: ClassSettings, student: Student },
+    /// Encodes each text as a QR code.
+    QrEncode { texts: Vec<String> },
     /// Migrates an instance to another host, or configures its replication.
     #[serde(rename = "instance_travel")]
     InstanceMigrate {
@@ -996,6 +1013,14 @@ pub struct CommandResults {
     tokens_list: Vec<PoolToken>,
     token_create: CreatedToken,
     token_revoke: (),
+    users_list: UserDirectory,
+    users_save: Vec<SavedUser>,
+    user_secret_issue: SavedUser,
+    user_remove: (),
+    roster_decode: RosterFile,
+    class_preview: ClassPreview,
+    student_enroll: Enrollment,
+    qr_encode: Vec<QrSymbol>,
     plan_apply: Uuid,
     moves_apply: Uuid,
     plan_steer: (),

@@ -13,6 +13,7 @@ mod pool_view;
 mod provisioning;
 mod recovery;
 mod tasks;
+mod users;
 mod vm_import;
 
 pub use api::BackupRetention;
@@ -40,6 +41,10 @@ pub use provisioning::{
 };
 pub use recovery::{DataLoss, HostRecovery, InstanceRecovery, RecoveryFix, RecoveryGap, RecoveryOutcome};
 pub use tasks::{PlacedTask, TaskAction, TaskList};
+pub use users::{
+    ClassPlan, ClassPreview, ClassSettings, Enrollment, QrSymbol, RosterFile, RosterProblem, Student,
+    StudentInstance, UserDirectory, WithheldSetting,
+};
 pub use vm_import::{
     ImportPlacementRequest, ImportUpload, LocalVmFile, LocalVmFiles, PlannedImport, SavedImportServer,
 };

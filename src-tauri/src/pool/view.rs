@@ -240,7 +240,7 @@ impl LivePoolView {
     }
 
     /// Returns all instances sorted by id, so that decisions do not depend on hash map order.
-    pub(super) fn instances_by_id(&self) -> impl Iterator<Item = &PlacedInstance> {
+    pub(crate) fn instances_by_id(&self) -> impl Iterator<Item = &PlacedInstance> {
         let mut placed: Vec<&PlacedInstance> = self.instances.values().collect();
         placed.sort_unstable_by_key(|placed| placed.instance.id);
         placed.into_iter()

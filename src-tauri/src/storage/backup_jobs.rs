@@ -3,47 +3,17 @@
 //! Hosts on the cluster network exchange the jobs themselves. The app makes a change take effect at once, and is
 //! the only path to the other hosts. It stores no jobs, and never copies them from one pool to another.
 
-use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
-
 use api::client::RequestContext;
 use api::{ApiError, BackupJob, BackupJobSet, BackupStatus};
 use futures::future::join_all;
 use uuid::Uuid;
 
 use crate::app::App;
-use crate::cluster::membership::connected_memberships;
 use crate::contract::HostOutcome;
 use crate::error::AppError;
 
-/// How often the jobs are compared while the same hosts stay connected.
-const SYNC_INTERVAL: Duration = Duration::from_secs(60);
-
-/// When the jobs were last compared, and on which hosts.
-pub(crate) struct LastSync {
-    at: Instant,
-    pools: BTreeMap<Uuid, Vec<Uuid>>,
-}
-
-/// Synchronizes the jobs if a host has connected or changed pools, or [`SYNC_INTERVAL`] has passed.
-pub(crate) async fn sync_if_due(app: &App, last: &mut Option<LastSync>) {
-    let pools = connected_pools(app);
-    if last
-        .as_ref()
-        .is_none_or(|last| last.pools != pools || last.at.elapsed() >= SYNC_INTERVAL)
-    {
-        for hosts in pools.values() {
-            sync(app, &RequestContext::generate(), hosts).await;
-        }
-        *last = Some(LastSync {
-            at: Instant::now(),
-            pools,
-        });
-    }
-}
-
 /// Updates the hosts whose jobs are out of date.
-pub(super) async fn sync(app: &App, context: &RequestContext, hosts: &[Uuid]) {
+pub(crate) async fn sync(app: &App, context: &RequestContext, hosts: &[Uuid]) {
     let copies = fetch_copies(app, context, hosts).await;
     let merged = &merge(&copies);
     let outdated = copies
@@ -117,20 +87,4 @@ fn merge(copies: &[(Uuid, BackupJobSet)]) -> BackupJobSet {
         merged.merge(copy.clone());
     }
     merged
-}
-
-/// Returns the connected hosts in the pool of `host`.
-pub(super) fn pool_members(app: &App, host: Uuid) -> Vec<Uuid> {
-    let mut pools = connected_pools(app).into_values();
-    pools.find(|hosts| hosts.contains(&host)).unwrap_or_default()
-}
-
-/// Returns the connected hosts by pool ID, except ingress gateways: they are not trusted to name a target or a
-/// recovery key.
-fn connected_pools(app: &App) -> BTreeMap<Uuid, Vec<Uuid>> {
-    let mut pools: BTreeMap<Uuid, Vec<Uuid>> = BTreeMap::new();
-    for (host, pool) in connected_memberships(app) {
-        pools.entry(pool.id).or_default().push(host);
-    }
-    pools
 }

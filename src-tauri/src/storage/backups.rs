@@ -13,6 +13,7 @@ use uuid::Uuid;
 use super::backup_jobs;
 use crate::app::App;
 use crate::clock;
+use crate::cluster::pool_sync::pool_members;
 use crate::contract::{
     BackupAction, BackupActionResult, ConnectionState, HostAddress, HostOutcome, PoolHost, RestoredPool,
     Template,
@@ -57,7 +58,7 @@ pub(crate) async fn perform(
             return Ok(publish_jobs(app, context, host, None).await);
         }
         BackupAction::RunJob { id } => {
-            backup_jobs::sync(app, context, &backup_jobs::pool_members(app, host)).await;
+            backup_jobs::sync(app, context, &pool_members(app, host)).await;
             client.run_backup_job(context, id).await.map_err(agent_error)?;
             return Ok(publish_jobs(app, context, host, Some(id)).await);
         }
@@ -152,7 +153,7 @@ async fn save_job(
 ) -> Result<BackupActionResult, AppError> {
     let client = app.hosts().client(host)?;
     let agent_error = |err| app.agent_error(host, err);
-    let members = backup_jobs::pool_members(app, host);
+    let members = pool_members(app, host);
     // The edit must be based on the latest version, to win over it.
     backup_jobs::sync(app, context, &members).await;
     let jobs = backup_jobs::fetch_merged(app, context, &members).await;
@@ -191,7 +192,7 @@ async fn publish_jobs(
     host: Uuid,
     id: Option<Uuid>,
 ) -> BackupActionResult {
-    let members = backup_jobs::pool_members(app, host);
+    let members = pool_members(app, host);
     let jobs = backup_jobs::fetch_merged(app, context, &members).await;
     BackupActionResult {
         other_hosts: backup_jobs::push_to_all(app, context, &members, &jobs, |job| Some(job.id) == id).await,
@@ -201,7 +202,7 @@ async fn publish_jobs(
 
 /// Returns the public recovery key that the connected hosts use.
 async fn find_recovery_key(app: &App, context: &RequestContext, host: Uuid) -> Option<String> {
-    if let Some(job) = backup_jobs::fetch_merged(app, context, &backup_jobs::pool_members(app, host))
+    if let Some(job) = backup_jobs::fetch_merged(app, context, &pool_members(app, host))
         .await
         .jobs
         .into_iter()
@@ -223,7 +224,7 @@ async fn rotate_key(app: &App, context: &RequestContext, host: Uuid) -> Result<B
     }
     let configured: Vec<Uuid> = configs.iter().map(|(id, _)| *id).collect();
     let mut result = distribute_new_key(app, context, host, key.private, configs).await;
-    let members = backup_jobs::pool_members(app, host);
+    let members = pool_members(app, host);
     let mut jobs = backup_jobs::fetch_merged(app, context, &members).await;
     if jobs.jobs.is_empty() {
         return Ok(result);

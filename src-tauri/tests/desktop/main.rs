@@ -28,4 +28,5 @@ mod session;
 mod snapshot_schedule;
 mod tasks;
 mod typescript;
+mod users;
 mod vm_import;

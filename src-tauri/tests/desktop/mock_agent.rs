@@ -71,6 +71,8 @@ pub struct AgentState {
     pub ingress_config: Option<IngressConfig>,
     /// `None` simulates an agent that predates tasks.
     pub tasks: Option<Vec<Task>>,
+    /// `None` simulates an agent that predates users.
+    pub users: Option<api::UserSet>,
     /// Every request received, as `METHOD path` and its request ID.
     pub requests: Vec<(String, String)>,
 }
@@ -191,6 +193,7 @@ impl MockAgent {
             pool: None,
             ingress_config: None,
             tasks: None,
+            users: None,
             requests: Vec::new(),
         };
         let mut agent = Self {
@@ -358,6 +361,7 @@ fn router(shared: Arc<SharedState>, imports: &MockImports) -> Router {
         .route("/v1/pool", get(get_pool).put(join_pool))
         .route("/v1/door", put(enable_ingress).delete(disable_ingress))
         .route("/v1/tasks", get(get_tasks))
+        .route("/v1/user-set", get(get_users).patch(merge_users))
         .route(
             "/v1/tasks/{id}",
             get(get_task).delete(async || StatusCode::NO_CONTENT),
@@ -428,6 +432,21 @@ async fn get_tasks(State(shared): State<Arc<SharedState>>) -> Response {
 async fn get_task(State(shared): State<Arc<SharedState>>, UrlPath(id): UrlPath<Uuid>) -> Json<Option<Task>> {
     let state = shared.state.lock().expect("lock agent state");
     Json(state.tasks.iter().flatten().find(|task| task.id == id).cloned())
+}
+
+async fn get_users(State(shared): State<Arc<SharedState>>) -> Response {
+    let users = shared.state.lock().expect("lock agent state").users.clone();
+    let error = ApiError::new(ErrorCode::NoSuchEndpoint, "no endpoint at /v1/user-set");
+    users.map_or_else(
+        || error_response(StatusCode::NOT_FOUND, error),
+        |users| Json(users).into_response(),
+    )
+}
+
+async fn merge_users(State(shared): State<Arc<SharedState>>, Json(users): Json<api::UserSet>) -> StatusCode {
+    let mut state = shared.state.lock().expect("lock agent state");
+    state.users.get_or_insert_default().merge(users);
+    StatusCode::NO_CONTENT
 }
 
 async fn update_host(

@@ -1,0 +1,113 @@
+//! Commands that manage the pool's users and classes. The agents store the users; the app keeps nothing, and
+//! passes each personal secret to the UI once.
+
+pub(crate) mod classes;
+pub(crate) mod directory;
+pub(crate) mod qr;
+pub(crate) mod roster;
+mod student_spec;
+
+use api::client::RequestContext;
+use api::{ErrorCode, SavedUser, SetUsers, User, UserSpec};
+use uuid::Uuid;
+
+use self::directory::Directory;
+use crate::app::App;
+use crate::contract::{InstanceAction, UserDirectory};
+use crate::error::AppError;
+use crate::instances;
+
+pub(crate) async fn list(app: &App, context: &RequestContext) -> Result<UserDirectory, AppError> {
+    let mut users = Directory::open(app, context).await?.users;
+    users.sort_by(|a, b| a.spec.name.cmp(&b.spec.name));
+    Ok(UserDirectory {
+        users,
+        server_url: None,
+    })
+}
+
+/// Creates or updates users, all or none.
+pub(crate) async fn save(
+    app: &App,
+    context: &RequestContext,
+    request: &SetUsers,
+) -> Result<Vec<SavedUser>, AppError> {
+    let directory = Directory::open(app, context).await?;
+    save_in(app, context, &directory, request).await
+}
+
+async fn save_in(
+    app: &App,
+    context: &RequestContext,
+    directory: &Directory,
+    request: &SetUsers,
+) -> Result<Vec<SavedUser>, AppError> {
+    let result = directory.client.set_users(context, request).await;
+    let saved = result.map_err(|err| app.agent_error(directory.host, err))?;
+    directory.propagate(app, context).await;
+    Ok(saved)
+}
+
+/// Creates one user. Fails if the name is taken.
+async fn create_in(
+    app: &App,
+    context: &RequestContext,
+    directory: &Directory,
+    spec: UserSpec,
+) -> Result<SavedUser, AppError> {
+    let request = SetUsers {
+        users: vec![spec],
+        update_existing: false,
+    };
+    let saved = save_in(app, context, directory, &request).await?.pop();
+    saved.ok_or(AppError::UserNotSaved)
+}
+
+/// Replaces a user's personal secret, which ends the previous link.
+pub(crate) async fn issue_secret(
+    app: &App,
+    context: &RequestContext,
+    id: Uuid,
+) -> Result<SavedUser, AppError> {
+    let directory = Directory::open(app, context).await?;
+    let result = directory.client.issue_user_secret(context, id).await;
+    let saved = result.map_err(|err| app.agent_error(directory.host, err))?;
+    directory.propagate(app, context).await;
+    Ok(saved)
+}
+
+/// Removes a user. Their instances are deleted first, so that after a failure the user remains and the command
+/// can be repeated.
+pub(crate) async fn remove(
+    app: &App,
+    context: &RequestContext,
+    id: Uuid,
+    delete_instances: bool,
+) -> Result<(), AppError> {
+    let directory = Directory::open(app, context).await?;
+    let user = directory.users.iter().find(|user| user.id == id);
+    let doomed = user
+        .filter(|_| delete_instances)
+        .map(|user| owned_instances(app, user));
+    for (host, instance) in doomed.unwrap_or_default() {
+        match instances::perform(app, context, host, instance, InstanceAction::Delete).await {
+            Err(error) if error.to_api().code != ErrorCode::InstanceNotFound => return Err(error),
+            _ => {}
+        }
+    }
+    let result = directory.client.remove_user(context, id).await;
+    result.map_err(|err| app.agent_error(directory.host, err))?;
+    directory.propagate(app, context).await;
+    Ok(())
+}
+
+/// Returns the host and the ID of each of a user's instances, including those on unreachable hosts.
+fn owned_instances(app: &App, user: &User) -> Vec<(Uuid, Uuid)> {
+    app.pool().read(|view| {
+        let owned = view.instances_by_id().filter(|placed| {
+            placed.instance.left_of.is_none()
+                && placed.instance.spec.placement.group.as_ref() == Some(&user.group)
+        });
+        owned.map(|placed| (placed.host, placed.instance.id)).collect()
+    })
+}

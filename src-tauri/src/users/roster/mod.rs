@@ -1,0 +1,136 @@
+//! Reads a class roster: a list of names, cells pasted from a spreadsheet, or a CSV export.
+//!
+//! The teacher reviews the result before anything is created, so every line that yields no student is
+//! reported, and a table whose name columns cannot be identified is rejected.
+
+mod columns;
+mod file;
+mod person;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashSet;
+
+use input::words::normalize;
+
+use self::columns::{Layout, split_rows};
+pub(crate) use self::file::decode_upload;
+use self::person::Person;
+use crate::contract::RosterProblem;
+
+/// Maximum number of students in one roster, which is placed as one batch.
+const STUDENTS_MAX: u32 = 100;
+
+/// Leaves room in a display name for the suffix that tells namesakes apart.
+const NAME_CHARS_MAX: usize = 60;
+
+/// The students of a roster.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Roster {
+    pub(super) students: Vec<RosterEntry>,
+    /// Lines that have text but name no new student, such as titles, totals and repeated rows.
+    pub(super) skipped: Vec<String>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct RosterEntry {
+    /// The name as listed.
+    pub(super) name: String,
+    /// The name, followed by a student number or a count if an earlier student has the same name.
+    pub(super) display_name: String,
+}
+
+/// Parses a roster.
+pub(super) fn parse(text: &str) -> Result<Roster, RosterProblem> {
+    let text = clean(text);
+    let mut roster = Roster::default();
+    let mut identified = HashSet::new();
+    let mut display_names = HashSet::new();
+    for (source, person) in read_people(&text)? {
+        let Some(Person { name, identifier }) = person else {
+            roster.skipped.push(source.chars().take(NAME_CHARS_MAX).collect());
+            continue;
+        };
+        if name.chars().count() > NAME_CHARS_MAX {
+            let start = name.chars().take(NAME_CHARS_MAX / 2).collect();
+            return Err(RosterProblem::NameTooLong { start });
+        }
+        // Only an identifier proves that two rows are one person: namesakes are common.
+        if let Some(identifier) = &identifier
+            && !identified.insert((normalize(&name), normalize(identifier)))
+        {
+            roster.skipped.push(source.chars().take(NAME_CHARS_MAX).collect());
+            continue;
+        }
+        if roster.students.len() == STUDENTS_MAX as usize {
+            return Err(RosterProblem::TooManyStudents { max: STUDENTS_MAX });
+        }
+        let display_name = unique_display_name(&name, identifier.as_deref(), &mut display_names);
+        roster.students.push(RosterEntry { name, display_name });
+    }
+    if roster.students.is_empty() {
+        return Err(RosterProblem::NoNames);
+    }
+    Ok(roster)
+}
+
+/// Unifies line endings, and removes the invisible characters that come with text copied from web pages.
+fn clean(text: &str) -> String {
+    let is_invisible = |c: char| {
+        matches!(c, '\u{feff}' | '\u{ad}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}')
+            || (c.is_control() && !matches!(c, '\n' | '\t'))
+    };
+    let text = text.replace("\r\n", "\n").replace(['\r', '\u{2028}'], "\n");
+    text.replace(is_invisible, "")
+}
+
+/// Returns the text of each row or list item, and the person that it names.
+fn read_people(text: &str) -> Result<Vec<(String, Option<Person>)>, RosterProblem> {
+    let Some(layout) = Layout::detect(text)? else {
+        let items = list_items(text).into_iter();
+        return Ok(items
+            .map(|item| (item.to_owned(), Person::from_text(item)))
+            .collect());
+    };
+    let (titles, body) = text.split_at(layout.start);
+    let titles = titles
+        .lines()
+        .map(|line| line.trim_matches(|c: char| c.is_whitespace() || c.is_ascii_punctuation()));
+    let titles = titles
+        .filter(|title| !title.is_empty() && *title != "sep")
+        .map(|title| (title.to_owned(), None));
+    let rows = split_rows(body, layout.separator)
+        .into_iter()
+        .filter(|row| !layout.is_header(row));
+    Ok(titles
+        .chain(rows.map(|row| (row.join(" ").trim().to_owned(), layout.person(&row))))
+        .collect())
+}
+
+/// Splits text that is not a table into one item per person.
+fn list_items(text: &str) -> Vec<&str> {
+    let is_one_line = text.trim().lines().count() == 1;
+    let is_separator =
+        |c: char| matches!(c, '\n' | '、' | '，' | '；') || (is_one_line && matches!(c, ',' | ';'));
+    let items = text.split(is_separator).flat_map(|item| {
+        // Two words may be one person's family name and given name.
+        let words: Vec<&str> = item.split_whitespace().collect();
+        let is_han_list = words.len() > 2 && words.iter().all(|word| person::is_full_han_name(word));
+        if is_han_list { words } else { vec![item.trim()] }
+    });
+    // The ordinal of `1、张三` is an item of its own by now.
+    items.filter(|item| !person::is_list_marker(item)).collect()
+}
+
+/// Returns the first of `name`, `name (identifier)`, `name (2)`, `name (3)`… that is not in `taken`, and adds it.
+fn unique_display_name(name: &str, identifier: Option<&str>, taken: &mut HashSet<String>) -> String {
+    let identifier = identifier.map(|identifier| identifier.chars().take(NAME_CHARS_MAX / 2).collect());
+    let suffixes = identifier
+        .into_iter()
+        .chain((2..=STUDENTS_MAX + 1).map(|count| count.to_string()));
+    let mut candidates =
+        std::iter::once(name.to_owned()).chain(suffixes.map(|suffix| format!("{name} ({suffix})")));
+    candidates
+        .find(|candidate| taken.insert(normalize(candidate)))
+        .unwrap_or_else(|| name.to_owned())
+}
