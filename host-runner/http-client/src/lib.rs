@@ -1,7 +1,8 @@
 //! HTTP client for servers outside the pool. Uses the host's proxy settings and CA certificates, and
-//! classifies failures for error messages.
+//! classifies failures for error messages. Also has the TLS helpers that clients and servers share.
 
 mod failure;
+pub mod pem;
 mod proxy;
 
 use std::time::Duration;

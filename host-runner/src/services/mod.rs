@@ -16,7 +16,6 @@ mod health_check;
 mod load_balancer;
 mod member_health;
 mod members;
-mod pem;
 mod placement;
 mod request_metrics;
 mod server_state;

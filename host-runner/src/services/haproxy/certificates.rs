@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use http_client::pem::{self, PemError};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -15,11 +16,33 @@ use super::paths::{CERTIFICATE_EXTENSION, HaproxyPaths, short_digest};
 use super::{check_config, config, failure_reason};
 use crate::cluster::service_registry::ServiceError;
 use crate::services::backend::Backend;
-use crate::services::pem::{self, CertificateError};
 use crate::sys::fs::{FileError, create_private_dir, file_error, remove_file_if_exists, write_private};
 
 /// An administrator may relax the host's security policy, so a rejection is not final.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Why a certificate cannot be used.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CertificateError {
+    #[error(transparent)]
+    Pem(#[from] PemError),
+    /// HAProxy cannot load the certificate.
+    #[error(
+        "HAProxy rejects it ({reason}); the usual causes are a SHA-1 signature or an RSA key below 2048 bits in the chain, which require a new certificate"
+    )]
+    Rejected {
+        /// HAProxy's error message.
+        reason: String,
+    },
+}
+
+impl From<CertificateError> for ServiceError {
+    fn from(error: CertificateError) -> Self {
+        Self::UnusableCertificate {
+            reason: error.to_string(),
+        }
+    }
+}
 
 /// The normalized PEM, or why the certificate cannot be used.
 pub type CertificateResult = Result<String, CertificateError>;
@@ -31,7 +54,7 @@ pub type CertificateResult = Result<String, CertificateError>;
 pub async fn validate(text: &str, paths: &HaproxyPaths) -> Result<CertificateResult, ServiceError> {
     let normalized = match pem::normalize(text) {
         Ok(normalized) => normalized,
-        Err(error) => return Ok(Err(error)),
+        Err(error) => return Ok(Err(error.into())),
     };
     create_private_dir(&paths.directory)?;
     let scratch = tempfile::tempdir_in(&paths.directory).map_err(file_error("write", &paths.directory))?;

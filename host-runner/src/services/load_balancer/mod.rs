@@ -15,14 +15,14 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::backend::Backend;
-use super::haproxy::certificates::{self, CertificateFilter};
+use super::haproxy::certificates::{self, CertificateError, CertificateFilter};
 use super::haproxy::config::{HaproxyConfig, STANDBY_BACKEND, TRAFFIC_BACKEND};
 use super::haproxy::listeners::retain_bindable;
 use super::haproxy::old_workers::{OldWorkers, Routing};
 use super::haproxy::paths::{HaproxyPaths, short_digest};
 use super::haproxy::{HAPROXY, check_config, cli, failure_reason, stick_tables, worker_user};
 use super::health_check::CheckFailure;
-use super::{ServiceError, pem, server_state};
+use super::{ServiceError, server_state};
 use crate::hypervisor::cap_log;
 use crate::sys::daemon::{Daemon, detached_command};
 use crate::sys::fs::{FileError, create_private_dir, remove_file_if_exists, rename, write_private};
@@ -113,7 +113,7 @@ impl LoadBalancer {
             // reports the result later.
             Err(error) => {
                 tracing::debug!(%error, "cannot validate the certificate with HAProxy yet");
-                pem::normalize(text)?;
+                http_client::pem::normalize(text).map_err(CertificateError::from)?;
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Normalizes a pasted TLS certificate chain and key into the strict PEM that OpenSSL reads. Performs no I/O.
+//! Normalizes a pasted TLS certificate chain and key into the strict PEM that TLS libraries read. Performs no I/O.
 //!
 //! PEM parsers work line by line, but mail, chat, YAML and JSON rewrap, indent, quote and escape lines. This
 //! parser relies only on the markers and the Base64 between them.
@@ -7,13 +7,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use rustls::pki_types::PrivateKeyDer;
 
-use crate::cluster::service_registry::ServiceError;
-
 const LINE_BYTES: usize = 48;
 
 /// Why a certificate cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum CertificateError {
+pub enum PemError {
     #[error("there is no BEGIN CERTIFICATE block; provide the certificate, its chain and its key as PEM")]
     NoCertificate,
     #[error("the private key is missing; append its BEGIN PRIVATE KEY block")]
@@ -34,22 +32,6 @@ pub enum CertificateError {
         "the private key belongs to none of the certificates; provide the key that the certificate was issued for"
     )]
     KeyMismatch,
-    /// HAProxy cannot load the certificate.
-    #[error(
-        "HAProxy rejects it ({reason}); the usual causes are a SHA-1 signature or an RSA key below 2048 bits in the chain, which require a new certificate"
-    )]
-    Rejected {
-        /// HAProxy's error message.
-        reason: String,
-    },
-}
-
-impl From<CertificateError> for ServiceError {
-    fn from(error: CertificateError) -> Self {
-        Self::UnusableCertificate {
-            reason: error.to_string(),
-        }
-    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,7 +41,7 @@ enum BlockKind {
     DhParameters,
 }
 
-/// The blocks that HAProxy uses. Others, such as signing requests, are dropped.
+/// The blocks that a TLS server uses. Others, such as signing requests, are dropped.
 const LABELS: [(&str, BlockKind); 7] = [
     ("CERTIFICATE", BlockKind::Certificate),
     ("X509 CERTIFICATE", BlockKind::Certificate),
@@ -81,7 +63,7 @@ struct Block {
 ///
 /// # Errors
 /// Fails if a part is missing or damaged, or the key matches no certificate.
-pub fn normalize(text: &str) -> Result<String, CertificateError> {
+pub fn normalize(text: &str) -> Result<String, PemError> {
     let text = compact(text);
     let blocks = parse(&text)?;
     let of_kind = |kind| {
@@ -92,19 +74,19 @@ pub fn normalize(text: &str) -> Result<String, CertificateError> {
     };
     let (mut chain, keys) = (of_kind(BlockKind::Certificate), of_kind(BlockKind::Key));
     if chain.is_empty() && text.contains("-BEGINPKCS7-") {
-        return Err(CertificateError::Pkcs7);
+        return Err(PemError::Pkcs7);
     } else if chain.is_empty() {
-        return Err(CertificateError::NoCertificate);
+        return Err(PemError::NoCertificate);
     } else if keys.is_empty() && text.contains("-BEGINENCRYPTEDPRIVATEKEY-") {
-        return Err(CertificateError::EncryptedKey);
+        return Err(PemError::EncryptedKey);
     } else if keys.is_empty() {
-        return Err(CertificateError::NoKey);
+        return Err(PemError::NoKey);
     }
     let pair = keys
         .into_iter()
         .find_map(|key| Some((leaf_position(&chain, key)?, key)));
-    let (position, key) = pair.ok_or(CertificateError::KeyMismatch)?;
-    // HAProxy treats the first certificate as the leaf.
+    let (position, key) = pair.ok_or(PemError::KeyMismatch)?;
+    // Servers treat the first certificate as the leaf.
     let leaf = chain.remove(position);
     let ordered = [vec![leaf], chain, vec![key], of_kind(BlockKind::DhParameters)].concat();
     Ok(ordered.into_iter().map(encode).collect())
@@ -135,7 +117,7 @@ fn compact(text: &str) -> String {
 }
 
 /// Reads the distinct blocks of compacted text, in which only hyphens separate markers and content.
-fn parse(text: &str) -> Result<Vec<Block>, CertificateError> {
+fn parse(text: &str) -> Result<Vec<Block>, PemError> {
     let mut parts = text.split('-').filter(|part| !part.is_empty());
     let mut blocks = Vec::new();
     while let Some(part) = parts.next() {
@@ -148,12 +130,12 @@ fn parse(text: &str) -> Result<Vec<Block>, CertificateError> {
         let content = parts.next().unwrap_or_default();
         // The header `Proc-Type: 4,ENCRYPTED` of OpenSSL's traditional format.
         if content == "Proc" {
-            return Err(CertificateError::EncryptedKey);
+            return Err(PemError::EncryptedKey);
         }
         let is_closed = parts.next().and_then(|end| end.strip_prefix("END")) == Some(marker);
         let der = STANDARD_NO_PAD.decode(content.trim_end_matches('=')).ok();
         let der = der.filter(|der| is_closed && is_complete_der(der));
-        let der = der.ok_or(CertificateError::Damaged { label })?;
+        let der = der.ok_or(PemError::Damaged { label })?;
         let block = Block { label, kind, der };
         if !blocks.contains(&block) {
             blocks.push(block);
@@ -175,16 +157,11 @@ fn is_complete_der(der: &[u8]) -> bool {
     }
 }
 
-/// Finds the certificate that contains the key's public key. For a key type that the agent cannot read,
-/// assumes the first and leaves the check to HAProxy.
+/// Finds the certificate that contains the key's public key. For a key type that rustls cannot read,
+/// assumes the first and leaves the check to the server.
 fn leaf_position(chain: &[&Block], key: &Block) -> Option<usize> {
     let key = PrivateKeyDer::try_from(key.der.clone()).ok();
-    let key = key.and_then(|key| {
-        http_client::crypto_provider()
-            .key_provider
-            .load_private_key(key)
-            .ok()
-    });
+    let key = key.and_then(|key| crate::crypto_provider().key_provider.load_private_key(key).ok());
     let Some(public_key) = key.as_ref().and_then(|key| key.public_key()) else {
         return Some(0);
     };
@@ -269,21 +246,18 @@ mod tests {
         };
         let traditional =
             "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\nAAAA\n";
-        let damaged = CertificateError::Damaged { label: "CERTIFICATE" };
+        let damaged = PemError::Damaged { label: "CERTIFICATE" };
         for (text, error) in [
-            (String::new(), CertificateError::NoCertificate),
-            (key.clone(), CertificateError::NoCertificate),
-            (leaf.clone(), CertificateError::NoKey),
-            (
-                leaf.replace("CERTIFICATE", "PKCS7") + &key,
-                CertificateError::Pkcs7,
-            ),
+            (String::new(), PemError::NoCertificate),
+            (key.clone(), PemError::NoCertificate),
+            (leaf.clone(), PemError::NoKey),
+            (leaf.replace("CERTIFICATE", "PKCS7") + &key, PemError::Pkcs7),
             (
                 leaf.clone() + &key.replace("PRIVATE", "ENCRYPTED PRIVATE"),
-                CertificateError::EncryptedKey,
+                PemError::EncryptedKey,
             ),
-            (leaf.clone() + traditional, CertificateError::EncryptedKey),
-            (leaf.clone() + &other_key, CertificateError::KeyMismatch),
+            (leaf.clone() + traditional, PemError::EncryptedKey),
+            (leaf.clone() + &other_key, PemError::KeyMismatch),
             (without_line(3), damaged.clone()),
             (without_line(leaf.lines().count() - 1), damaged),
         ] {
