@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -11,7 +11,10 @@ use axum::http::{StatusCode, Uri, header};
 use axum::response::IntoResponse as _;
 use clap::Args;
 use millpond::app::App;
-use millpond::http::{DEFAULT_SESSION_HOURS, LOGIN_LINK_LIFETIME, LoginLinks, PublicUrl, ServerAccess};
+use millpond::http::{
+    CertificateSource, DEFAULT_SESSION_HOURS, LOGIN_LINK_LIFETIME, Listener, LoginLinks, PublicUrl,
+    ServerAccess, ServerCertificate, record_server_url, server_url,
+};
 use tauri::utils::assets::AssetKey;
 use tauri::utils::mime_type::MimeType;
 use tokio::net::TcpListener;
@@ -19,18 +22,24 @@ use tokio::net::TcpListener;
 use crate::BoxError;
 use crate::shell::window;
 
-/// File in the data directory with the URL of the latest server, from which `login-link` builds its links.
-const URL_FILE: &str = "server-url";
-
 /// Options of `millpond serve`.
 #[derive(Debug, Args)]
 pub struct ServeOptions {
-    /// Address and port to listen on; any address other than `127.0.0.1` or `::1` requires --url
+    /// Address and port to listen on; any address other than `127.0.0.1` or `::1` requires TLS or --url
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:4170")]
     listen: SocketAddr,
     /// URL that users open, such as the https URL of a reverse proxy
     #[arg(long)]
     url: Option<PublicUrl>,
+    /// Serve HTTPS with the certificate and chain in this PEM file; it is read again after a renewal
+    #[arg(long, value_name = "FILE")]
+    tls_cert: Option<PathBuf>,
+    /// PEM file with the certificate's private key, unless the --tls-cert file contains it
+    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    tls_key: Option<PathBuf>,
+    /// Serve HTTPS with a self-signed certificate, which is kept in the data directory
+    #[arg(long, conflicts_with_all = ["tls_cert", "tls_key"])]
+    tls_self_signed: bool,
     /// Hours after which a browser must sign in again
     #[arg(long, value_name = "HOURS", default_value_t = DEFAULT_SESSION_HOURS, value_parser = clap::value_parser!(u16).range(1..))]
     session_hours: u16,
@@ -39,10 +48,17 @@ pub struct ServeOptions {
 #[derive(Debug, thiserror::Error)]
 enum ServeError {
     #[error(
-        "cannot listen on {0} without --url: the server has no TLS of its own; use an SSH tunnel, or a \
-         reverse proxy and its https URL"
+        "cannot listen on {0} without --url or TLS: plain http would expose sessions; add --tls-self-signed \
+         or --tls-cert, or use an SSH tunnel, or a reverse proxy and its https URL"
     )]
     PublicUrlRequired(SocketAddr),
+    #[error(
+        "cannot tell which address users open when listening on {0}; add it, such as --url https://192.168.1.10:{port}",
+        port = .0.port()
+    )]
+    AmbiguousAddress(SocketAddr),
+    #[error("the server uses TLS, so --url must start with https://")]
+    PlainUrlWithTls,
     #[error("cannot listen on {0}; choose another address with --listen")]
     Listen(SocketAddr, #[source] io::Error),
     #[error("cannot find a server that uses this data directory; start one with `millpond serve`")]
@@ -53,22 +69,29 @@ enum ServeError {
 
 /// Serves the console until Ctrl-C or SIGTERM.
 pub async fn serve(data_dir: &Path, options: ServeOptions) -> Result<(), BoxError> {
-    let ServeOptions {
-        listen,
-        url,
-        session_hours,
-    } = options;
-    if url.is_none() && format!("http://{listen}").parse::<PublicUrl>().is_err() {
-        return Err(ServeError::PublicUrlRequired(listen).into());
+    let listen = options.listen;
+    let uses_tls = options.tls_self_signed || options.tls_cert.is_some();
+    if options.url.is_none() {
+        check_address_suffices(listen, uses_tls)?;
     }
-    let listener = TcpListener::bind(listen)
+    let socket = TcpListener::bind(listen)
         .await
         .map_err(|error| ServeError::Listen(listen, error))?;
-    let local_url = format!("http://{}", listener.local_addr()?);
-    let origin = url.as_ref().map_or(local_url.as_str(), PublicUrl::as_str);
-    tokio::fs::write(data_dir.join(URL_FILE), origin)
-        .await
-        .map_err(ServeError::Store)?;
+    let scheme = if uses_tls { "https" } else { "http" };
+    let local_url = format!("{scheme}://{}", socket.local_addr()?);
+    let url: PublicUrl = options.url.clone().map_or_else(|| local_url.parse(), Ok)?;
+    let listener = if uses_tls {
+        let source = options.certificate_source(data_dir, &url)?;
+        let certificate = ServerCertificate::load(source, jiff::Timestamp::now())?;
+        println!(
+            "The certificate's SHA-256 fingerprint is {}",
+            certificate.fingerprint()
+        );
+        Listener::tls(socket, Arc::new(certificate), &url)
+    } else {
+        Listener::plain(socket)
+    };
+    record_server_url(data_dir, url.as_str()).map_err(ServeError::Store)?;
     let app = App::start_on_system(data_dir).await?;
     println!("Millpond is listening on {local_url}. To sign in, open this link:");
     print_login_link(data_dir)?;
@@ -76,13 +99,37 @@ pub async fn serve(data_dir: &Path, options: ServeOptions) -> Result<(), BoxErro
         "It works once, within {} minutes. `millpond login-link` prints a new one.",
         LOGIN_LINK_LIFETIME.as_secs() / 60
     );
-    let access = ServerAccess::new(LoginLinks::new(data_dir), session_hours, url);
-    Ok(millpond::http::serve(listener, app, embedded_ui_files(), access).await?)
+    let access = ServerAccess::new(LoginLinks::new(data_dir), options.session_hours, Some(url));
+    millpond::http::serve(listener, app, embedded_ui_files(), access).await;
+    Ok(())
+}
+
+/// Checks that the listening address can serve as the URL that users open.
+fn check_address_suffices(listen: SocketAddr, uses_tls: bool) -> Result<(), ServeError> {
+    if uses_tls && listen.ip().is_unspecified() {
+        Err(ServeError::AmbiguousAddress(listen))
+    } else if !uses_tls && format!("http://{listen}").parse::<PublicUrl>().is_err() {
+        Err(ServeError::PublicUrlRequired(listen))
+    } else {
+        Ok(())
+    }
+}
+
+impl ServeOptions {
+    fn certificate_source(&self, data_dir: &Path, url: &PublicUrl) -> Result<CertificateSource, ServeError> {
+        let host = url.tls_host().ok_or(ServeError::PlainUrlWithTls)?;
+        Ok(if self.tls_self_signed {
+            let data_dir = data_dir.to_owned();
+            CertificateSource::SelfSigned { data_dir, host }
+        } else {
+            CertificateSource::Files(self.tls_cert.iter().chain(&self.tls_key).cloned().collect())
+        })
+    }
 }
 
 /// Prints a new one-time link to the server that uses `data_dir`.
 pub fn print_login_link(data_dir: &Path) -> Result<(), BoxError> {
-    let origin = std::fs::read_to_string(data_dir.join(URL_FILE)).map_err(ServeError::NoServer)?;
+    let origin = server_url(data_dir).map_err(ServeError::NoServer)?;
     let link = LoginLinks::new(data_dir).create(&origin, SystemTime::now());
     println!("{}", link.map_err(ServeError::Store)?);
     Ok(())

@@ -34,7 +34,15 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 13] = [
     ),
     (
         "millpond",
-        &["api", "catalogue", "database", "input", "packages", "planner"],
+        &[
+            "api",
+            "catalogue",
+            "database",
+            "http-client",
+            "input",
+            "packages",
+            "planner",
+        ],
     ),
 ];
 

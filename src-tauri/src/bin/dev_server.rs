@@ -12,7 +12,7 @@ use axum::Router;
 use clap::Parser;
 use millpond::app::App;
 use millpond::cli::CommonOptions;
-use millpond::http::{DEFAULT_SESSION_HOURS, LoginLinks, ServerAccess};
+use millpond::http::{DEFAULT_SESSION_HOURS, Listener, LoginLinks, ServerAccess};
 use tokio::net::TcpListener;
 use tower_http::services::ServeDir;
 
@@ -53,5 +53,6 @@ async fn serve(options: Options) -> Result<(), BoxError> {
     let (address, token) = (listener.local_addr()?, access.create_permanent_token());
     println!("millpond-dev-server listening on http://{address}/?token={token}");
     let ui_files = Router::new().fallback_service(ServeDir::new(options.page));
-    Ok(millpond::http::serve(listener, app, ui_files, access).await?)
+    millpond::http::serve(Listener::plain(listener), app, ui_files, access).await;
+    Ok(())
 }

@@ -10,6 +10,7 @@ mod command;
 mod metrics;
 mod plan;
 mod pool_view;
+mod portal;
 mod provisioning;
 mod recovery;
 mod tasks;
@@ -35,6 +36,7 @@ pub use pool_view::{
     ActivityEntry, ActivityKind, ConnectionState, FileUpload, HostAddress, PlacedInstance, PoolDelta,
     PoolHost, PoolSnapshot, ReleaseInfo, Settings, Template, ThemeChoice, UiEvent, UploadOutcome, ViewMode,
 };
+pub use portal::{PortalAction, PortalOverview, SessionGrant, SessionScope};
 pub use provisioning::{
     HostProbe, HostSuggestion, InstallConfirmation, InstallMethod, InstallPlan, InstallPrivileges,
     InstallProposal, InstallStatus, InstallStep, OtherRuntime, SuggestionSource,

@@ -111,11 +111,20 @@ pub async fn open(
             (stream, Some(Arc::new(size)))
         }
     };
+    Ok(relay(app, stream, size))
+}
+
+/// Starts copying an open stream to and from bounded queues. `size` sets the terminal size of a shell.
+pub(crate) fn relay(
+    app: &App,
+    stream: BoxedStream,
+    size: Option<Arc<watch::Sender<TerminalSize>>>,
+) -> ConsoleStream {
     let (output_tx, output_rx) = mpsc::channel(QUEUED_CHUNKS_MAX);
     let (input_tx, input_rx) = mpsc::channel(QUEUED_CHUNKS_MAX);
     let close = app.shutdown_token().child_token();
     app.spawn(proxy(stream, output_tx, input_rx, close.clone()));
-    Ok(ConsoleStream {
+    ConsoleStream {
         output: StreamOutput {
             chunks: output_rx,
             _close: close.drop_guard(),
@@ -124,7 +133,7 @@ pub async fn open(
             chunks: input_tx,
             size,
         },
-    })
+    }
 }
 
 /// Copies bytes in both directions until either side closes. Input queued before `closed` is cancelled is

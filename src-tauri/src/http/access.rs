@@ -4,7 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use super::login_links::LoginLinks;
 use super::origin::PublicUrl;
-use super::sessions::Sessions;
+use super::portal::UserSession;
+use super::sessions::{Session, Sessions};
 
 /// How long a session lasts unless configured otherwise: a working day.
 pub const DEFAULT_SESSION_HOURS: u16 = 12;
@@ -13,20 +14,22 @@ pub const DEFAULT_SESSION_HOURS: u16 = 12;
 ///
 /// Other local users, and guests on QEMU's user-mode network, can reach loopback too, so a connection alone
 /// authenticates nobody.
-#[derive(Debug)]
 pub struct ServerAccess {
     pub(super) public_url: Option<PublicUrl>,
-    pub(super) sessions: Sessions,
+    /// The sessions of the full console.
+    pub(super) sessions: Sessions<Session>,
+    pub(super) user_sessions: Sessions<UserSession>,
     login_links: LoginLinks,
-    session_lifetime: Duration,
+    pub(super) session_lifetime: Duration,
 }
 
 impl ServerAccess {
-    /// Creates a policy under which each of `login_links` starts a session of `session_hours`.
+    /// Creates a policy under which each of `login_links`, and each user's key, starts a session of `session_hours`.
     pub fn new(login_links: LoginLinks, session_hours: u16, public_url: Option<PublicUrl>) -> Self {
         Self {
             public_url,
-            sessions: Sessions::default(),
+            sessions: Sessions::new(),
+            user_sessions: Sessions::new(),
             login_links,
             session_lifetime: Duration::from_secs(u64::from(session_hours) * 3600),
         }
@@ -34,12 +37,12 @@ impl ServerAccess {
 
     /// Returns a new bearer token that never expires, for development and tests.
     pub fn create_permanent_token(&self) -> String {
-        self.sessions.start(None, SystemTime::now())
+        self.sessions.start_anonymous(None, SystemTime::now())
     }
 
     /// Exchanges the code of a login link for a session token.
     pub(super) fn sign_in(&self, code: &str, now: SystemTime) -> Option<String> {
         let is_valid = self.login_links.redeem(code, now);
-        is_valid.then(|| self.sessions.start(Some(self.session_lifetime), now))
+        is_valid.then(|| self.sessions.start_anonymous(Some(self.session_lifetime), now))
     }
 }

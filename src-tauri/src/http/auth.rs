@@ -1,25 +1,21 @@
-//! Signing in and out, and the middleware that guards every request.
+//! The middleware that guards every request, and signing out.
 //!
-//! A browser keeps its session token in local storage and sends it explicitly. A cookie would be sent to
+//! A browser keeps its session token in web storage and sends it explicitly. A cookie would be sent to
 //! every port of the same host, including a guest's port forward on 127.0.0.1.
 
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use api::{ApiError, ErrorCode};
-use axum::extract::rejection::JsonRejection;
+use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-use axum::{Extension, Json};
-use serde::Deserialize;
-use serde_json::json;
 
 use super::access::ServerAccess;
 use super::origin;
-use super::sessions::Session;
-use crate::commands::malformed_request;
+use super::rejection::Rejection;
+use super::sessions::{Session, Sessions};
 
 /// Mirrors the desktop window's policy (`tauri.conf.json`).
 const CSP: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; style-src 'self' 'unsafe-inline'; \
@@ -37,8 +33,7 @@ pub(super) async fn require_same_origin(
 ) -> Response {
     if let Err(reason) = origin::check(access.public_url.as_ref(), request.headers()) {
         tracing::warn!(reason, path = request.uri().path(), "rejected request");
-        let remedy = "behind a reverse proxy, pass its address to `millpond serve --url`";
-        return error_response(StatusCode::FORBIDDEN, reason, remedy);
+        return Rejection::ForeignOrigin(reason).into_response();
     }
     let mut response = next.run(request).await;
     for (name, value) in [
@@ -53,44 +48,40 @@ pub(super) async fn require_same_origin(
     response
 }
 
+/// Keeps a user's data out of the cache of a shared computer.
+pub(super) async fn forbid_caching(mut response: Response) -> Response {
+    let headers = response.headers_mut();
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response
+}
+
 /// Inner middleware, for all commands, events and streams. Passes the [`Session`] on as an extension.
-pub(super) async fn require_session(
+pub(super) async fn require_console_session(
     State(access): State<Arc<ServerAccess>>,
-    mut request: Request,
+    request: Request,
     next: Next,
-) -> Response {
-    let token = bearer_token(request.headers());
-    let Some(session) = token.and_then(|token| access.sessions.find(token, SystemTime::now())) else {
-        return unauthorized("the session is missing or has expired");
-    };
-    request.extensions_mut().insert(session);
-    next.run(request).await
+) -> Result<Response, Rejection> {
+    Ok(next.run(attach_session(&access.sessions, request)?).await)
 }
 
-#[derive(Deserialize)]
-pub(super) struct LoginRequest {
-    code: String,
-}
-
-/// `POST /api/login`: exchanges the code of a login link for a session token.
-pub(super) async fn login(
+/// Inner middleware, for the portal. Passes the [`UserSession`](super::portal::UserSession) on as an extension.
+pub(super) async fn require_user_session(
     State(access): State<Arc<ServerAccess>>,
-    request: Result<Json<LoginRequest>, JsonRejection>,
-) -> Response {
-    let Ok(Json(LoginRequest { code })) = request else {
-        return unauthorized("the request contains no login code");
-    };
-    let signed_in = tokio::task::spawn_blocking(move || access.sign_in(&code, SystemTime::now())).await;
-    let Ok(Some(token)) = signed_in else {
-        tracing::warn!("rejected an invalid login link");
-        return unauthorized("the login link has expired or was already used");
-    };
-    tracing::info!("a browser signed in");
-    (
-        [(header::CACHE_CONTROL, "no-store")],
-        Json(json!({ "token": token })),
-    )
-        .into_response()
+    request: Request,
+    next: Next,
+) -> Result<Response, Rejection> {
+    Ok(next.run(attach_session(&access.user_sessions, request)?).await)
+}
+
+fn attach_session<S>(sessions: &Sessions<S>, mut request: Request) -> Result<Request, Rejection>
+where
+    S: AsRef<Session> + Clone + Send + Sync + 'static,
+{
+    let session = bearer_token(request.headers()).and_then(|token| sessions.find(token, SystemTime::now()));
+    request
+        .extensions_mut()
+        .insert(session.ok_or(Rejection::NoSession)?);
+    Ok(request)
 }
 
 /// `POST /api/logout`: ends the session and closes its streams.
@@ -106,22 +97,4 @@ fn bearer_token(headers: &HeaderMap) -> Option<&str> {
         let mut protocols = header_text(header::SEC_WEBSOCKET_PROTOCOL)?.split(',');
         protocols.find_map(|protocol| protocol.trim().strip_prefix(TOKEN_PROTOCOL_PREFIX))
     })
-}
-
-/// The `WWW-Authenticate` header tells the UI that its session has ended, rather than an SSH login failed.
-fn unauthorized(reason: &str) -> Response {
-    let remedy = "run `millpond login-link` and open the link that it prints";
-    let challenge = [(header::WWW_AUTHENTICATE, "Bearer")];
-    (
-        challenge,
-        error_response(StatusCode::UNAUTHORIZED, reason, remedy),
-    )
-        .into_response()
-}
-
-fn error_response(status: StatusCode, reason: &str, remedy: &str) -> Response {
-    let mut error = malformed_request(reason);
-    error.error =
-        ApiError::new(ErrorCode::AuthenticationFailed, format!("{reason}: {remedy}")).with("remedy", remedy);
-    (status, Json(error)).into_response()
 }

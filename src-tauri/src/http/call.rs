@@ -51,7 +51,7 @@ pub(super) async fn no_such_endpoint() -> Response {
     error_response(error)
 }
 
-fn error_response(error: CommandError) -> Response {
+pub(super) fn error_response(error: CommandError) -> Response {
     (http_status(error.error.code), Json(error)).into_response()
 }
 

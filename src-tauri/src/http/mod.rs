@@ -5,44 +5,66 @@
 //! - `GET /api/events` streams [`UiEvent`](crate::contract::UiEvent)s.
 //! - `/api/console/{machine}/{instance}`, `/api/screen/{machine}/{instance}` and `/api/shell/{machine}` are
 //!   WebSockets.
+//! - `/api/portal` has the only routes that a user without the admin role can reach.
 //! - All other paths serve the UI's files.
 //!
-//! A client can do anything that the user can, so every request passes the checks of the `auth` module.
+//! A console session can do anything that the server's user can, so every request passes the checks of the `auth`
+//! module.
 
 mod access;
+mod admin_watch;
 mod auth;
 mod call;
+mod connections;
 mod events;
+mod key_filter;
+mod listener;
 mod login_links;
 mod origin;
+mod portal;
+mod rejection;
 mod secret;
+mod self_signed;
+mod server_url;
 mod sessions;
+mod sign_in;
 mod streams;
+mod throttle;
+mod tls;
+mod user_pool;
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{from_fn_with_state, map_response};
 use axum::routing::{get, post};
-use tokio::net::TcpListener;
 
 pub use access::{DEFAULT_SESSION_HOURS, ServerAccess};
+pub use key_filter::key_digest;
+pub use listener::Listener;
 pub use login_links::{LOGIN_LINK_LIFETIME, LoginLinks};
 pub use origin::{InvalidPublicUrl, PublicUrl};
+pub use server_url::{record_server_url, server_url};
+pub use tls::{CertificateSource, ServerCertificate, TlsError};
 
+use self::sign_in::SignIn;
 use crate::app::App;
 use crate::cli::shutdown_signal;
 
 /// How long open connections may delay a shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Builds the router for `app`. `ui_files` answers the requests outside `/api`.
+/// Builds the router for `app`, for a [`Listener`] to serve. `ui_files` answers the requests outside `/api`.
 pub fn router(app: Arc<App>, ui_files: Router, access: ServerAccess) -> Router {
     let access = Arc::new(access);
-    let api = Router::new()
+    let sign_in = Arc::new(SignIn::new(Arc::clone(&app), Arc::clone(&access)));
+    let portal = portal::router().layer(from_fn_with_state(
+        Arc::clone(&access),
+        auth::require_user_session,
+    ));
+    let console = Router::new()
         .route("/call", post(call::call))
         .route("/events", get(events::events))
         .route("/console/{machine}/{instance}", get(streams::console))
@@ -50,34 +72,32 @@ pub fn router(app: Arc<App>, ui_files: Router, access: ServerAccess) -> Router {
         .route("/shell/{machine}", get(streams::shell))
         .route("/logout", post(auth::logout))
         .fallback(call::no_such_endpoint)
-        .layer(from_fn_with_state(Arc::clone(&access), auth::require_session))
-        .route("/login", post(auth::login).with_state(Arc::clone(&access)))
-        .layer(DefaultBodyLimit::max(api::BODY_BYTES_MAX))
+        .layer(from_fn_with_state(
+            Arc::clone(&access),
+            auth::require_console_session,
+        ))
         .with_state(app);
+    let api = console
+        .nest("/portal", portal)
+        .route("/login", post(sign_in::login).with_state(sign_in))
+        .layer(DefaultBodyLimit::max(api::BODY_BYTES_MAX))
+        .layer(map_response(auth::forbid_caching));
     ui_files
         .nest("/api", api)
         .layer(from_fn_with_state(access, auth::require_same_origin))
 }
 
 /// Serves `app` until Ctrl-C or SIGTERM, and then shuts it down.
-pub async fn serve(
-    listener: TcpListener,
-    app: Arc<App>,
-    ui_files: Router,
-    access: ServerAccess,
-) -> io::Result<()> {
+pub async fn serve(listener: Listener, app: Arc<App>, ui_files: Router, access: ServerAccess) {
     let router = router(Arc::clone(&app), ui_files, access);
-    let server =
-        axum::serve(listener, router).with_graceful_shutdown(app.shutdown_token().clone().cancelled_owned());
     let stopped = async {
         shutdown_signal().await;
         app.shut_down().await;
         tokio::time::sleep(DRAIN_TIMEOUT).await;
     };
-    let result = tokio::select! {
-        result = server.into_future() => result,
-        () = stopped => Ok(()),
-    };
+    tokio::select! {
+        () = listener.serve(router, app.shutdown_token().clone()) => {}
+        () = stopped => {}
+    }
     app.shut_down().await;
-    result
 }

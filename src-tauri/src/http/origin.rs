@@ -50,6 +50,12 @@ impl PublicUrl {
         &self.0
     }
 
+    /// Returns the DNS name or the IP address, without brackets, if the URL uses `https`.
+    pub fn tls_host(&self) -> Option<String> {
+        let url = Url::parse(&self.0).ok().filter(|url| url.scheme() == "https")?;
+        Some(url.host_str()?.trim_matches(['[', ']']).to_owned())
+    }
+
     /// A proxy may drop the port from the `Host` header, so only the name is compared.
     fn has_host(&self, name: &str) -> bool {
         Url::parse(&self.0).is_ok_and(|url| url.host_str().is_some_and(|own| own.eq_ignore_ascii_case(name)))

@@ -6,8 +6,12 @@ use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
 
 use super::secret;
+
+/// A further session ends the oldest one of the same user. Login links count as one user.
+const SESSIONS_PER_USER_MAX: usize = 32;
 
 /// The end of a session on both clocks, whichever comes first. The monotonic clock stops while the computer
 /// is suspended, and the wall clock can be set back.
@@ -50,35 +54,76 @@ impl Session {
     }
 }
 
-/// The sessions, by the digest of their token.
-#[derive(Debug, Default)]
-pub(super) struct Sessions(Mutex<HashMap<String, Session>>);
+impl AsRef<Self> for Session {
+    fn as_ref(&self) -> &Self {
+        self
+    }
+}
 
-impl Sessions {
-    /// Starts a session and returns its token.
-    pub(super) fn start(&self, lifetime: Option<Duration>, now: SystemTime) -> String {
-        let token = secret::generate();
+/// The sessions of one kind, by the digest of their token.
+#[derive(Debug)]
+pub(super) struct Sessions<S>(Mutex<HashMap<String, Entry<S>>>);
+
+#[derive(Debug)]
+struct Entry<S> {
+    user: Option<Uuid>,
+    started_at: Instant,
+    session: S,
+}
+
+impl<S: AsRef<Session> + Clone> Sessions<S> {
+    pub(super) fn new() -> Self {
+        Self(Mutex::default())
+    }
+
+    /// Starts a session and returns its token. `build` also gets another session of `user`, if there is one.
+    pub(super) fn start(
+        &self,
+        user: Option<Uuid>,
+        lifetime: Option<Duration>,
+        now: SystemTime,
+        build: impl FnOnce(Session, Option<&S>) -> S,
+    ) -> String {
+        let (token, started_at) = (secret::generate(), Instant::now());
         let session = Session {
             expiry: lifetime.map(|lifetime| Expiry {
-                monotonic: Instant::now() + lifetime,
+                monotonic: started_at + lifetime,
                 wall: now + lifetime,
             }),
             signed_out: CancellationToken::new(),
         };
-        let mut sessions = self.lock();
-        sessions.retain(|_, session| session.check_active(now));
-        sessions.insert(secret::digest(&token), session);
+        let mut entries = self.lock();
+        entries.retain(|_, entry| entry.session.as_ref().check_active(now));
+        let siblings = || entries.values().filter(|entry| entry.user == user);
+        let oldest = siblings().min_by_key(|entry| entry.started_at);
+        let oldest = oldest.map(|entry| &entry.session);
+        if let Some(oldest) = oldest.filter(|_| siblings().count() >= SESSIONS_PER_USER_MAX) {
+            oldest.as_ref().sign_out();
+        }
+        let entry = Entry {
+            user,
+            started_at,
+            session: build(session, oldest),
+        };
+        entries.insert(secret::digest(&token), entry);
         token
     }
 
     /// Returns the active session that has this token.
-    pub(super) fn find(&self, token: &str, now: SystemTime) -> Option<Session> {
-        let session = self.lock().get(&secret::digest(token)).cloned();
-        session.filter(|session| session.check_active(now))
+    pub(super) fn find(&self, token: &str, now: SystemTime) -> Option<S> {
+        let session = self.lock().get(&secret::digest(token))?.session.clone();
+        session.as_ref().check_active(now).then_some(session)
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Session>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, Entry<S>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Sessions<Session> {
+    /// Starts a session that belongs to no user, and returns its token.
+    pub(super) fn start_anonymous(&self, lifetime: Option<Duration>, now: SystemTime) -> String {
+        self.start(None, lifetime, now, |session, _| session)
     }
 }
 
@@ -91,8 +136,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn session_ends_when_it_expires() {
-        let (sessions, started_at) = (Sessions::default(), Instant::now());
-        let (token, permanent) = (sessions.start(Some(HOUR), NOW), sessions.start(None, NOW));
+        let (sessions, started_at) = (Sessions::<Session>::new(), Instant::now());
+        let (token, permanent) = (
+            sessions.start_anonymous(Some(HOUR), NOW),
+            sessions.start_anonymous(None, NOW),
+        );
         sessions.find(&token, NOW).unwrap().ended().await;
         assert_eq!(started_at.elapsed().as_secs(), HOUR.as_secs());
         assert!(sessions.find(&token, NOW).is_none());
@@ -101,8 +149,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn signing_out_ends_only_that_session() {
-        let sessions = Sessions::default();
-        let (first, second) = (sessions.start(Some(HOUR), NOW), sessions.start(Some(HOUR), NOW));
+        let sessions = Sessions::<Session>::new();
+        let (first, second) = (
+            sessions.start_anonymous(Some(HOUR), NOW),
+            sessions.start_anonymous(Some(HOUR), NOW),
+        );
         sessions.find(&first, NOW).unwrap().sign_out();
         assert!(sessions.find(&first, NOW).is_none());
         assert!(sessions.find(&second, NOW).is_some());
@@ -111,10 +162,22 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn session_expires_while_the_computer_is_suspended() {
-        let sessions = Sessions::default();
-        let token = sessions.start(Some(HOUR), NOW);
+        let sessions = Sessions::<Session>::new();
+        let token = sessions.start_anonymous(Some(HOUR), NOW);
         let session = sessions.find(&token, NOW + HOUR / 2).unwrap();
         assert!(sessions.find(&token, NOW + HOUR).is_none());
         assert!(session.signed_out.is_cancelled(), "its streams close");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn user_with_too_many_sessions_loses_only_their_oldest() {
+        let sessions = Sessions::<Session>::new();
+        let start = |user| sessions.start(Some(Uuid::from_u128(user)), Some(HOUR), NOW, |session, _| session);
+        let (classmate, oldest) = (start(1), start(2));
+        tokio::time::advance(Duration::from_secs(1)).await;
+        let newer: Vec<_> = (0..SESSIONS_PER_USER_MAX).map(|_| start(2)).collect();
+        assert!(sessions.find(&oldest, NOW).is_none());
+        assert!(sessions.find(&classmate, NOW).is_some());
+        assert!(newer.iter().all(|token| sessions.find(token, NOW).is_some()));
     }
 }

@@ -8,6 +8,7 @@ use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade};
 use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use serde::Deserialize;
+use tokio::sync::OwnedSemaphorePermit;
 use uuid::Uuid;
 
 use super::sessions::Session;
@@ -78,10 +79,6 @@ pub(super) async fn shell(
     serve_stream(app, session, host, query, upgrade, StreamTarget::Shell)
 }
 
-/// Upgrades to a WebSocket whose binary messages carry the stream's bytes in both directions.
-///
-/// A browser cannot read the body of a rejected upgrade, so the upgrade always succeeds. If the stream cannot
-/// be opened, the error is sent as the only text message.
 fn serve_stream(
     State(app): State<Arc<App>>,
     Extension(session): Extension<Session>,
@@ -93,17 +90,36 @@ fn serve_stream(
     let context = query
         .request_id
         .map_or_else(RequestContext::generate, RequestContext::new);
+    let open = async move {
+        let opened = streams::open(&app, &context, host, target).await;
+        opened.map_err(|error| command_error(&error, None, &context))
+    };
+    accept(upgrade, session, None, open)
+}
+
+/// Upgrades to a WebSocket whose binary messages carry the bytes of the stream that `open` returns, in both
+/// directions. `permit` is held until it closes.
+///
+/// A browser cannot read the body of a rejected upgrade, so the upgrade always succeeds. If the stream cannot
+/// be opened, the error is sent as the only text message.
+pub(super) fn accept(
+    upgrade: WebSocketUpgrade,
+    session: Session,
+    permit: Option<OwnedSemaphorePermit>,
+    open: impl Future<Output = Result<ConsoleStream, CommandError>> + Send + 'static,
+) -> Response {
     upgrade
         .protocols([PROTOCOL])
         .max_message_size(4 * CHUNK_BYTES_MAX)
         .on_upgrade(move |socket| async move {
-            match streams::open(&app, &context, host, target).await {
+            match open.await {
                 Ok(stream) => tokio::select! {
                     () = relay(socket, stream) => {}
                     () = session.ended() => {}
                 },
-                Err(error) => close_with_error(socket, command_error(&error, None, &context)).await,
+                Err(error) => close_with_error(socket, error).await,
             }
+            drop(permit);
         })
 }
 

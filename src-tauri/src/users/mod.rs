@@ -22,7 +22,7 @@ pub(crate) async fn list(app: &App, context: &RequestContext) -> Result<UserDire
     users.sort_by(|a, b| a.spec.name.cmp(&b.spec.name));
     Ok(UserDirectory {
         users,
-        server_url: None,
+        server_url: crate::http::server_url(app.data_dir()).ok(),
     })
 }
 

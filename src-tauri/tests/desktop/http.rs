@@ -10,54 +10,46 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use millpond::contract::{CommandError, PoolSnapshot};
-use millpond::http::{DEFAULT_SESSION_HOURS, LoginLinks, ServerAccess};
+use millpond::http::{DEFAULT_SESSION_HOURS, Listener, LoginLinks, ServerAccess};
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
+use tokio_util::sync::CancellationToken;
 
-use crate::harness::{MockDialer, TestDesktop, WAIT_TIMEOUT, create_command};
-use crate::mock_agent::MockAgent;
+use crate::harness::{Fixture, WAIT_TIMEOUT, create_command, setup};
 
-struct TestServer {
-    desktop: TestDesktop,
-    address: SocketAddr,
-    token: String,
+pub struct TestServer {
+    pub fixture: Fixture,
+    pub address: SocketAddr,
+    /// The token of a console session.
+    pub token: String,
     login_links: LoginLinks,
-    _agent: MockAgent,
-    _dir: tempfile::TempDir,
 }
 
-async fn start_server() -> TestServer {
-    let dir = tempfile::tempdir().expect("create temp dir");
-    let agent = MockAgent::start(dir.path(), "atlas", 1);
-    let dialer = MockDialer::default();
-    dialer.register("local", &agent);
-    let desktop = TestDesktop::start(&dialer).await;
-    desktop.local_host().await;
+pub async fn start_server() -> TestServer {
+    let fixture = setup().await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind listener");
     let address = listener.local_addr().expect("get listener address");
-    let login_links = LoginLinks::new(dir.path());
+    let login_links = LoginLinks::new(fixture.dir.path());
     let access = ServerAccess::new(login_links.clone(), DEFAULT_SESSION_HOURS, None);
     let token = access.create_permanent_token();
     let ui_files = axum::Router::new().fallback(async || "<title>Millpond</title>");
-    let router = millpond::http::router(desktop.app.clone(), ui_files, access);
-    tokio::spawn(async move { axum::serve(listener, router).await });
+    let router = millpond::http::router(fixture.desktop.app.clone(), ui_files, access);
+    tokio::spawn(Listener::plain(listener).serve(router, CancellationToken::new()));
     TestServer {
-        desktop,
+        fixture,
         address,
         token,
         login_links,
-        _agent: agent,
-        _dir: dir,
     }
 }
 
 impl TestServer {
-    async fn send(&self, request: Request<Full<Bytes>>) -> hyper::Response<hyper::body::Incoming> {
+    pub async fn send(&self, request: Request<Full<Bytes>>) -> hyper::Response<hyper::body::Incoming> {
         let stream = TcpStream::connect(self.address).await.expect("connect to server");
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
             .await
             .expect("complete HTTP handshake");
-        tokio::spawn(connection);
+        tokio::spawn(connection.with_upgrades());
         sender.send_request(request).await.expect("send request")
     }
 
@@ -386,6 +378,7 @@ async fn event_stream_starts_with_resync_then_sends_changes() {
             if !created {
                 created = true;
                 server
+                    .fixture
                     .desktop
                     .call::<Instance>(create_command(None))
                     .await

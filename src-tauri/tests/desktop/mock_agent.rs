@@ -39,8 +39,8 @@ pub struct MockAgent {
 }
 
 /// State shared by the [`MockAgent`] handle and the request handlers.
-struct SharedState {
-    state: Mutex<AgentState>,
+pub struct SharedState {
+    pub state: Mutex<AgentState>,
     /// Sequence number of the latest event. Event streams wait on this channel.
     sequence: watch::Sender<u64>,
 }
@@ -237,6 +237,7 @@ impl MockAgent {
     fn listen(&mut self) {
         let listener = UnixListener::bind(&self.socket).expect("bind agent socket");
         let router = router(self.shared.clone(), &self.imports);
+        let router = crate::mock_pool_api::extend(router, self.shared.clone());
         self.server = Some(tokio::spawn(serve(listener, router)));
     }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::path::PathBuf;
 
 use api::{ErrorCode, Hardware, HostSnapshot, SPEC_BOUNDS, SpecBounds, VIRTIO_WIN_IMAGE, windows_spec};
-use millpond::contract::{CommandError, CommandRequest, CommandResults, UiEvent};
+use millpond::contract::{CommandError, CommandRequest, CommandResults, PortalAction, PortalOverview, SessionGrant, UiEvent};
 use ts_rs::{Config, TS, TypeVisitor};
 
 /// Set this environment variable to `1` to regenerate the file.
@@ -87,6 +87,9 @@ fn generate_bindings() -> String {
     declarations.visit::<CommandResults>();
     declarations.visit::<CommandError>();
     declarations.visit::<UiEvent>();
+    declarations.visit::<SessionGrant>();
+    declarations.visit::<PortalOverview>();
+    declarations.visit::<PortalAction>();
     declarations.visit::<ErrorCode>();
     declarations.visit::<HostSnapshot>();
     declarations.visit::<SpecBounds>();

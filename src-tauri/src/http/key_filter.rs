@@ -1,0 +1,60 @@
+//! Limits how many wrong access keys reach the agents, without ever refusing a right one.
+//!
+//! A class shares one address behind NAT or a reverse proxy, so blocking an address would let one student lock
+//! out the others. Instead, past an address's limit, only keys whose digest the pool has go on to an agent. This
+//! protects the agents from load; what protects a key from guessing is its length.
+
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use api::client::RequestContext;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Shared, join_all};
+use sha2::{Digest as _, Sha256};
+use tokio::time::Instant;
+
+use crate::app::App;
+use crate::cluster::membership::connected_memberships;
+
+/// How long the digests are reused, and thus how long a new key can be refused at a throttled address.
+const DIGESTS_LIFETIME: Duration = Duration::from_secs(5);
+
+type DigestsRequest = Shared<BoxFuture<'static, Arc<HashSet<String>>>>;
+
+/// The digests of the users' keys. Concurrent lookups share one request to the agents.
+#[derive(Default)]
+pub(super) struct KeyFilter(Mutex<Option<(Instant, DigestsRequest)>>);
+
+impl KeyFilter {
+    /// Returns whether an agent might accept `key`.
+    pub(super) async fn may_be_valid(&self, app: &Arc<App>, key: &str, now: Instant) -> bool {
+        self.digests(app, now).await.contains(&key_digest(key))
+    }
+
+    fn digests(&self, app: &Arc<App>, now: Instant) -> DigestsRequest {
+        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        cached.take_if(|(at, _)| now.duration_since(*at) >= DIGESTS_LIFETIME);
+        let (_, request) =
+            cached.get_or_insert_with(|| (now, fetch_digests(Arc::clone(app)).boxed().shared()));
+        request.clone()
+    }
+}
+
+/// Returns a key's digest as the agents store it.
+pub fn key_digest(key: &str) -> String {
+    let bytes = Sha256::digest(key).into_iter().map(|byte| format!("{byte:02x}"));
+    bytes.collect::<Vec<_>>().concat()
+}
+
+async fn fetch_digests(app: Arc<App>) -> Arc<HashSet<String>> {
+    let mut requests = Vec::new();
+    for (host, _) in connected_memberships(&app) {
+        if let Ok(client) = app.hosts().client(host) {
+            requests.push(async move { client.user_set(&RequestContext::generate()).await });
+        }
+    }
+    let sets = join_all(requests).await.into_iter().flatten();
+    let records = sets.flat_map(|set| set.users);
+    Arc::new(records.map(|record| record.digest.sha256).collect())
+}

@@ -1,0 +1,244 @@
+//! The pool as one user sees it.
+//!
+//! Every client that leaves this module carries the user's key, so the agents decide what the user may do. The
+//! portal's handlers have no other way to reach a host.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use api::client::{Client, ClientError, GuestStream, RequestContext};
+use api::{ApiError, ErrorCode, Mib, PeerState, QuotaUsage, User};
+use futures::future::join_all;
+use uuid::Uuid;
+use zeroize::Zeroizing;
+
+use crate::app::App;
+use crate::cluster::membership::connected_memberships;
+use crate::contract::{ConnectionState, PlacedInstance, PortalOverview};
+use crate::hosts::streams::{self, ConsoleStream};
+
+/// Why a request in a user's name failed.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(super) enum UserError {
+    #[error("the access key is unknown or has been replaced")]
+    UnknownKey,
+    #[error("the user's access has ended")]
+    Expired,
+    /// The cause is only logged, because it names hosts and their addresses.
+    #[error("the pool is unreachable; try again in a minute")]
+    Unreachable,
+    #[error("the agents are too old to have users; upgrade them")]
+    Unsupported,
+    #[error("{0}")]
+    Refused(ApiError),
+}
+
+impl From<ClientError> for UserError {
+    fn from(error: ClientError) -> Self {
+        match error {
+            ClientError::Refused {
+                status: 401, error, ..
+            } => {
+                if error.details.get("why") == Some(&"expired".into()) {
+                    Self::Expired
+                } else {
+                    Self::UnknownKey
+                }
+            }
+            ClientError::Refused { error, .. } if error.code == ErrorCode::NoSuchEndpoint => {
+                Self::Unsupported
+            }
+            ClientError::Refused { error, .. } => Self::Refused(error),
+            error => {
+                tracing::debug!(%error, "a user's request did not reach an agent");
+                Self::Unreachable
+            }
+        }
+    }
+}
+
+impl UserError {
+    pub(super) fn into_api(self) -> ApiError {
+        let code = match self {
+            Self::Refused(error) => return error,
+            Self::UnknownKey | Self::Expired => ErrorCode::NotAllowed,
+            Self::Unreachable => ErrorCode::Unreachable,
+            Self::Unsupported => ErrorCode::NoSuchEndpoint,
+        };
+        ApiError::new(code, self.to_string())
+    }
+
+    /// Returns whether an agent has rejected the key itself.
+    pub(super) fn is_rejection(&self) -> bool {
+        matches!(self, Self::UnknownKey | Self::Expired)
+    }
+
+    /// Ranks the errors of several hosts. Those that do not have the instance, or do not have the user yet, say
+    /// the least.
+    fn relevance(&self) -> u8 {
+        match self {
+            Self::Unsupported => 0,
+            Self::UnknownKey => 1,
+            Self::Refused(error) if error.code == ErrorCode::InstanceNotFound => 2,
+            Self::Unreachable => 3,
+            Self::Expired => 4,
+            Self::Refused(_) => 5,
+        }
+    }
+}
+
+/// The connected hosts of one cluster network, each of which answers for all, or a host outside such a network.
+#[derive(Debug, Clone)]
+pub(super) struct HostGroup(Vec<Uuid>);
+
+impl HostGroup {
+    /// Groups the connected hosts. Ingress gateways are not trusted with keys.
+    pub(super) fn all(app: &App) -> Vec<Self> {
+        let members = connected_memberships(app);
+        let mut groups: Vec<(BTreeSet<Uuid>, Self)> = Vec::new();
+        app.pool().read(|view| {
+            for (host, _) in members {
+                let Some(info) = view.host(host).and_then(|host| host.info.as_ref()) else {
+                    continue;
+                };
+                if let Some((_, group)) = groups.iter_mut().find(|(peers, _)| peers.contains(&info.id)) {
+                    group.0.push(host);
+                    continue;
+                }
+                let peers = info.links.iter().flat_map(|network| &network.machines);
+                let peers = peers.filter(|peer| peer.state == PeerState::Up);
+                groups.push((peers.map(|peer| peer.machine).collect(), Self(vec![host])));
+            }
+        });
+        groups.into_iter().map(|(_, group)| group).collect()
+    }
+
+    pub(super) fn hosts(&self) -> &[Uuid] {
+        &self.0
+    }
+
+    pub(super) fn retain(&mut self, hosts: &BTreeSet<Uuid>) {
+        self.0.retain(|host| hosts.contains(host));
+    }
+}
+
+/// Sends requests to the agents in one user's name.
+#[derive(Clone)]
+pub(super) struct UserPool {
+    app: Arc<App>,
+    key: Arc<Zeroizing<String>>,
+}
+
+impl UserPool {
+    pub(super) fn new(app: Arc<App>, key: &str) -> Self {
+        let key = Arc::new(Zeroizing::new(key.to_owned()));
+        Self { app, key }
+    }
+
+    /// Asks each of `groups` whose key this is.
+    pub(super) async fn identify(&self, groups: &[HostGroup]) -> Vec<Result<User, UserError>> {
+        let context = &RequestContext::generate();
+        let me = |client: Client| async move { Ok(client.me(context).await?.user) };
+        self.ask(groups, me).await
+    }
+
+    /// Merges what all hosts report about the user.
+    pub(super) async fn overview(&self, context: &RequestContext) -> Result<PortalOverview, UserError> {
+        let read = |client: Client| async move {
+            let status = client.me(context).await?;
+            Ok((status, client.pool_instances(context).await?))
+        };
+        let answers = self.ask(&HostGroup::all(&self.app), read).await;
+        let (status, _) = first_success(&answers)?;
+        let mut overview = PortalOverview {
+            user: status.user.clone(),
+            usage: QuotaUsage::default(),
+            instances: Vec::new(),
+            is_partial: self.has_disconnected_host()
+                || (answers.iter()).any(|answer| matches!(answer, Err(UserError::Unreachable))),
+        };
+        let mut seen = BTreeSet::new();
+        for (status, instances) in answers.into_iter().flatten() {
+            add_usage(&mut overview.usage, status.usage);
+            let unseen = (instances.into_iter()).filter(|pooled| seen.insert(pooled.instance.id));
+            overview.instances.extend(unseen.map(|pooled| PlacedInstance {
+                host: pooled.machine,
+                instance: pooled.instance,
+            }));
+        }
+        (overview.instances).sort_by_key(|placed| (placed.instance.created_at, placed.instance.id));
+        Ok(overview)
+    }
+
+    /// Returns a client for an agent that shows `instance` to the user. Finding it with a read means that a
+    /// change is sent only once.
+    pub(super) async fn client_for(
+        &self,
+        context: &RequestContext,
+        instance: Uuid,
+    ) -> Result<Client, UserError> {
+        let find = |client: Client| async move {
+            client.instance(context, instance).await?;
+            Ok(client)
+        };
+        first_success(&self.ask(&HostGroup::all(&self.app), find).await).cloned()
+    }
+
+    /// Buffers a console or screen that the user has opened.
+    pub(super) fn relay(&self, stream: GuestStream) -> ConsoleStream {
+        streams::relay(&self.app, Box::new(stream), None)
+    }
+
+    /// Sends a read to all groups at once, and within a group to one host after another until one answers.
+    async fn ask<T, F>(&self, groups: &[HostGroup], read: impl Fn(Client) -> F) -> Vec<Result<T, UserError>>
+    where
+        F: Future<Output = Result<T, ClientError>>,
+    {
+        let mut requests = Vec::new();
+        for group in groups {
+            let clients = (group.0.iter()).filter_map(|host| self.app.hosts().client(*host).ok());
+            let attempts = clients.map(|client| read(client.as_user(&self.key))).collect();
+            requests.push(first_answer(attempts));
+        }
+        join_all(requests).await
+    }
+
+    fn has_disconnected_host(&self) -> bool {
+        self.app.pool().read(|view| {
+            view.hosts().any(|host| {
+                let is_member = host.info.as_ref().is_some_and(|info| info.door.is_none());
+                is_member && !host.asleep && !matches!(host.connection, ConnectionState::Connected { .. })
+            })
+        })
+    }
+}
+
+async fn first_answer<T>(
+    attempts: Vec<impl Future<Output = Result<T, ClientError>>>,
+) -> Result<T, UserError> {
+    let mut last_error = UserError::Unreachable;
+    for attempt in attempts {
+        match attempt.await.map_err(UserError::from) {
+            Err(error @ (UserError::Unreachable | UserError::Unsupported)) => last_error = error,
+            answer => return answer,
+        }
+    }
+    Err(last_error)
+}
+
+/// Returns the first successful answer, or else the most relevant error.
+pub(super) fn first_success<T>(answers: &[Result<T, UserError>]) -> Result<&T, UserError> {
+    answers.iter().flatten().next().ok_or_else(|| {
+        let errors = answers.iter().filter_map(|answer| answer.as_ref().err());
+        let error = errors.max_by_key(|error| error.relevance());
+        error.cloned().unwrap_or(UserError::Unreachable)
+    })
+}
+
+fn add_usage(total: &mut QuotaUsage, part: QuotaUsage) {
+    total.instances = total.instances.saturating_add(part.instances);
+    total.vcpus = total.vcpus.saturating_add(part.vcpus);
+    total.memory_mib = Mib(total.memory_mib.0.saturating_add(part.memory_mib.0));
+    total.disk_mib = Mib(total.disk_mib.0.saturating_add(part.disk_mib.0));
+    total.snapshots = total.snapshots.saturating_add(part.snapshots);
+}
