@@ -74,6 +74,8 @@ const REQUIRED_DETAILS: Readonly<Record<ErrorCode, readonly string[]>> = {
   guest_panicked: [],
   may_run_elsewhere: [],
   not_allowed: [],
+  user_not_found: [],
+  quota_exceeded: ['user', 'resource', 'needed', 'used', 'limit'],
   storage: [],
   cancelled: [],
   unknown: [],
@@ -125,8 +127,8 @@ export function describeError(error: ApiError, i18n: MessageLookup): ErrorDescri
   const { code, details } = error;
   const isEnglish = i18n.locale.startsWith('en');
   const hasDetails = REASONS_WITHOUT_DETAILS.includes(String(details['why'])) || REQUIRED_DETAILS[code].every((fact) => details[fact] !== undefined);
-  // Some codes have a separate message, and possibly a remedy, for each reason or form field.
-  const reasonKey = `error.${code}.${String(details['why'] ?? details['field'])}`;
+  // Some codes have a separate message, and possibly a remedy, for each reason, form field or resource.
+  const reasonKey = `error.${code}.${String(details['why'] ?? details['field'] ?? details['resource'])}`;
   if (!hasDetails) {
     const remedy = i18n.find(`${reasonKey}.remedy`) ?? i18n.find(`error.${code}.remedy`);
     const genericCause = isEnglish ? undefined : i18n.find('error.untold');
