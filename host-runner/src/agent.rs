@@ -57,6 +57,7 @@ use crate::sys::fs::FileError;
 use crate::sys::lockfile::{self, LockError};
 use crate::sys::paths::{AgentPaths, PathError};
 use crate::sys::runtime_dir::RuntimeDir;
+use crate::users::UserManager;
 use crate::vm_import::VmImporter;
 
 /// Time that background tasks get at shutdown to finish their current step.
@@ -402,10 +403,18 @@ fn build_api_state(
     );
     let plan_executor = Arc::new(PlanExecutor::open(state_dir, &replication, &events));
     let auto_balancer = AutoBalancer::new(&pool_view, &plan_executor, &instances.admission.facts);
+    let users = Arc::new(UserManager::open(state_dir, &instances, &mesh));
     Ok(server::ApiState {
         audit: AuditLog::new(state_dir),
         exports: ExportManager::open(state_dir, &instances, &images, (tasks, stop)),
-        backups: Arc::new(BackupManager::open(state_dir, &instances, &replication, &leases)),
+        backups: Arc::new(BackupManager::open(
+            state_dir,
+            &instances,
+            &replication,
+            &leases,
+            &users,
+        )),
+        users,
         vm_imports: VmImporter::open(&instances, tasks, stop),
         plan_executor,
         auto_balancer: Arc::new(auto_balancer),
@@ -461,6 +470,8 @@ fn spawn_background_tasks(
     tasks.spawn(Arc::clone(&api.plan_executor).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.services).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.backups).run(stop.clone()));
+    tasks.spawn(Arc::clone(&api.users).run_gossip(stop.clone()));
+    tasks.spawn(Arc::clone(&api.users).run_expiry(stop.clone()));
     tasks.spawn(Arc::clone(&api.vm_imports).run());
     tasks.spawn(Arc::clone(&api.auto_balancer).run(stop.clone()));
     if config.manages_pool_network() {

@@ -27,4 +27,5 @@ mod services;
 pub mod state;
 pub mod storage;
 pub mod sys;
+mod users;
 mod vm_import;

@@ -14,7 +14,7 @@ use std::fs;
 use std::path::Path;
 
 /// The agent's top-level modules. Each may import only those before it.
-const DOMAINS: [&str; 19] = [
+const DOMAINS: [&str; 20] = [
     "sys",
     "state",
     "storage",
@@ -25,6 +25,7 @@ const DOMAINS: [&str; 19] = [
     "compute",
     "vm_import",
     "cluster",
+    "users",
     "replication",
     "backup",
     "ha",

@@ -72,10 +72,13 @@ pub async fn start_workstation() -> (AgentProcess, DesktopUser, PoolHost) {
     (agent, user, host)
 }
 
-async fn cluster_config(agent: &AgentProcess) -> ClusterConfig {
+fn local_client(agent: &AgentProcess) -> Client {
     let socket = agent.socket();
-    let client = Client::new(std::sync::Arc::new(LocalConnector { socket }));
-    client
+    Client::new(std::sync::Arc::new(LocalConnector { socket }))
+}
+
+async fn cluster_config(agent: &AgentProcess) -> ClusterConfig {
+    local_client(agent)
         .pool(&RequestContext::new("pool"))
         .await
         .expect("cluster configuration is returned")
@@ -112,11 +115,13 @@ pub async fn wait_for_backup_status(
 
 mod long {
     use super::*;
+    use crate::users::{add_student, sign_in};
 
     #[tokio::test(flavor = "multi_thread")]
     async fn backup_directory_and_recovery_key_restore_a_lost_pool() {
         let store = tempfile::tempdir().expect("temporary directory is created");
         let (agent, user, host) = start_workstation().await;
+        let student = add_student(&local_client(&agent), "mei").await;
         let request = |name: &str| InstanceRequest {
             name_prefix: "shop".to_owned(),
             spec: InstanceSpec {
@@ -203,6 +208,7 @@ mod long {
             .await
             .expect("templates are listed");
         assert_eq!(store[0].title.as_deref(), Some("Shop"));
+        sign_in(&local_client(&agent), &student).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]

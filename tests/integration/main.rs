@@ -50,4 +50,5 @@ mod stacks;
 mod systemd_host;
 mod tasks;
 mod tpm;
+mod users;
 mod wake_on_lan;

@@ -1,6 +1,6 @@
 //! Disaster recovery of a whole pool.
 //!
-//! The cluster configuration and the desktop apps' templates are stored next to the backups, encrypted with
+//! The cluster configuration, the users and the desktop apps' templates are stored next to the backups, encrypted with
 //! the recovery key. With them, a new host can restore all instances even if no other host and no desktop has
 //! survived.
 
@@ -10,7 +10,9 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 use api::membership::JoiningHost;
-use api::{BackupInfo, BackupLocation, ClusterConfig, DesktopTemplates, RestoreAllResponse, Timestamp};
+use api::{
+    BackupInfo, BackupLocation, ClusterConfig, DesktopTemplates, RestoreAllResponse, Timestamp, UserSet,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
@@ -38,6 +40,8 @@ struct ClusterMetadata {
     version: u32,
     written_at: Timestamp,
     pool: ClusterConfig,
+    #[serde(default)]
+    users: UserSet,
     templates: Vec<Value>,
 }
 
@@ -130,8 +134,8 @@ impl BackupManager {
         let Ok(pool) = self.host_info.cluster_config() else {
             return;
         };
-        let templates = self.templates.all();
-        let revision = revision(&(&pool, &templates, &config.recovery_key, target));
+        let (templates, users) = (self.templates.all(), self.users.registry.user_set());
+        let revision = revision(&(&pool, &users, &templates, &config.recovery_key, target));
         if is_backing_off || lock(&self.settings).metadata_revision == revision {
             return;
         }
@@ -139,6 +143,7 @@ impl BackupManager {
             version: 1,
             written_at: now(),
             pool,
+            users,
             templates,
         };
         let result = async {
@@ -182,10 +187,11 @@ impl BackupManager {
         newest
     }
 
-    /// Adopts the recovered cluster configuration, so that restored instances keep their addresses. Returns
+    /// Adopts the recovered cluster configuration and users, so that restored instances keep their addresses and
+    /// owners. Returns
     /// the pool's name, or `None` if this host cannot join, as when it already shares a pool with other
     /// hosts.
-    fn adopt_cluster_config(&self, recovered: &ClusterConfig) -> Option<String> {
+    fn adopt_pool(&self, recovered: &ClusterMetadata) -> Option<String> {
         let host = self.host_info.current();
         let local = self.host_info.cluster_config().ok()?;
         let joining = JoiningHost {
@@ -197,9 +203,14 @@ impl BackupManager {
         };
         let adopted = self
             .host_info
-            .merge_cluster_config(&recovered.with_host(&joining, now()));
+            .merge_cluster_config(&recovered.pool.with_host(&joining, now()));
         let adopted = adopted.inspect_err(|error| tracing::info!(%error, "cannot adopt the recovered cluster configuration; the host stays in its current pool"));
-        adopted.ok().map(|pool| pool.name)
+        let name = adopted.ok()?.name;
+        self.users.follow_pool();
+        if let Err(error) = self.users.registry.merge(recovered.users.clone()) {
+            tracing::warn!(%error, "cannot store the recovered users");
+        }
+        Some(name)
     }
 
     /// Queues a restore of the latest backup of every instance at a location, except instances that exist in
@@ -250,9 +261,7 @@ impl BackupManager {
             // because each instance gets its address as it is restored.
             self.enqueue_restores(Vec::new())?;
         }
-        let pool = known
-            .as_ref()
-            .and_then(|known| self.adopt_cluster_config(&known.pool));
+        let pool = known.as_ref().and_then(|known| self.adopt_pool(known));
         if !restores.is_empty() {
             self.enqueue_restores(restores)?;
         }

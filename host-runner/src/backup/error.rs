@@ -107,6 +107,9 @@ pub enum BackupError {
     /// The agent exited repeatedly during one restore, which may be the cause.
     #[error("restore aborted: host-runner exited {interruptions} times while it was in progress")]
     RestoreInterrupted { interruptions: u32 },
+    /// The quota of the instance's owner does not admit it.
+    #[error("{}", .0.message)]
+    Quota(Box<ApiError>),
     /// The disks cannot be read, or no instance can be created from them.
     #[error(transparent)]
     Replication(#[from] ReplicationError),
@@ -155,6 +158,7 @@ impl BackupError {
                 .with("needed_mib", *needed)
                 .with("free_mib", *free),
             Self::Replication(error) => error.to_api(),
+            Self::Quota(error) => ApiError::clone(error),
             Self::File(error) => error.to_api(),
             Self::RestoreInProgress => {
                 ApiError::new(ErrorCode::WrongState, message).with("action", "restore")

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{job_rules, lock, recovery_key};
+use crate::cluster::pool_scope::PoolScope;
 use crate::sys::fs::FileError;
 use crate::sys::state_file::{OnCorruption, StateFile};
 
@@ -20,12 +21,8 @@ const STORED_JOBS_MAX: usize = 4 * BACKUP_JOBS_MAX;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 struct StoredJobs {
     version: u32,
-    /// The last pool in which this host was not alone.
-    #[serde(default)]
-    shared_in: Option<Uuid>,
-    /// Whether this host has since left that pool.
-    #[serde(default)]
-    has_left: bool,
+    #[serde(flatten)]
+    scope: PoolScope,
     #[serde(flatten)]
     set: BackupJobSet,
 }
@@ -75,17 +72,10 @@ impl JobRegistry {
     /// the registry changed.
     pub fn follow_pool(&self, pool: Uuid, is_alone: bool) -> Result<bool, FileError> {
         self.update(|stored| {
-            let is_other_pool = stored.shared_in.is_some_and(|shared_in| shared_in != pool);
-            if is_alone {
-                stored.has_left |= is_other_pool;
-                return;
-            }
-            // The last member of a pool has not left it, and takes its jobs along.
-            if stored.has_left && is_other_pool {
+            if stored.scope.follow(pool, is_alone) {
                 tracing::warn!("discarding the backup jobs of the pool that this host has left");
                 stored.set = BackupJobSet::default();
             }
-            (stored.shared_in, stored.has_left) = (Some(pool), false);
         })
     }
 

@@ -85,6 +85,7 @@ use crate::state::validation::check_name;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock::now;
 use crate::sys::fs::{FileError, file_error};
+use crate::users::UserManager;
 
 /// Time limit for a file system operation on the backup target.
 const TARGET_IO_TIMEOUT: Duration = Duration::from_secs(25);
@@ -103,6 +104,7 @@ pub struct BackupManager {
     instances: Arc<InstanceManager>,
     replication: Arc<ReplicationManager>,
     leases: Arc<LeaseManager>,
+    users: Arc<UserManager>,
     host_info: Arc<HostInfoCache>,
     /// Start time of the agent.
     started_at: Instant,
@@ -162,6 +164,7 @@ impl BackupManager {
         instances: &Arc<InstanceManager>,
         replication: &Arc<ReplicationManager>,
         leases: &Arc<LeaseManager>,
+        users: &Arc<UserManager>,
     ) -> Self {
         restore::remove_partial_restores(state_dir, &instances.files);
         let manager = Self {
@@ -169,6 +172,7 @@ impl BackupManager {
             instances: Arc::clone(instances),
             replication: Arc::clone(replication),
             leases: Arc::clone(leases),
+            users: Arc::clone(users),
             host_info: Arc::clone(&instances.admission.facts),
             started_at: Instant::now(),
             hosted: HostedRepositories::open(state_dir),

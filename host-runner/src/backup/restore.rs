@@ -22,6 +22,7 @@ use crate::state::manifest::InstanceManifest;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock::now;
 use crate::sys::fs::{FileError, create_private_dir, remove_dir_if_exists};
+use crate::users::quota::charge_for_spec;
 
 /// Contains an empty marker directory for each instance being unpacked, so that the next agent can clean up
 /// after a crash.
@@ -171,6 +172,7 @@ impl BackupManager {
         };
         self.wait_for_repository(&target).await;
         let contents = BackupContents::read(&repository, backup).await?;
+        self.check_quota(restore, &contents.offer).await?;
         let storage = self.choose_storage(restore, &contents.offer)?;
         let replica_guard = self.replication.replicas.lock_replica(id).await;
         let (files, marker) = (self.instances.files.clone(), marker_dir.to_owned());
@@ -214,16 +216,25 @@ impl BackupManager {
         Ok(())
     }
 
+    /// Checks the quota of the instance's owner. Unpacking can take hours, so nothing stays reserved. The recovery of
+    /// a whole pool is exempt, because it must bring back whatever existed.
+    async fn check_quota(&self, restore: &PendingRestore, offer: &ReplicaOffer) -> Result<(), BackupError> {
+        let charge = charge_for_spec(restore.id, &parse_manifest(offer)?.spec);
+        if let Some(charge) = charge.filter(|_| !restore.preserve_run_state) {
+            let admitted = self.users.admit(charge).await;
+            let reservation = admitted.map_err(|error| BackupError::Quota(Box::new(error)))?;
+            self.users.settle(reservation).await;
+        }
+        Ok(())
+    }
+
     /// Chooses the storage pool for a backup's disks; `None` means the host's own disk.
     fn choose_storage(
         &self,
         restore: &PendingRestore,
         offer: &ReplicaOffer,
     ) -> Result<Option<String>, BackupError> {
-        let manifest: InstanceManifest =
-            serde_json::from_value(offer.instance.clone()).map_err(|error| BackupError::Damaged {
-                reason: format!("cannot parse the instance manifest: {error}"),
-            })?;
+        let manifest = parse_manifest(offer)?;
         let pools = self.instances.files.storages();
         let own_disk = fs_usage(&self.state_dir).ok();
         let own_disk = own_disk.map(|usage| StorageCandidate::new(None, usage.total, usage.available));
@@ -289,6 +300,12 @@ impl BackupManager {
             );
         }
     }
+}
+
+fn parse_manifest(offer: &ReplicaOffer) -> Result<InstanceManifest, BackupError> {
+    serde_json::from_value(offer.instance.clone()).map_err(|error| BackupError::Damaged {
+        reason: format!("cannot parse the instance manifest: {error}"),
+    })
 }
 
 /// Creates `marker` and an empty replica directory. Returns the directory for the disks, which is on

@@ -105,7 +105,7 @@ async fn write(log: &AuditLog, entry: AuditEntry) {
     }
 }
 
-/// Returns the name of the instance, task target, service or token that a path segment refers to. A segment
+/// Returns the name of the instance, task target, service, user or token that a path segment refers to. A segment
 /// that is not a UUID is already a name.
 async fn subject_name(api: &ApiState, name_or_id: &str) -> Option<String> {
     let Ok(id) = Uuid::parse_str(name_or_id) else {
@@ -129,6 +129,9 @@ async fn subject_name(api: &ApiState, name_or_id: &str) -> Option<String> {
     }
     if let Some(job) = api.backups.jobs().jobs.into_iter().find(|job| job.id == id) {
         return Some(job.spec.name);
+    }
+    if let Some(user) = api.users.registry.filter(|user| user.id == id).pop() {
+        return Some(user.spec.name);
     }
     let tokens = api.instances.admission.facts.cluster_config().ok()?.tokens;
     let token = tokens.into_iter().find(|token| token.id == id)?;
@@ -194,6 +197,10 @@ fn audit_action(method: &Method, route: &str) -> Option<AuditAction> {
         ("PUT", "upkeep") => AuditAction::UpkeepSet,
         ("POST", "tokens") => AuditAction::TokenCreate,
         ("DELETE", "tokens/{id}") => AuditAction::TokenRevoke,
+        ("POST", "users") => AuditAction::UsersSet,
+        ("DELETE", "users/{id}") => AuditAction::UserRemove,
+        ("POST", "users/{id}/secret") => AuditAction::UserSecret,
+        ("PATCH", "user-set") => AuditAction::UsersMerge,
         ("PUT", "services/{id}") => AuditAction::ServiceSet,
         ("PATCH", "services/{id}") => AuditAction::ServiceScale,
         ("DELETE", "services/{id}") => AuditAction::ServiceEnd,

@@ -131,7 +131,7 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for QueryParams<T>
 
 /// Reads a body without buffering more than `bytes_max`. An oversized `Content-Length` is rejected without
 /// reading anything.
-async fn read_body(request: Request, bytes_max: usize) -> Result<Bytes, ErrorResponse> {
+pub async fn read_body(request: Request, bytes_max: usize) -> Result<Bytes, ErrorResponse> {
     let content_length = request
         .headers()
         .get(header::CONTENT_LENGTH)

@@ -147,6 +147,7 @@ pub async fn join_pool(
     let previous_id = host_info.cluster_config()?.id;
     let config = host_info.merge_cluster_config(&request.pool)?;
     api.backups.follow_pool();
+    api.users.follow_pool();
     if config.id != previous_id {
         // The new pool's notification target must win, however high this host's own generation is.
         api.notifier.reset_generation()?;

@@ -4,7 +4,8 @@
 //!
 //! - [`router`]: administrators, on the agent's Unix socket.
 //! - [`peer_routers`]: other agents, over the cluster network.
-//! - [`pool_api_router`]: holders of an API token, on the pool API's socket.
+//! - [`pool_api_router`]: users and holders of an API token, on the pool API's socket, and below
+//!   [`POOL_API_PREFIX`](api::POOL_API_PREFIX) on the agent's.
 
 mod audit;
 pub(crate) mod audit_log;
@@ -23,6 +24,7 @@ mod ha;
 mod handlers;
 mod hardware;
 mod hosted_backups;
+mod instance_change;
 mod listener;
 mod live_migration;
 mod log;
@@ -36,6 +38,7 @@ mod pool_api;
 mod power;
 mod preconditions;
 mod query;
+mod quotas;
 mod replication;
 mod request_id;
 mod screen;
@@ -47,6 +50,7 @@ mod storage_pools;
 mod tasks;
 mod tokens;
 mod upgrade;
+mod users;
 mod vm_imports;
 
 use std::sync::Arc;
@@ -81,6 +85,7 @@ use crate::scheduler::executor::PlanExecutor;
 use crate::server::audit_log::AuditLog;
 use crate::services::ServiceManager;
 use crate::state::events::EventLog;
+use crate::users::UserManager;
 use crate::vm_import::VmImporter;
 
 pub use listener::serve;
@@ -111,6 +116,7 @@ pub struct ApiState {
     pub ha: Arc<HaManager>,
     pub services: Arc<ServiceManager>,
     pub backups: Arc<BackupManager>,
+    pub users: Arc<UserManager>,
     pub vm_imports: Arc<VmImporter>,
     pub plan_executor: Arc<PlanExecutor>,
     pub pool_view: Arc<PoolView>,
@@ -152,6 +158,10 @@ fn endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(tokens::set_automation))
         .routes(routes!(tokens::list, tokens::create))
         .routes(routes!(tokens::revoke))
+        .routes(routes!(users::list, users::set))
+        .routes(routes!(users::remove))
+        .routes(routes!(users::issue_secret))
+        .routes(routes!(users::user_set, users::merge))
         .routes(routes!(services::list))
         .routes(routes!(services::set, services::scale, services::delete))
         .routes(routes!(stacks::set, stacks::delete))
@@ -231,7 +241,9 @@ fn endpoints() -> OpenApiRouter<ApiState> {
 
 /// Returns the router for the agent's own socket.
 pub fn router(api: ApiState) -> Router {
-    with_middleware(endpoints(), api)
+    let pool_router = pool_api_router(api.clone());
+    let endpoints = endpoints().route_layer(from_fn_with_state(api.clone(), quotas::enforce));
+    with_middleware(endpoints, api).layer(from_fn_with_state(pool_router, pool_api::serve_below_prefix))
 }
 
 /// Registers the endpoints that other hosts can call over the cluster network.
@@ -284,6 +296,12 @@ fn peer_endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(replication::enable, replication::disable))
         .routes(routes!(events::stream))
         .routes(routes!(power::suspend))
+        .routes(routes!(handlers::reinstall))
+        .routes(routes!(users::list, users::set))
+        .routes(routes!(users::remove))
+        .routes(routes!(users::issue_secret))
+        .routes(routes!(users::user_set, users::merge))
+        .routes(routes!(users::quota_charges))
 }
 
 /// Returns the routers for other agents: one for pool members, and a minimal one for removed hosts.
@@ -305,7 +323,7 @@ fn member_router(api: ApiState) -> Router {
     hosted_backups::restic_router(api).fallback_service(router)
 }
 
-/// Returns the router for the token-authenticated pool API.
+/// Returns the router for the pool API, which authenticates tokens and users.
 pub fn pool_api_router(api: ApiState) -> Router {
     pool_api::router(api.with_separate_stream_limit(), member_router(api))
 }

@@ -64,7 +64,7 @@ pub fn accept<F: Future<Output = ()> + Send>(
         match upgraded.await {
             Ok(upgraded) => tokio::select! {
                 () = cancel.cancelled() => {}
-                () = access_end.0 => tracing::info!(protocol, "closing a session whose token is no longer valid"),
+                () = access_end.0 => tracing::info!(protocol, "closing a session whose caller's access has ended"),
                 () = session(upgraded) => {}
             },
             Err(error) => tracing::debug!(protocol, %error, "connection upgrade failed"),

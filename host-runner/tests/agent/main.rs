@@ -60,5 +60,6 @@ mod thaw;
 mod tiny_linux;
 mod uefi;
 mod userland;
+mod users;
 mod vm_import;
 mod windows;

@@ -20,6 +20,7 @@ mod task;
 #[cfg(test)]
 mod tests;
 mod token;
+mod user;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -55,6 +56,7 @@ pub use snapshot_schedule::SnapshotScheduleCommand;
 pub use stack::{StackApplyArgs, StackCommand, StackNameArgs, StackTemplateArgs};
 pub use task::{TaskCommand, TaskIdArgs, TaskListArgs, TaskShowArgs};
 pub use token::{TokenCommand, TokenCreateArgs, TokenListArgs, TokenPermission, TokenRevokeArgs};
+pub use user::{Clearable, RoleChoice, UserCommand, UserListArgs, UserNameArgs, UserSettingsArgs};
 
 /// Millpond host agent: runs and manages the instances (VMs) of a host.
 ///
@@ -199,6 +201,11 @@ pub enum Command {
     Token {
         #[command(subcommand)]
         command: TokenCommand,
+    },
+    /// Manage the pool's users, with their roles and quotas
+    User {
+        #[command(subcommand)]
+        command: UserCommand,
     },
     /// List, cancel and retry downloads, migrations, backups and other long-running operations
     Task {

@@ -25,6 +25,7 @@ mod table;
 mod task;
 mod text_file;
 mod token;
+mod user;
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -112,6 +113,7 @@ pub async fn run(cli: Cli) -> ExitCode {
         Command::Task { command } => Box::pin(task::run(&cli.common, command)).await,
         Command::Device { command } => Box::pin(device::run(&cli.common, command)).await,
         Command::Folder { command } => folder::run(&cli.common, command),
+        Command::User { command } => Box::pin(user::run(&cli.common, command)).await,
         Command::Token { command } => token::run(&cli.common, command).await,
         Command::Guests {
             command: GuestsCommand::Stop(shutdown),

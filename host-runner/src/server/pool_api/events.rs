@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::client::{BoxedStream, Client, ClientError, Connector, RequestContext};
-use api::{EventBody, PoolEvent, PoolEventBody, PoolMember, PoolToken};
+use api::{EventBody, PoolEvent, PoolEventBody, PoolMember};
 use async_trait::async_trait;
 use axum::Router;
 use axum::http::HeaderMap;
@@ -21,12 +21,13 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
-use super::{PoolApi, covers_group, group_of, secrets};
+use super::principal::Principal;
+use super::{PoolApi, redaction};
 use crate::server::error::ErrorResponse;
 use crate::server::events::{KEEP_ALIVE_INTERVAL, acquire_stream_permit};
 use crate::sys::http_server;
 
-/// Interval for revalidating the token, discovering new hosts and retrying unreachable ones.
+/// Interval for discovering new hosts and retrying unreachable ones.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Capacity of a client's event queue. If the client falls far behind, the host closes its stream and the
 /// follower resynchronizes.
@@ -35,29 +36,28 @@ const QUEUE_CAPACITY: usize = 16;
 const LOOPBACK_BUFFER_BYTES: usize = 64 * 1024;
 
 impl PoolApi {
-    /// Opens an event stream that closes when the token in `headers` is revoked or expires.
+    /// Opens an event stream that closes when the credential in `headers` stops being valid.
     pub(super) fn stream_events(
         &self,
-        token: PoolToken,
+        principal: Principal,
         headers: HeaderMap,
     ) -> Result<Response, ErrorResponse> {
         let permit = acquire_stream_permit(&self.api)?;
         let (sender, mut receiver) = mpsc::channel(QUEUE_CAPACITY);
-        let (pool_api, may_see_secrets) = (self.clone(), secrets::are_visible_to(&token));
+        let (pool_api, reader) = (self.clone(), principal.clone());
         self.api.tasks.spawn(async move {
             tokio::select! {
                 () = pool_api.api.cancel.cancelled() => {}
                 () = sender.closed() => {}
-                () = pool_api.follow_all(&token, &headers, &sender) => {}
+                () = pool_api.wait_for_access_end(&principal, &headers) => {}
+                () = pool_api.follow_all(&principal, &sender) => {}
             }
             drop(permit);
         });
         let events = futures::stream::poll_fn(move |context| receiver.poll_recv(context));
         let events = events.map(move |event| {
             let mut json = serde_json::to_value(event).map_err(axum::Error::new)?;
-            if !may_see_secrets {
-                secrets::redact(&mut json);
-            }
+            redaction::redact(&reader, &mut json);
             Event::default().json_data(json)
         });
         Ok(Sse::new(events)
@@ -65,12 +65,10 @@ impl PoolApi {
             .into_response())
     }
 
-    /// Follows this host and every current or future peer for as long as the token is valid.
-    async fn follow_all(&self, token: &PoolToken, headers: &HeaderMap, sender: &mpsc::Sender<PoolEvent>) {
+    /// Follows this host and every current or future peer.
+    async fn follow_all(&self, principal: &Principal, sender: &mpsc::Sender<PoolEvent>) {
         let mut followers = BTreeMap::new();
-        while self.authenticate(headers).is_ok()
-            && let Ok(pool) = self.api.instances.admission.facts.cluster_config()
-        {
+        while let Ok(pool) = self.api.instances.admission.facts.cluster_config() {
             let local_id = self.api.instances.admission.facts.current().id;
             for member in pool
                 .active_members()
@@ -79,7 +77,7 @@ impl PoolApi {
                 followers.entry(member.machine).or_insert_with(|| {
                     let follower = HostFollower {
                         member: member.clone(),
-                        token: token.clone(),
+                        principal: principal.clone(),
                         sender: sender.clone(),
                         reported_unreachable: false,
                     };
@@ -103,7 +101,7 @@ impl PoolApi {
 /// Relays the events of one host to a client.
 struct HostFollower {
     member: PoolMember,
-    token: PoolToken,
+    principal: Principal,
     sender: mpsc::Sender<PoolEvent>,
     /// Whether the last event sent reported the host as unreachable.
     reported_unreachable: bool,
@@ -124,18 +122,18 @@ impl HostFollower {
         }
     }
 
-    /// Sends the host's instances that the token covers, then their changes, until the host's stream closes.
+    /// Sends the host's instances that the caller covers, then their changes, until the host's stream closes.
     async fn relay(&mut self, client: &Client) -> Result<(), ClientError> {
         let context = RequestContext::generate();
         let snapshot = client.snapshot(&context).await?;
         let mut events = client.events(&context, snapshot.cursor).await?;
         let mut instances = snapshot.instances;
-        instances.retain(|instance| covers_group(&self.token, group_of(instance)));
+        instances.retain(|instance| self.principal.covers(instance));
         let mut visible: BTreeSet<Uuid> = instances.iter().map(|instance| instance.id).collect();
         self.send(PoolEventBody::MachineHeard { instances }).await;
         while let Some(event) = events.next().await {
             let id = match event?.body {
-                EventBody::InstanceChanged { instance } if covers_group(&self.token, group_of(&instance)) => {
+                EventBody::InstanceChanged { instance } if self.principal.covers(&instance) => {
                     visible.insert(instance.id);
                     let instance = Box::new(instance);
                     self.send(PoolEventBody::InstanceChanged { instance }).await;

@@ -1,122 +1,48 @@
-//! Keeps a token that is restricted to groups from giving its instances pool-wide resources: LAN interfaces,
+//! Keeps a caller that is restricted to groups from giving its instances pool-wide resources: LAN interfaces,
 //! host devices, shared folders, and privileged or reserved ports. Performs no I/O.
 //!
-//! Resources that an administrator has already granted remain allowed, so the token can still change the rest
+//! Resources that an administrator has already granted remain allowed, so the caller can still change the rest
 //! of the instance.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use api::{
-    ApiError, CloneInstance, CreateInstance, DeviceRequest, ErrorCode, Hardware, HardwareConfig,
-    HostSnapshot, Instance, InstanceSpec, PoolToken, PortForwardSpec, SharedFolderMount,
+    ApiError, DeviceRequest, Hardware, HostSnapshot, Instance, InstanceSpec, PortForwardSpec,
+    SharedFolderMount,
 };
-use axum::body::Bytes;
-use axum::http::Method;
-use axum::http::request::Parts;
 use uuid::Uuid;
 
-use super::{check_group, covers_group, find_instance, group_of};
+use super::find_instance;
+use super::principal::Principal;
 use crate::network::{DNS_PORT, ETCD_PEER_PORT};
-use crate::server::error::ErrorResponse;
-use crate::server::extract::parse_json;
 
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 /// The ports of the cluster network and the cluster store.
 const CLUSTER_PORTS: RangeInclusive<u16> = 7766..=ETCD_PEER_PORT;
 
-/// How a request about one instance affects instance specs.
-#[derive(Debug)]
-pub enum Action<'a> {
-    /// Creates or updates the instance with this spec.
-    Put(&'a InstanceSpec),
-    /// Replaces the hardware in the instance's spec.
-    SetHardware(Box<HardwareConfig>),
-    /// Creates an instance with this ID from the instance's spec.
-    CloneAs(Uuid),
-    /// Adds no ports and no network interfaces.
-    Other,
-}
-
-impl<'a> Action<'a> {
-    /// Classifies a request below `/v1/instances/{id}`. `put` is its body if it creates or updates the
-    /// instance.
-    ///
-    /// # Errors
-    /// Fails for routes that are not listed here, so a new route is denied to these tokens until it has been
-    /// reviewed.
-    pub fn from_request(
-        parts: &Parts,
-        body: &Bytes,
-        put: Option<&'a CreateInstance>,
-    ) -> Result<Self, ErrorResponse> {
-        if let Some(put) = put {
-            return Ok(Self::Put(&put.spec));
-        }
-        let below_instance: Vec<&str> = parts.uri.path().trim_matches('/').split('/').skip(3).collect();
-        match (&parts.method, below_instance.as_slice()) {
-            (&Method::POST, ["snapshots", _, "clone"]) => {
-                Ok(Self::CloneAs(parse_json::<CloneInstance>(body)?.id))
-            }
-            (&Method::PUT, ["hardware"]) => Ok(Self::SetHardware(Box::new(parse_json(body)?))),
-            (&Method::GET | &Method::HEAD | &Method::DELETE, _)
-            | (&Method::POST, ["start" | "stop" | "restart"] | ["snapshots", _, "revert"])
-            | (&Method::PUT, ["copy" | "move"] | ["snapshots" | "exports", _]) => Ok(Self::Other),
-            (method, _) => {
-                let message = format!(
-                    "a token that is restricted to groups cannot {method} {}",
-                    parts.uri.path()
-                );
-                Err(ApiError::new(ErrorCode::NotAllowed, message).into())
-            }
-        }
-    }
-}
-
-/// Checks an action on the instance `id`. `reserved` are ports in use that `snapshots` do not show.
+/// Checks the `spec` that is requested for the instance `id`. `reserved` are ports in use that `snapshots` do not
+/// show.
 ///
 /// # Errors
-/// Fails if the instance would gain a LAN interface, or a privileged or reserved port.
+/// Fails if the instance would gain a LAN interface, a device, a folder, or a privileged or reserved port.
 pub fn check(
-    token: &PoolToken,
-    action: &Action<'_>,
+    principal: &Principal,
     id: Uuid,
+    spec: &InstanceSpec,
     snapshots: &[HostSnapshot],
     reserved: &BTreeSet<u16>,
-) -> Result<(), ErrorResponse> {
-    let instance = |id| find_instance(snapshots, id).map(|(_, instance)| instance);
-    let (id, spec) = match (action, instance(id)) {
-        (Action::Put(spec), _) => (id, InstanceSpec::clone(spec)),
-        (Action::SetHardware(config), Some(current)) => {
-            let mut spec = current.spec.with_hardware_config(HardwareConfig::clone(config));
-            // Here a default hardware section replaces the current one.
-            spec.hardware.get_or_insert_default();
-            (id, spec)
-        }
-        (Action::CloneAs(clone), Some(source)) => {
-            // The source's host cannot check the new ID against instances on other hosts.
-            if let Some(existing) = instance(*clone) {
-                check_group(token, group_of(existing))?;
-            }
-            let mut spec = source.spec.clone();
-            // Cloning clears the host ports.
-            for port in &mut spec.ports {
-                port.host = None;
-            }
-            (*clone, spec)
-        }
-        _ => return Ok(()),
-    };
+) -> Result<(), ApiError> {
     let mut ports = ReservedPorts {
         in_use: reserved.clone(),
         requested: BTreeSet::new(),
     };
     let instances = snapshots.iter().flat_map(|snapshot| &snapshot.instances);
-    for other in instances.filter(|other| other.id != id && !covers_group(token, group_of(other))) {
+    for other in instances.filter(|other| other.id != id && !principal.covers(other)) {
         ports.add(other);
     }
-    let granted = instance(id).map(|instance| &instance.spec);
-    check_spec(&spec, granted, &ports).map_err(|denial| denial.to_api().into())
+    let granted = find_instance(snapshots, id).map(|(_, instance)| &instance.spec);
+    check_spec(spec, granted, &ports).map_err(|denial| denial.to_api(principal))
 }
 
 /// Host and virtual IP ports of services and of other groups' instances. They are collected from all hosts
@@ -153,26 +79,26 @@ impl ReservedPorts {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum Denial {
     #[error(
-        "a token that is restricted to groups cannot add a LAN interface, connect one, or change its MAC address or VLANs, because it bypasses the firewall; ask an administrator"
+        "add a LAN interface, connect one, or change its MAC address or VLANs, because it bypasses the firewall; ask an administrator"
     )]
     LanInterface,
     #[error(
-        "a token that is restricted to groups cannot add a device or shared folder of a host, or make a shared folder writable; ask an administrator"
+        "add a device or shared folder of a host, or make a shared folder writable; ask an administrator"
     )]
     Passthrough,
     #[error(
-        "a token that is restricted to groups cannot use host port {0}, which is privileged; set the port's `host` to {FIRST_UNPRIVILEGED_PORT} or higher, or ask an administrator"
+        "use host port {0}, which is privileged; set the port's `host` to {FIRST_UNPRIVILEGED_PORT} or higher, or ask an administrator"
     )]
     PrivilegedPort(u16),
     #[error(
-        "a token that is restricted to groups cannot use host port {0}, which is reserved for the agent, a service or another group; set the port's `host` to another number"
+        "use host port {0}, which is reserved for the agent, a service or another group; set the port's `host` to another number"
     )]
     ReservedPort(u16),
 }
 
 impl Denial {
-    fn to_api(&self) -> ApiError {
-        let error = ApiError::new(ErrorCode::NotAllowed, self.to_string());
+    fn to_api(&self, principal: &Principal) -> ApiError {
+        let error = principal.denial(self);
         match self {
             Self::LanInterface => error.with("field", "networks"),
             Self::Passthrough => error.with("field", "hardware"),
@@ -390,22 +316,5 @@ mod tests {
             json!({"isolated_network": "lab"})
         )));
         assert!(!is_allowed(router(json!([{}, {"lan": {}}]), json!({}))));
-    }
-
-    #[test]
-    fn unlisted_routes_are_denied() {
-        let classify = |method: &str, path: &str| {
-            let request = axum::http::Request::builder()
-                .method(method)
-                .uri(format!("/v1/instances/7/{path}"));
-            let body = json!({"id": Uuid::nil(), "name": "twin"}).to_string();
-            Action::from_request(&request.body(()).unwrap().into_parts().0, &body.into(), None).ok()
-        };
-        assert!(matches!(classify("POST", "start"), Some(Action::Other)));
-        assert!(matches!(
-            classify("POST", "snapshots/8/clone/"),
-            Some(Action::CloneAs(_))
-        ));
-        assert!(classify("POST", "reset").is_none() && classify("PATCH", "").is_none());
     }
 }

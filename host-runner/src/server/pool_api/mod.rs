@@ -1,12 +1,15 @@
 //! The pool API: the per-host API extended to all hosts, with bearer token authentication.
 //!
-//! Its socket is open to every local user, and every request needs a token. A request about one instance is
-//! forwarded to that instance's host, and the response is relayed.
+//! Its socket is open to every local user, and every request needs an API token or a user's personal secret. A
+//! request about one instance is forwarded to that instance's host, and the response is relayed.
 
+mod access;
 mod events;
 mod group_limits;
 mod openapi;
-mod secrets;
+mod owner_limits;
+mod principal;
+mod redaction;
 mod tasks;
 
 use std::collections::BTreeSet;
@@ -14,8 +17,8 @@ use std::time::Duration;
 
 use api::client::{Client, ForwardedRequest, RequestContext};
 use api::{
-    ApiError, CONSOLE_PROTOCOL, CONTRACT, CONTRACT_HEADER, CreateInstance, ErrorCode, HostSnapshot, Instance,
-    InstanceSpec, ON_BEHALF_HEADER, PoolToken, PooledHost, PooledInstance, SCREEN_PROTOCOL, TokenRight,
+    ApiError, CONSOLE_PROTOCOL, CONTRACT, CONTRACT_HEADER, ErrorCode, HostSnapshot, Instance, InstanceSpec,
+    ON_BEHALF_HEADER, POOL_API_PREFIX, PooledHost, PooledInstance, SCREEN_PROTOCOL,
 };
 use axum::Json;
 use axum::body::{Body, Bytes};
@@ -29,13 +32,15 @@ use hyper_util::rt::TokioIo;
 use tower::ServiceExt as _;
 use uuid::Uuid;
 
-use super::ApiState;
+use self::principal::Principal;
 use super::caller::Caller;
 use super::error::ErrorResponse;
-use super::extract::{InstanceFilter, parse_json};
+use super::extract::InstanceFilter;
+use super::instance_change::InstanceChange;
 use super::query::check_parameters;
 use super::tokens::hash_secret;
 use super::upgrade::{self, AccessEnd};
+use super::{ApiState, quotas};
 use crate::cluster::view::{deduplicate_instances, place_instance};
 use crate::cluster::wake_on_lan;
 use crate::compute::error::InstanceError;
@@ -43,8 +48,8 @@ use crate::sys::clock::now;
 
 /// Instance endpoints that upgrade the connection, with their protocols.
 const UPGRADE_ENDPOINTS: [(&str, &str); 2] = [("console", CONSOLE_PROTOCOL), ("screen", SCREEN_PROTOCOL)];
-/// How soon an open console notices that its token is revoked or has expired.
-const TOKEN_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How soon an open console or event stream notices that its caller's access has ended.
+const ACCESS_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const FORWARDED_HEADERS: [header::HeaderName; 2] = [header::IF_MATCH, header::IF_NONE_MATCH];
 
 /// Request extension that names the original caller of a forwarded request, for the audit log.
@@ -84,30 +89,47 @@ pub fn router(api: ApiState, local_router: Router) -> Router {
         .with_state(PoolApi { api, local_router })
 }
 
+/// Middleware of the agent's socket that hands requests below [`POOL_API_PREFIX`] to the pool API's router. There
+/// they have only the rights of their credential, which lets an administrator's connection carry users' requests.
+pub async fn serve_below_prefix(
+    State(pool_router): State<Router>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let target = path_and_query(request.uri());
+    let inner = target
+        .strip_prefix(POOL_API_PREFIX)
+        .filter(|inner| inner.starts_with('/'));
+    let Some(uri) = inner.and_then(|inner| inner.parse::<Uri>().ok()) else {
+        return next.run(request).await;
+    };
+    *request.uri_mut() = uri;
+    let Ok(response) = pool_router.oneshot(request).await;
+    response
+}
+
 async fn handle_request(State(pool_api): State<PoolApi>, request: Request) -> Response {
+    let principal = match pool_api.authenticate(request.headers()) {
+        Ok(principal) => principal,
+        Err(failure) => return failure.into_response(),
+    };
     // No contract conversion is needed: this API was introduced with the newest contract.
-    match Box::pin(pool_api.dispatch(request)).await {
-        Ok(response) => response,
-        Err(failure) => failure.into_response(),
-    }
+    let response = Box::pin(pool_api.dispatch(&principal, request)).await;
+    redaction::redact_response(&principal, response.into_response()).await
 }
 
 impl PoolApi {
-    async fn dispatch(&self, request: Request) -> Result<Response, ErrorResponse> {
-        let token = self.authenticate(request.headers())?;
+    async fn dispatch(&self, principal: &Principal, request: Request) -> Result<Response, ErrorResponse> {
         let path = request.uri().path().trim_matches('/').to_owned();
         let path: Vec<&str> = path.split('/').collect();
-        let right = required_right(request.method(), &path);
-        if !token.rights.contains(&right) {
-            let message = format!("this token lacks the {} permission", right_name(right));
-            return Err(ApiError::new(ErrorCode::NotAllowed, message)
-                .with("right", right_name(right))
-                .into());
+        match principal {
+            Principal::Token(token) => access::check_token(token, request.method(), &path)?,
+            Principal::User(user) => access::check_role(user.spec.role, request.method(), &path)?,
         }
         if let (&Method::GET, ["v1", "instances", id, endpoint]) = (request.method(), path.as_slice())
             && let Some((_, protocol)) = UPGRADE_ENDPOINTS.iter().find(|(name, _)| name == endpoint)
         {
-            return self.open_session(&token, id, protocol, request).await;
+            return self.open_session(principal, id, protocol, request).await;
         }
         let (mut parts, body) = request.into_parts();
         let body = axum::body::to_bytes(body, api::BODY_BYTES_MAX)
@@ -119,57 +141,42 @@ impl PoolApi {
                     ApiError::new(ErrorCode::BodyTooLarge, message).with("limit_kib", limit_kib),
                 )
             })?;
-        let may_see_secrets = secrets::are_visible_to(&token);
-        let response = match (&parts.method, path.as_slice()) {
-            (&Method::GET, ["v1", "machines"]) => {
+        match (&parts.method, path.as_slice(), principal) {
+            (&Method::GET, ["v1", "machines"], _) => {
                 check_parameters(&parts.uri, &[])?;
-                Ok(Json(self.list_hosts(&token).await).into_response())
+                Ok(Json(self.list_hosts(principal).await).into_response())
             }
-            (&Method::GET, ["v1", "instances"]) => {
+            (&Method::GET, ["v1", "instances"], _) => {
                 check_parameters(&parts.uri, &["name", "state", "group"])?;
                 let filter = InstanceFilter::from_request_parts(&mut parts, &()).await?;
-                Ok(Json(self.list_instances(&token, &filter).await).into_response())
+                Ok(Json(self.list_instances(principal, &filter).await).into_response())
             }
-            (&Method::GET, ["v1", "events"]) => {
+            (&Method::GET, ["v1", "events"], _) => {
                 check_parameters(&parts.uri, &[])?;
-                self.stream_events(token, parts.headers)
+                self.stream_events(principal.clone(), parts.headers)
             }
-            (&Method::GET, ["v1", "openapi.json"]) => return Ok(Json(openapi::document()).into_response()),
-            (&Method::PUT, ["v1", "instances", id]) => {
-                // Parse exactly as the target host will, or it could accept something that was not checked
-                // here.
-                let create: CreateInstance = parse_json(&body)?;
-                check_group(&token, create.spec.placement.group.as_deref())?;
-                if create.spec.placement.service.is_some() {
-                    check_service_access(&token)?;
-                }
-                self.forward_instance_request(&token, id, Some(&create), parts, body)
+            (&Method::GET, ["v1", "openapi.json"], _) => Ok(Json(openapi::document()).into_response()),
+            (_, ["v1", "instances", id, below @ ..], _) => {
+                self.forward_instance_request(principal, id, below, parts, body)
                     .await
             }
-            (_, ["v1", "instances", id, ..]) => {
-                self.forward_instance_request(&token, id, None, parts, body).await
+            (_, ["v1", "tasks", rest @ ..], _) => self.handle_tasks(principal, rest, parts, body).await,
+            (_, ["v1", "services" | "stacks", ..], _) => {
+                check_service_access(principal)?;
+                self.forward_local(principal, parts, body).await
             }
-            (_, ["v1", "tasks", rest @ ..]) => self.handle_tasks(&token, rest, parts, body).await,
-            (_, ["v1", "services" | "stacks", ..]) => {
-                check_service_access(&token)?;
-                self.forward_local(&token, parts, body).await
+            (&Method::GET, ["v1", "me"], Principal::User(user)) => {
+                check_parameters(&parts.uri, &[])?;
+                let mut statuses = self.api.users.with_usage(vec![user.clone()]).await;
+                Ok(Json(statuses.pop()).into_response())
             }
-            _ => {
-                let message = format!(
-                    "the pool API has no endpoint at {}; it serves /v1/machines, /v1/instances, /v1/services, /v1/stacks, /v1/tasks, /v1/events and /v1/openapi.json",
-                    parts.uri.path()
-                );
-                Err(ApiError::new(ErrorCode::NoSuchEndpoint, message).into())
-            }
-        };
-        match response {
-            Ok(response) if !may_see_secrets => Ok(secrets::redact_response(response).await),
-            response => response,
+            (_, ["v1", "users", ..], Principal::User(_)) => self.forward_local(principal, parts, body).await,
+            _ => Err(no_endpoint(&parts.uri)),
         }
     }
 
-    /// Returns the request's bearer token if it is known, not revoked and not expired.
-    fn authenticate(&self, headers: &HeaderMap) -> Result<PoolToken, ErrorResponse> {
+    /// Identifies the caller by a bearer credential that is known, not revoked and not expired.
+    fn authenticate(&self, headers: &HeaderMap) -> Result<Principal, ErrorResponse> {
         let secret = headers
             .get(header::AUTHORIZATION)
             .and_then(|value| value.to_str().ok());
@@ -180,6 +187,14 @@ impl PoolApi {
             let message = "missing token: send `Authorization: Bearer TOKEN`; create one with `host-runner token create`";
             return Err(unauthorized(message));
         };
+        if let Some(user) = self.api.users.registry.find_by_secret(secret) {
+            if user.has_expired(now()) {
+                let error =
+                    ApiError::new(ErrorCode::NotAllowed, "your access has ended").with("why", "expired");
+                return Err(ErrorResponse::with_status(StatusCode::UNAUTHORIZED, error));
+            }
+            return Ok(Principal::User(user));
+        }
         let digest = hash_secret(secret);
         let tokens = self.api.instances.admission.facts.cluster_config()?.tokens;
         let found = tokens
@@ -191,11 +206,11 @@ impl PoolApi {
         if found.ends_at.is_some_and(|end| end <= now()) {
             return Err(unauthorized("the token has expired"));
         }
-        Ok(found)
+        Ok(Principal::Token(found))
     }
 
     /// Lists all hosts. A token that is restricted to groups sees only their IDs and names.
-    async fn list_hosts(&self, token: &PoolToken) -> Vec<PooledHost> {
+    async fn list_hosts(&self, principal: &Principal) -> Vec<PooledHost> {
         let mut snapshots = self.api.pool_view.snapshots().await;
         let pool = self.api.instances.admission.facts.cluster_config().ok();
         let members = pool.iter().flat_map(api::ClusterConfig::active_members);
@@ -205,7 +220,7 @@ impl PoolApi {
                     .iter()
                     .position(|snapshot| snapshot.host.id == member.machine);
                 let snapshot = index.map(|index| snapshots.swap_remove(index));
-                let snapshot = snapshot.filter(|_| token.groups.is_empty());
+                let snapshot = snapshot.filter(|_| !principal.is_restricted());
                 let (host, usage) = snapshot
                     .map(|snapshot| (Box::new(snapshot.host), snapshot.usage))
                     .unzip();
@@ -219,7 +234,7 @@ impl PoolApi {
             .collect()
     }
 
-    async fn list_instances(&self, token: &PoolToken, filter: &InstanceFilter) -> Vec<PooledInstance> {
+    async fn list_instances(&self, principal: &Principal, filter: &InstanceFilter) -> Vec<PooledInstance> {
         let pool = self.api.instances.admission.facts.cluster_config().ok();
         let name = |host| {
             let member = pool.as_ref()?.member(host)?;
@@ -233,7 +248,7 @@ impl PoolApi {
                 .map(|instance| (&snapshot.host, instance))
         });
         let mut instances: Vec<_> = deduplicate_instances(reported)
-            .filter(|(_, instance)| covers_group(token, group_of(instance)) && filter.matches(instance))
+            .filter(|(_, instance)| principal.covers(instance) && filter.matches(instance))
             .map(|(host, instance)| PooledInstance {
                 machine: host.id,
                 machine_name: name(host.id).unwrap_or_else(|| host.hostname.clone()),
@@ -247,7 +262,7 @@ impl PoolApi {
     /// Connects the client to an instance's console or screen, on whichever host it runs.
     async fn open_session(
         &self,
-        token: &PoolToken,
+        principal: &Principal,
         id: &str,
         protocol: &'static str,
         mut request: Request,
@@ -255,15 +270,14 @@ impl PoolApi {
         upgrade::require(request.headers(), protocol, "a console or screen")?;
         let id = parse_id(id)?;
         let snapshots = self.api.pool_view.snapshots().await;
-        if find_instance(&snapshots, id).is_none() {
-            self.check_host_reachable(token, id, &snapshots)?;
-        }
-        let (host, instance) = find_instance(&snapshots, id)
-            .ok_or_else(|| ErrorResponse::from(InstanceError::NotFound { id }))?;
-        check_group(token, group_of(instance))?;
-        let access_end = self.access_end(request.headers().clone());
+        let (host, _) = self
+            .locate(principal, id, &snapshots)?
+            .ok_or(InstanceError::NotFound { id })?;
+        let (pool_api, caller, credential) = (self.clone(), principal.clone(), request.headers().clone());
+        let access_end =
+            AccessEnd::new(async move { pool_api.wait_for_access_end(&caller, &credential).await });
         request.extensions_mut().insert(access_end);
-        let headers = forwarded_headers(token, request.headers());
+        let headers = forwarded_headers(principal, request.headers());
         if host == self.api.instances.admission.facts.current().id {
             request.headers_mut().remove(header::AUTHORIZATION);
             request
@@ -289,21 +303,36 @@ impl PoolApi {
         }))
     }
 
-    /// Resolves once the token in these headers is revoked or has expired.
-    fn access_end(&self, headers: HeaderMap) -> AccessEnd {
-        let pool_api = self.clone();
-        AccessEnd::new(async move {
-            while pool_api.authenticate(&headers).is_ok() {
-                tokio::time::sleep(TOKEN_POLL_INTERVAL).await;
-            }
-        })
+    /// Resolves once the credential in `headers` is no longer valid, or its user has another role.
+    async fn wait_for_access_end(&self, principal: &Principal, headers: &HeaderMap) {
+        while self
+            .authenticate(headers)
+            .is_ok_and(|current| current.role() == principal.role())
+        {
+            tokio::time::sleep(ACCESS_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Returns an instance that the caller covers and the ID of its host, or `None` if no host has it.
+    fn locate<'a>(
+        &self,
+        principal: &Principal,
+        id: Uuid,
+        snapshots: &'a [HostSnapshot],
+    ) -> Result<Option<(Uuid, &'a Instance)>, ErrorResponse> {
+        let found = find_instance(snapshots, id);
+        match found {
+            Some((_, instance)) => principal.check_instance(id, instance.spec.placement.group.as_deref())?,
+            None => self.check_host_reachable(principal, id, snapshots)?,
+        }
+        Ok(found)
     }
 
     /// Fails if the instance is on an unreachable host. Such an instance still exists, and its ID must not be
     /// reused.
     fn check_host_reachable(
         &self,
-        token: &PoolToken,
+        principal: &Principal,
         id: Uuid,
         snapshots: &[HostSnapshot],
     ) -> Result<(), ErrorResponse> {
@@ -314,7 +343,7 @@ impl PoolApi {
         else {
             return Ok(());
         };
-        check_group(token, remote.group.as_deref())?;
+        principal.check_instance(id, remote.group.as_deref())?;
         let message = format!(
             "instance {} is on an unreachable host; try again when the host is back",
             remote.name
@@ -324,14 +353,13 @@ impl PoolApi {
             .into())
     }
 
-    /// Returns the ports of services, and the virtual IP's ports of all instances but the token's own. These
+    /// Returns the ports of services, and the virtual IP's ports of all instances but the caller's own. These
     /// include stopped instances and unreachable hosts.
-    fn reserved_ports(&self, token: &PoolToken, snapshots: &[HostSnapshot]) -> BTreeSet<u16> {
+    fn reserved_ports(&self, principal: &Principal, snapshots: &[HostSnapshot]) -> BTreeSet<u16> {
         let instances = || snapshots.iter().flat_map(|snapshot| &snapshot.instances);
         let mut virtual_ip = self.api.cluster_network.virtual_ip_ports();
         virtual_ip.retain(|_, name| {
-            !instances()
-                .any(|instance| instance.spec.name == *name && covers_group(token, group_of(instance)))
+            !instances().any(|instance| instance.spec.name == *name && principal.covers(instance))
         });
         let services = self
             .api
@@ -371,38 +399,95 @@ impl PoolApi {
         }
     }
 
-    /// Forwards a request to the instance's host. A new instance goes to the host that the planner chooses.
+    /// Checks the ID and the spec that a change asks for. `found` is the instance `id` and its host.
+    fn check_change(
+        &self,
+        principal: &Principal,
+        id: Uuid,
+        change: &InstanceChange,
+        found: Option<(Uuid, &Instance)>,
+        snapshots: &[HostSnapshot],
+    ) -> Result<(), ErrorResponse> {
+        // The source's host cannot check the new ID against instances on other hosts.
+        if let Some(new_id) = change.derived_id()
+            && let Some((host, _)) = self.locate(principal, new_id, snapshots)?
+            && found.is_some_and(|(source_host, _)| source_host != host)
+        {
+            let message =
+                format!("an instance with the ID {new_id} exists on another host; choose another ID");
+            return Err(ApiError::new(ErrorCode::ConflictingSpec, message)
+                .with("field", "id")
+                .into());
+        }
+        let current = found.map(|(_, instance)| &instance.spec);
+        let Some(spec) = change
+            .requested_spec(current)
+            .filter(|_| principal.is_restricted())
+        else {
+            return Ok(());
+        };
+        if matches!(change, InstanceChange::Put(_)) {
+            principal.check_group(spec.placement.group.as_deref())?;
+            if spec.placement.service.is_some() {
+                check_service_access(principal)?;
+            }
+        }
+        if let Some(owner) = principal.owner() {
+            let is_clone = matches!(change, InstanceChange::Clone(_));
+            owner_limits::check(&owner.spec.name, &spec, current, is_clone)
+                .map_err(|denial| principal.denial(&denial).with("field", denial.field()))?;
+        }
+        let reserved = self.reserved_ports(principal, snapshots);
+        let id = change.derived_id().unwrap_or(id);
+        Ok(group_limits::check(principal, id, &spec, snapshots, &reserved)?)
+    }
+
+    /// Forwards a request to the instance's host. A new instance goes to the host that the planner chooses. `below`
+    /// has the path segments after the ID.
     async fn forward_instance_request(
         &self,
-        token: &PoolToken,
+        principal: &Principal,
         id: &str,
-        create: Option<&CreateInstance>,
+        below: &[&str],
         parts: Parts,
         body: Bytes,
     ) -> Result<Response, ErrorResponse> {
         let id = parse_id(id)?;
+        if matches!(principal, Principal::Token(_)) {
+            if principal.is_restricted() {
+                access::check_group_token(&parts.method, below, parts.uri.path())?;
+            } else if matches!(below, ["reset"]) {
+                // No token was issued with the permission to reinstall.
+                return Err(no_endpoint(&parts.uri));
+            }
+        }
+        let change = InstanceChange::parse(&parts.method, below, &body)?;
         let snapshots = self.api.pool_view.snapshots().await;
-        let found = find_instance(&snapshots, id);
-        if let Some((_, instance)) = found {
-            check_group(token, group_of(instance))?;
+        let found = self.locate(principal, id, &snapshots)?;
+        let host = if let Some((host, _)) = found {
+            self.check_change(principal, id, &change, found, &snapshots)?;
+            host
+        } else if let InstanceChange::Put(spec) = &change {
+            self.check_change(principal, id, &change, None, &snapshots)?;
+            self.choose_host(spec, &snapshots).await?
         } else {
-            self.check_host_reachable(token, id, &snapshots)?;
-        }
-        if !token.groups.is_empty() {
-            let action = group_limits::Action::from_request(&parts, &body, create)?;
-            let reserved = self.reserved_ports(token, &snapshots);
-            group_limits::check(token, &action, id, &snapshots, &reserved)?;
-        }
-        let host = match (found, create) {
-            (Some((host, _)), _) => host,
-            (None, Some(create)) => self.choose_host(&create.spec, &snapshots).await?,
-            (None, None) => return Err(InstanceError::NotFound { id }.into()),
+            // A reinstall that is repeated finds only its replacement.
+            let replacement = change
+                .derived_id()
+                .and_then(|new_id| find_instance(&snapshots, new_id));
+            let replacement =
+                replacement.filter(|(_, new)| new.reset_of == Some(id) && principal.covers(new));
+            replacement.ok_or(InstanceError::NotFound { id })?.0
         };
-        let response = if host == self.api.instances.admission.facts.current().id {
-            self.forward_local(token, parts, body).await?
-        } else {
-            forward_remote(&self.client(host)?, token, parts, body).await?
+        let is_local = host == self.api.instances.admission.facts.current().id;
+        let remote = (!is_local).then(|| self.client(host)).transpose()?;
+        let reservation = quotas::admit(&self.api, id, &change, found.map(|(_, instance)| instance)).await?;
+        // If no response arrives, the change may still happen, so its reservation is left to time out.
+        let response = match remote {
+            None => self.forward_local(principal, parts, body).await?,
+            Some(client) => forward_remote(&client, principal, parts, body).await?,
         };
+        self.api.users.settle(reservation).await;
         let pool = self.api.instances.admission.facts.cluster_config().ok();
         let hostname = |snapshots: &api::HostSnapshot| {
             (snapshots.host.id == host).then(|| snapshots.host.hostname.clone())
@@ -415,7 +500,7 @@ impl PoolApi {
 
     async fn forward_local(
         &self,
-        token: &PoolToken,
+        principal: &Principal,
         parts: Parts,
         body: Bytes,
     ) -> Result<Response, ErrorResponse> {
@@ -426,7 +511,7 @@ impl PoolApi {
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         headers.insert(CONTRACT_HEADER, HeaderValue::from(CONTRACT));
         headers.extend(
-            forwarded_headers(token, &parts.headers)
+            forwarded_headers(principal, &parts.headers)
                 .into_iter()
                 .map(|(name, value)| (Some(name), value)),
         );
@@ -438,7 +523,7 @@ impl PoolApi {
 /// Forwards a request to another host.
 async fn forward_remote(
     client: &Client,
-    token: &PoolToken,
+    principal: &Principal,
     parts: Parts,
     body: Bytes,
 ) -> Result<Response, ErrorResponse> {
@@ -446,7 +531,7 @@ async fn forward_remote(
         method: parts.method,
         path: path_and_query(&parts.uri),
         body,
-        headers: forwarded_headers(token, &parts.headers),
+        headers: forwarded_headers(principal, &parts.headers),
     };
     let result = client.forward(&RequestContext::generate(), forwarded).await;
     let (status, body) = result.map_err(ApiError::from)?;
@@ -499,9 +584,8 @@ fn path_and_query(uri: &Uri) -> String {
     uri.path_and_query().map_or("/", |path| path.as_str()).to_owned()
 }
 
-fn forwarded_headers(token: &PoolToken, headers: &HeaderMap) -> Vec<(header::HeaderName, HeaderValue)> {
-    let name: String = token.name.chars().filter(char::is_ascii).collect();
-    let on_behalf_of = HeaderValue::from_str(&format!("token {name}"));
+fn forwarded_headers(principal: &Principal, headers: &HeaderMap) -> Vec<(header::HeaderName, HeaderValue)> {
+    let on_behalf_of = HeaderValue::from_str(&principal.audit_name());
     let on_behalf_of = on_behalf_of.map(|value| (header::HeaderName::from_static(ON_BEHALF_HEADER), value));
     let forwarded = FORWARDED_HEADERS.into_iter().filter_map(|name| {
         let value = headers.get(&name)?.clone();
@@ -537,81 +621,17 @@ fn find_instance(snapshots: &[HostSnapshot], id: Uuid) -> Option<(Uuid, &Instanc
     deduplicate_instances(all.filter(|(_, instance)| instance.id == id)).next()
 }
 
-fn check_group(token: &PoolToken, group: Option<&str>) -> Result<(), ErrorResponse> {
-    if covers_group(token, group) {
-        return Ok(());
+fn check_service_access(principal: &Principal) -> Result<(), ErrorResponse> {
+    if principal.is_restricted() {
+        return Err(principal.denial("access services").into());
     }
+    Ok(())
+}
+
+fn no_endpoint(uri: &Uri) -> ErrorResponse {
     let message = format!(
-        "this token is restricted to instances in these groups: {}",
-        token.groups.join(", ")
+        "the pool API has no endpoint at {}; it serves /v1/machines, /v1/instances, /v1/services, /v1/stacks, /v1/tasks, /v1/events and /v1/openapi.json",
+        uri.path()
     );
-    Err(ApiError::new(ErrorCode::NotAllowed, message).into())
-}
-
-fn check_service_access(token: &PoolToken) -> Result<(), ErrorResponse> {
-    if token.groups.is_empty() {
-        return Ok(());
-    }
-    let message = "a token that is restricted to groups cannot access services";
-    Err(ApiError::new(ErrorCode::NotAllowed, message).into())
-}
-
-fn group_of(instance: &Instance) -> Option<&str> {
-    instance.spec.placement.group.as_deref()
-}
-
-fn covers_group(token: &PoolToken, group: Option<&str>) -> bool {
-    token.groups.is_empty() || group.is_some_and(|group| token.groups.iter().any(|allowed| allowed == group))
-}
-
-/// Returns the permission that a request requires.
-fn required_right(method: &Method, path: &[&str]) -> TokenRight {
-    match (method, path) {
-        // Access to the console or its password gives full control of the guest, and an export has its secrets.
-        (&Method::GET, ["v1", "instances", _, "console-login" | "console" | "screen"])
-        | (_, ["v1", "instances", _, "exports", ..]) => TokenRight::Change,
-        (&Method::GET | &Method::HEAD, _) => TokenRight::Look,
-        (&Method::POST, ["v1", "instances", _, "start" | "stop" | "restart"]) => TokenRight::Switch,
-        _ => TokenRight::Change,
-    }
-}
-
-fn right_name(right: TokenRight) -> &'static str {
-    match right {
-        TokenRight::Look => "look",
-        TokenRight::Switch => "switch",
-        TokenRight::Change | TokenRight::Unknown => "change",
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_request_requires_least_sufficient_right() {
-        let right = |method, path: &str| required_right(&method, &path.split('/').collect::<Vec<_>>());
-        for (method, path, needed) in [
-            (Method::GET, "v1/machines", TokenRight::Look),
-            (Method::GET, "v1/instances/7/console-login", TokenRight::Change),
-            (Method::GET, "v1/instances/7/console", TokenRight::Change),
-            (
-                Method::GET,
-                "v1/instances/7/exports/8/content",
-                TokenRight::Change,
-            ),
-            (Method::HEAD, "v1/instances/7/exports/8", TokenRight::Change),
-            (Method::POST, "v1/instances/7/restart", TokenRight::Switch),
-            (
-                Method::POST,
-                "v1/instances/7/snapshots/8/revert",
-                TokenRight::Change,
-            ),
-            (Method::PUT, "v1/instances/7", TokenRight::Change),
-            (Method::DELETE, "v1/instances/7", TokenRight::Change),
-            (Method::PATCH, "v1/services/7", TokenRight::Change),
-        ] {
-            assert_eq!(right(method.clone(), path), needed, "{method} {path}");
-        }
-    }
+    ApiError::new(ErrorCode::NoSuchEndpoint, message).into()
 }

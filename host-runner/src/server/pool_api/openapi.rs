@@ -1,6 +1,6 @@
 //! OpenAPI document of the pool API: its own routes, plus those that it forwards to a host.
 
-use api::{ApiError, PoolEvent, PooledHost, PooledInstance, PooledTask};
+use api::{ApiError, PoolEvent, PooledHost, PooledInstance, PooledTask, UserStatus};
 use utoipa::OpenApi;
 use utoipa::openapi::OpenApi as Document;
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityScheme};
@@ -14,14 +14,24 @@ use crate::server::peer_endpoints;
     info(
         title = "Millpond pool API",
         description = "Manages all hosts of a pool through any one of them: HTTP/1.1 and JSON on the Unix socket `pool.sock`. A request without a valid \
-            token gets status 401, and one that the token does not permit gets 403. Each instance in a response has `machine` and `machine_name`.",
+            token or personal secret gets status 401, and one that the token or the role does not permit gets 403. Each instance in a response has `machine` and `machine_name`.",
         version = "2",
         license(name = "Apache-2.0", identifier = "Apache-2.0")
     ),
-    paths(hosts, instances, tasks, events),
+    paths(me, hosts, instances, tasks, events, description),
     security(("token" = []))
 )]
 struct PoolApiDoc;
+
+/// Returns the calling user and their usage. Not available to tokens.
+#[utoipa::path(get, path = "/v1/me", responses((status = 200, body = UserStatus)))]
+#[expect(dead_code, reason = "exists only to document the route")]
+fn me() {}
+
+/// Returns this OpenAPI document.
+#[utoipa::path(get, path = "/v1/openapi.json", responses((status = 200, description = "An OpenAPI 3.1 document")))]
+#[expect(dead_code, reason = "exists only to document the route")]
+fn description() {}
 
 /// Lists all hosts. Unreachable hosts have only an ID and a name.
 #[utoipa::path(get, path = "/v1/machines",
@@ -34,7 +44,7 @@ fn hosts() {}
 #[expect(dead_code, reason = "exists only to document the route")]
 fn instances() {}
 
-/// Lists the tasks of the token's instances on all reachable hosts, newest first.
+/// Lists the tasks of the caller's instances on all reachable hosts, newest first.
 #[utoipa::path(get, path = "/v1/tasks", operation_id = "list_tasks", responses((status = 200, body = [PooledTask])))]
 #[expect(dead_code, reason = "exists only to document the route")]
 fn tasks() {}
@@ -54,9 +64,15 @@ fn events() {}
 pub fn document() -> Document {
     let mut forwarded = peer_endpoints().into_openapi();
     let is_forwarded = |path: &str| {
-        ["/v1/instances/", "/v1/services", "/v1/stacks/", "/v1/tasks/"]
-            .iter()
-            .any(|prefix| path.starts_with(prefix))
+        [
+            "/v1/instances/",
+            "/v1/services",
+            "/v1/stacks/",
+            "/v1/tasks/",
+            "/v1/users",
+        ]
+        .iter()
+        .any(|prefix| path.starts_with(prefix))
     };
     forwarded.paths.paths.retain(|path, _| is_forwarded(path));
     forwarded.components.clone_from(&DOCUMENT.components);

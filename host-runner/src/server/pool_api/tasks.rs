@@ -1,4 +1,4 @@
-//! Tasks in the pool API: those of the instances that a token covers, from all reachable hosts.
+//! Tasks in the pool API: those of the instances that the caller covers, from all reachable hosts.
 //!
 //! Tasks of images and plans are left out, because the pool API exposes neither.
 
@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use api::client::RequestContext;
-use api::{ApiError, ErrorCode, PoolToken, PooledTask, Task, TaskKind};
+use api::{ApiError, ErrorCode, PooledTask, Task, TaskKind};
 use axum::Json;
 use axum::body::Bytes;
 use axum::http::Method;
@@ -14,7 +14,8 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse as _, Response};
 use uuid::Uuid;
 
-use super::{PoolApi, covers_group, forward_remote, group_of};
+use super::principal::Principal;
+use super::{PoolApi, forward_remote};
 use crate::server::error::ErrorResponse;
 use crate::server::extract::parse_canonical_uuid;
 use crate::server::query::check_parameters;
@@ -24,18 +25,18 @@ impl PoolApi {
     /// Handles a request whose path is `/v1/tasks` followed by `path`.
     pub(super) async fn handle_tasks(
         &self,
-        token: &PoolToken,
+        principal: &Principal,
         path: &[&str],
         parts: Parts,
         body: Bytes,
     ) -> Result<Response, ErrorResponse> {
         check_parameters(&parts.uri, &[])?;
         let id = match (path, &parts.method) {
-            ([], &Method::GET) => return Ok(Json(self.list_tasks(token).await).into_response()),
-            ([], _) => return self.forward_local(token, parts, body).await,
+            ([], &Method::GET) => return Ok(Json(self.list_tasks(principal).await).into_response()),
+            ([], _) => return self.forward_local(principal, parts, body).await,
             ([id, ..], _) => parse_canonical_uuid(id)?,
         };
-        let mut tasks = self.list_tasks(token).await.into_iter();
+        let mut tasks = self.list_tasks(principal).await.into_iter();
         let pooled = tasks.find(|pooled| pooled.task.id == id);
         let pooled = pooled.ok_or_else(|| not_found(id))?;
         if parts.method == Method::GET && path.len() == 1 {
@@ -43,27 +44,27 @@ impl PoolApi {
         }
         // A task must not give a token control over an operation that it could not have started.
         let is_controllable = matches!(pooled.task.kind, TaskKind::Migration | TaskKind::Replication);
-        if !is_controllable || !token.groups.is_empty() {
-            let message = "a token can cancel, retry or dismiss only migration and replication tasks, and only if it is not \
+        if !is_controllable || principal.is_restricted() {
+            let message = "the pool API can cancel, retry or dismiss only migration and replication tasks, and not with a token that is \
                 restricted to groups";
             return Err(ApiError::new(ErrorCode::NotAllowed, message).into());
         }
         if pooled.machine == self.api.replication.host_id() {
-            self.forward_local(token, parts, body).await
+            self.forward_local(principal, parts, body).await
         } else {
-            forward_remote(&self.client(pooled.machine)?, token, parts, body).await
+            forward_remote(&self.client(pooled.machine)?, principal, parts, body).await
         }
     }
 
-    /// Lists the tasks that `token` may see, newest first.
-    async fn list_tasks(&self, token: &PoolToken) -> Vec<PooledTask> {
+    /// Lists the tasks that `principal` may see, newest first.
+    async fn list_tasks(&self, principal: &Principal) -> Vec<PooledTask> {
         let snapshots = self.api.pool_view.snapshots().await;
         let instances = snapshots.iter().flat_map(|snapshot| &snapshot.instances);
         let covered: BTreeSet<Uuid> = instances
-            .filter(|instance| covers_group(token, group_of(instance)))
+            .filter(|instance| principal.covers(instance))
             .map(|instance| instance.id)
             .collect();
-        let is_visible = |instance: Uuid| token.groups.is_empty() || covered.contains(&instance);
+        let is_visible = |instance: Uuid| !principal.is_restricted() || covered.contains(&instance);
         let mut requests = Vec::new();
         for snapshot in &snapshots {
             requests.push(self.host_tasks(snapshot.host.id));
@@ -71,7 +72,7 @@ impl PoolApi {
         let per_host = futures::future::join_all(requests).await;
         let mut tasks: Vec<PooledTask> = per_host.into_iter().flatten().collect();
         tasks.retain(|pooled| pooled.task.target.instance.is_some_and(is_visible));
-        if !token.groups.is_empty() {
+        if principal.is_restricted() {
             for pooled in &mut tasks {
                 hide_backup_error(&mut pooled.task);
             }

@@ -1,0 +1,71 @@
+//! What a request adds to an instance, for the checks that run before its handler.
+
+use api::{CloneInstance, CreateInstance, HardwareConfig, InstanceSpec, ReinstallInstance};
+use axum::http::Method;
+use uuid::Uuid;
+
+use super::error::ErrorResponse;
+use super::extract::{parse_canonical_uuid, parse_json};
+
+/// The effect of a request about one instance.
+#[derive(Debug)]
+pub enum InstanceChange {
+    /// Creates or updates the instance with this spec.
+    Put(Box<InstanceSpec>),
+    /// Replaces the hardware in the instance's spec.
+    SetHardware(Box<HardwareConfig>),
+    /// Creates another instance from the instance's spec.
+    Clone(CloneInstance),
+    /// Replaces the instance with one that has this ID and the same spec.
+    Reinstall(Uuid),
+    /// Takes a snapshot with this ID.
+    Snapshot(Uuid),
+    /// Adds nothing. That includes a rollback, which leaves the spec unchanged.
+    Other,
+}
+
+impl InstanceChange {
+    /// Classifies a request by the path segments after `/v1/instances/{id}`. It parses exactly as the handler will,
+    /// or the handler could accept something that was not checked.
+    pub fn parse(method: &Method, below_instance: &[&str], body: &[u8]) -> Result<Self, ErrorResponse> {
+        Ok(match (method, below_instance) {
+            (&Method::PUT, []) => Self::Put(Box::new(parse_json::<CreateInstance>(body)?.spec)),
+            (&Method::PUT, ["hardware"]) => Self::SetHardware(Box::new(parse_json(body)?)),
+            (&Method::POST, ["snapshots", _, "clone"]) => Self::Clone(parse_json(body)?),
+            (&Method::POST, ["reset"]) => Self::Reinstall(parse_json::<ReinstallInstance>(body)?.id),
+            (&Method::PUT, ["snapshots", snapshot]) => Self::Snapshot(parse_canonical_uuid(snapshot)?),
+            _ => Self::Other,
+        })
+    }
+
+    /// Returns the ID of the instance that the request creates from an existing one.
+    pub fn derived_id(&self) -> Option<Uuid> {
+        match self {
+            Self::Clone(clone) => Some(clone.id),
+            Self::Reinstall(id) => Some(*id),
+            _ => None,
+        }
+    }
+
+    /// Returns the spec that the request asks for, given the `current` one, or `None` if it asks for none.
+    pub fn requested_spec(&self, current: Option<&InstanceSpec>) -> Option<InstanceSpec> {
+        match self {
+            Self::Put(spec) => Some(InstanceSpec::clone(spec)),
+            Self::SetHardware(config) => {
+                let mut spec = current?.with_hardware_config(HardwareConfig::clone(config));
+                // Here a default hardware section replaces the current one.
+                spec.hardware.get_or_insert_default();
+                Some(spec)
+            }
+            Self::Clone(clone) => {
+                let mut spec = current?.clone();
+                spec.name.clone_from(&clone.name);
+                for port in &mut spec.ports {
+                    port.host = None;
+                }
+                Some(spec)
+            }
+            Self::Reinstall(_) | Self::Snapshot(_) | Self::Other => None,
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Enforces quotas across the hosts of the cluster network, without a leader or a lock.
+//!
+//! The host that receives a request first reserves its charge, and only then reads the other hosts' reservations
+//! and instances. Of two requests that race, at least one therefore sees the other.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use api::client::{Client, ClientError, RequestContext};
+use api::{ApiError, ErrorCode, HostCharges, Quota, QuotaCharge, User, UserStatus};
+use futures::future::join_all;
+use uuid::Uuid;
+
+use super::ledger::{ChargesByHost, Reservation};
+use super::{PEER_TIMEOUT, UserManager, quota};
+
+/// The charges for the instances of the whole cluster network.
+pub(super) struct PoolCharges {
+    instances: Vec<QuotaCharge>,
+    /// An unreachable host that has never reported its instances.
+    unknown_host: Option<Uuid>,
+}
+
+impl UserManager {
+    /// Returns each user with their usage.
+    pub async fn with_usage(&self, users: Vec<User>) -> Vec<UserStatus> {
+        let instances = self.pool_charges().await.instances;
+        let status = |user: User| UserStatus {
+            usage: quota::total(&user.group, &instances, []),
+            user,
+        };
+        users.into_iter().map(status).collect()
+    }
+
+    /// Returns what this host reports to its peers.
+    pub async fn host_charges(&self) -> HostCharges {
+        // A request moves from the reservations to the instances, so this order cannot miss it.
+        let reservations = self.ledger.reserved(Instant::now());
+        let (instances, _) = self.instances.registry.snapshot().await;
+        HostCharges {
+            instances: instances.iter().filter_map(quota::charge_for_instance).collect(),
+            reservations,
+        }
+    }
+
+    /// Checks a request against the quota of the user who owns its group, and reserves the charge. Returns `None`
+    /// if no quota applies.
+    ///
+    /// [Settle](Self::settle) the reservation once the outcome is known. Otherwise it times out.
+    pub async fn admit(&self, charge: QuotaCharge) -> Result<Option<Reservation>, ApiError> {
+        let Some(user) = self.limited_user(&charge.group) else {
+            return Ok(None);
+        };
+        let (reservation, mut concurrent) = self.ledger.reserve(charge.clone(), Instant::now());
+        // Two rounds, because a reservation on one host can turn into an instance on another in between.
+        let reports = self.fetch_charges().await.into_values();
+        concurrent.extend(reports.flat_map(|report| report.reservations));
+        let pool = self.pool_charges().await;
+        let refusal = match (
+            quota::check(&user, &pool.instances, &concurrent, &charge),
+            pool.unknown_host,
+        ) {
+            (Ok(true), Some(host)) => unknown_usage(&user, host),
+            (Ok(_), _) => return Ok(Some(reservation)),
+            (Err(exceeded), _) => exceeded,
+        };
+        self.ledger.release(reservation);
+        Err(refusal)
+    }
+
+    /// Reserves a charge without a check, for a request that replaces an instance with an equal one.
+    pub fn hold(&self, charge: QuotaCharge) -> Option<Reservation> {
+        self.limited_user(&charge.group)?;
+        Some(self.ledger.reserve(charge, Instant::now()).0)
+    }
+
+    /// Releases the reservation of a request that has succeeded or was refused.
+    pub async fn settle(&self, reservation: Option<Reservation>) {
+        if let Some(reservation) = reservation {
+            // Record the result, so that it still counts if its host becomes unreachable.
+            self.pool_charges().await;
+            self.ledger.release(reservation);
+        }
+    }
+
+    fn limited_user(&self, group: &str) -> Option<User> {
+        let is_limited = |user: &User| user.group == group && user.spec.quota != Quota::default();
+        self.registry.filter(is_limited).pop()
+    }
+
+    /// Collects the charges of all hosts. An unreachable host counts as it last reported.
+    pub(super) async fn pool_charges(&self) -> PoolCharges {
+        let reports = self.fetch_charges().await.into_iter();
+        let fresh: ChargesByHost = reports.map(|(host, report)| (host, report.instances)).collect();
+        let peers = self.peers();
+        let known = self.ledger.record_reports(&peers, &fresh);
+        let unknown_host = peers.into_iter().find(|host| !known.contains_key(host));
+        let mut instances = self.host_charges().await.instances;
+        instances.extend(fresh.into_values().flatten());
+        // An instance of an unreachable host may have failed over since.
+        let mut counted: BTreeSet<Uuid> = instances.iter().map(|charge| charge.instance).collect();
+        instances.extend(
+            known
+                .into_values()
+                .flatten()
+                .filter(|charge| counted.insert(charge.instance)),
+        );
+        PoolCharges {
+            instances,
+            unknown_host,
+        }
+    }
+
+    /// Returns the reports of the peers that respond.
+    async fn fetch_charges(&self) -> BTreeMap<Uuid, HostCharges> {
+        let requests = self
+            .reachable_peers()
+            .into_iter()
+            .map(|(host, client)| async move {
+                let report = tokio::time::timeout(PEER_TIMEOUT, charges_of_peer(&client)).await;
+                Some((host, report.ok()?.ok()?))
+            });
+        join_all(requests).await.into_iter().flatten().collect()
+    }
+}
+
+async fn charges_of_peer(client: &Client) -> Result<HostCharges, ClientError> {
+    let context = RequestContext::generate();
+    match client.quota_charges(&context).await {
+        // An agent that predates users can still run their instances.
+        Err(ClientError::Refused { error, .. }) if error.code == ErrorCode::NoSuchEndpoint => {
+            let instances = client.snapshot(&context).await?.instances;
+            Ok(HostCharges {
+                instances: instances.iter().filter_map(quota::charge_for_instance).collect(),
+                reservations: Vec::new(),
+            })
+        }
+        result => result,
+    }
+}
+
+fn unknown_usage(user: &User, host: Uuid) -> ApiError {
+    let message = format!(
+        "cannot check the quota of user {}: host {host} is unreachable and has never reported its instances; bring it back, or remove it from the pool",
+        user.spec.name
+    );
+    ApiError::new(ErrorCode::Unreachable, message).with("machine", host.to_string())
+}

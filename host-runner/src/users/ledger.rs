@@ -1,0 +1,133 @@
+//! What this host remembers for quota checks: the requests that it has in progress, and the instances that its
+//! peers last reported.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use api::QuotaCharge;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::lock;
+use crate::sys::state_file::{OnCorruption, StateFile};
+
+const FILE: &str = "users-charges.json";
+const VERSION: u32 = 1;
+/// How long a request whose outcome is unknown stays charged. It exceeds the time that a write can take.
+const RESERVATION_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// The charges for each host's instances, by host ID.
+pub type ChargesByHost = BTreeMap<Uuid, Vec<QuotaCharge>>;
+
+/// Identifies a request's claim on a quota. Ordered by arrival.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Reservation(u64);
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+struct StoredReports {
+    version: u32,
+    hosts: ChargesByHost,
+}
+
+#[derive(Debug)]
+pub struct QuotaLedger {
+    reservations: Mutex<BTreeMap<Reservation, (QuotaCharge, Instant)>>,
+    next_reservation: AtomicU64,
+    file: StateFile<StoredReports>,
+    reports: Mutex<StoredReports>,
+}
+
+impl QuotaLedger {
+    pub fn open(state_dir: &Path) -> Self {
+        // Losing the file is safe: usage cannot grow while a host has no report.
+        let file = StateFile::<StoredReports>::new(state_dir.join(FILE), VERSION, OnCorruption::Discard);
+        Self {
+            reservations: Mutex::default(),
+            next_reservation: AtomicU64::default(),
+            reports: Mutex::new(file.load_or_log().unwrap_or_default()),
+            file,
+        }
+    }
+
+    /// Records a request, and returns its reservation with the charges of the earlier ones.
+    pub fn reserve(&self, charge: QuotaCharge, now: Instant) -> (Reservation, Vec<QuotaCharge>) {
+        let mut reservations = lock(&self.reservations);
+        reservations.retain(|_, (_, expires_at)| now < *expires_at);
+        let earlier = reservations.values().map(|(charge, _)| charge.clone()).collect();
+        let reservation = Reservation(self.next_reservation.fetch_add(1, Ordering::Relaxed));
+        reservations.insert(reservation, (charge, now + RESERVATION_TIMEOUT));
+        (reservation, earlier)
+    }
+
+    pub fn release(&self, reservation: Reservation) {
+        lock(&self.reservations).remove(&reservation);
+    }
+
+    /// Returns the charges of the requests in progress.
+    pub fn reserved(&self, now: Instant) -> Vec<QuotaCharge> {
+        let reservations = lock(&self.reservations);
+        let current = reservations.values().filter(|(_, expires_at)| now < *expires_at);
+        current.map(|(charge, _)| charge.clone()).collect()
+    }
+
+    /// Stores the `fresh` reports, forgets hosts that are not `peers`, and returns the last report of each peer
+    /// that has ever sent one.
+    pub fn record_reports(&self, peers: &[Uuid], fresh: &ChargesByHost) -> ChargesByHost {
+        let mut reports = lock(&self.reports);
+        let mut hosts = reports.hosts.clone();
+        hosts.extend(fresh.clone());
+        hosts.retain(|host, _| peers.contains(host));
+        if hosts != reports.hosts {
+            (reports.version, reports.hosts) = (VERSION, hosts.clone());
+            if let Err(error) = self.file.save(&reports) {
+                let error = &error as &dyn std::error::Error;
+                tracing::warn!(error, "cannot store the other hosts' quota charges");
+            }
+        }
+        hosts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::Mib;
+
+    use super::*;
+
+    fn charge() -> QuotaCharge {
+        QuotaCharge {
+            instance: Uuid::nil(),
+            group: "mei-1".to_owned(),
+            vcpus: 1,
+            memory_mib: Mib(128),
+            disk_mib: Mib(0),
+            snapshots: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn reservation_lasts_until_it_is_released_or_times_out() {
+        let dir = tempfile::tempdir().unwrap();
+        let (ledger, now) = (QuotaLedger::open(dir.path()), Instant::now());
+        let (first, earlier) = ledger.reserve(charge(), now);
+        assert!(earlier.is_empty());
+        assert_eq!(ledger.reserve(charge(), now).1, [charge()]);
+        ledger.release(first);
+        assert_eq!(ledger.reserved(now), [charge()]);
+        assert!(ledger.reserved(now + RESERVATION_TIMEOUT).is_empty());
+    }
+
+    #[test]
+    fn report_survives_a_restart_until_its_host_leaves() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || QuotaLedger::open(dir.path());
+        let (peers, none) = ([Uuid::max()], ChargesByHost::new());
+        let reports = ChargesByHost::from([(Uuid::max(), vec![charge()])]);
+        open().record_reports(&peers, &reports);
+        assert_eq!(open().record_reports(&peers, &none), reports);
+        assert_eq!(open().record_reports(&[], &none), none);
+    }
+}

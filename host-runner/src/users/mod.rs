@@ -1,0 +1,153 @@
+//! The pool's named users: their storage and gossip, their quotas, and their end dates.
+//!
+//! A user owns the instances of their placement group. The pool API decides what each role may do.
+
+mod enforcement;
+mod expiry;
+mod ledger;
+pub mod quota;
+mod registry;
+mod secret;
+
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use api::client::{Client, RequestContext};
+use api::{ApiError, ClusterConfig, PeerState};
+use futures::future::join_all;
+use rand::seq::SliceRandom as _;
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+pub use self::ledger::Reservation;
+
+use self::ledger::QuotaLedger;
+use self::registry::UserRegistry;
+use crate::cluster::mesh::ClusterNetwork;
+use crate::compute::manager::InstanceManager;
+use crate::sys::clock::now;
+use crate::sys::periodic::Periodic;
+
+const GOSSIP_INTERVAL: Duration = Duration::from_secs(10);
+/// Number of peers whose users are fetched in each pass.
+const GOSSIP_FANOUT: usize = 3;
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Time limit for a request to a peer. A client's request can wait for three in a row.
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Keeps this host's copy of the users, and applies their quotas and end dates.
+#[derive(Debug)]
+pub struct UserManager {
+    pub registry: UserRegistry,
+    ledger: QuotaLedger,
+    instances: Arc<InstanceManager>,
+    cluster_network: Arc<ClusterNetwork>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl UserManager {
+    /// Loads the users from `state_dir`.
+    pub fn open(
+        state_dir: &Path,
+        instances: &Arc<InstanceManager>,
+        cluster_network: &Arc<ClusterNetwork>,
+    ) -> Self {
+        Self {
+            registry: UserRegistry::open(state_dir),
+            ledger: QuotaLedger::open(state_dir),
+            instances: Arc::clone(instances),
+            cluster_network: Arc::clone(cluster_network),
+        }
+    }
+
+    /// Enforces end dates until `cancel` is triggered.
+    pub async fn run_expiry(self: Arc<Self>, cancel: CancellationToken) {
+        let mut schedule = Periodic::fixed_delay(EXPIRY_INTERVAL, &cancel);
+        while schedule.next_pass().await {
+            log_failure(self.stop_expired_instances(now()).await);
+        }
+    }
+
+    /// Fetches the peers' users and quota charges until `cancel` is triggered.
+    pub async fn run_gossip(self: Arc<Self>, cancel: CancellationToken) {
+        let mut schedule = Periodic::fixed_delay(GOSSIP_INTERVAL, &cancel);
+        while schedule.next_pass().await {
+            self.follow_pool();
+            self.fetch_users().await;
+            self.pool_charges().await;
+        }
+    }
+
+    /// Sends the users to all reachable peers, so that a change takes effect at once. The others fetch it later.
+    pub async fn announce(&self) {
+        let users = &self.registry.user_set();
+        let requests = self
+            .reachable_peers()
+            .into_iter()
+            .map(|(host, client)| async move {
+                let context = RequestContext::generate();
+                let result = tokio::time::timeout(PEER_TIMEOUT, client.merge_users(&context, users)).await;
+                if !matches!(result, Ok(Ok(()))) {
+                    tracing::info!(%host, ?result, "cannot send the users to a peer");
+                }
+            });
+        join_all(requests).await;
+    }
+
+    /// Keeps the users of a pool that this host has left from spreading to another one.
+    pub fn follow_pool(&self) {
+        let host_info = &self.instances.admission.facts;
+        if let Ok(pool) = host_info.cluster_config() {
+            log_failure(
+                self.registry
+                    .follow_pool(pool.id, pool.is_alone(host_info.current().id)),
+            );
+        }
+    }
+
+    async fn fetch_users(&self) {
+        let mut peers = self.reachable_peers();
+        peers.shuffle(&mut rand::rng());
+        peers.truncate(GOSSIP_FANOUT);
+        let requests = peers.into_iter().map(|(_, client)| async move {
+            let context = RequestContext::generate();
+            tokio::time::timeout(PEER_TIMEOUT, client.user_set(&context))
+                .await
+                .ok()?
+                .ok()
+        });
+        for users in join_all(requests).await.into_iter().flatten() {
+            log_failure(self.registry.merge(users));
+        }
+    }
+
+    /// Returns the other hosts on the cluster network, or none if this host is not on it.
+    fn peers(&self) -> Vec<Uuid> {
+        let host_info = &self.instances.admission.facts;
+        let (pool, own_id) = (host_info.cluster_config().ok(), host_info.current().id);
+        let members = pool.iter().flat_map(ClusterConfig::active_members);
+        let linked = members.filter(|member| member.link.is_some());
+        let (own, peers): (Vec<Uuid>, Vec<Uuid>) =
+            linked.map(|member| member.machine).partition(|id| *id == own_id);
+        if own.is_empty() { Vec::new() } else { peers }
+    }
+
+    fn reachable_peers(&self) -> Vec<(Uuid, Client)> {
+        let host = self.instances.admission.facts.current();
+        let peers = host.links.iter().flat_map(|status| &status.machines);
+        peers
+            .filter(|peer| peer.state == PeerState::Up)
+            .filter_map(|peer| Some((peer.machine, self.cluster_network.client(peer.machine)?)))
+            .collect()
+    }
+}
+
+fn log_failure(result: Result<(), ApiError>) {
+    if let Err(error) = result {
+        tracing::warn!(%error, "cannot store the users");
+    }
+}

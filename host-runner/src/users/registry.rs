@@ -1,0 +1,302 @@
+//! This host's persistent copy of the pool's users.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Mutex;
+
+use api::{
+    ApiError, ErrorCode, RemovedUser, SavedUser, SecretDigest, SetUsers, Timestamp, USERS_MAX, User,
+    UserRecord, UserRole, UserSet, UserSpec,
+};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::{lock, secret};
+use crate::cluster::pool_scope::PoolScope;
+use crate::host::hex;
+use crate::state::validation::check_name;
+use crate::sys::state_file::{OnCorruption, StateFile};
+
+const FILE: &str = "users.json";
+const VERSION: u32 = 1;
+/// Bounds what other hosts can add. It exceeds the limit for creating users, so that hosts which created users
+/// while they were apart still converge.
+const STORED_USERS_MAX: usize = 4 * USERS_MAX;
+
+/// For each instance that this host has shut down at an end date, that date.
+pub type ExpiredInstances = BTreeMap<Uuid, Timestamp>;
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+struct StoredUsers {
+    version: u32,
+    scope: PoolScope,
+    set: UserSet,
+    expired_instances: ExpiredInstances,
+}
+
+#[derive(Debug)]
+pub struct UserRegistry {
+    file: StateFile<StoredUsers>,
+    stored: Mutex<StoredUsers>,
+}
+
+impl UserRegistry {
+    pub fn open(state_dir: &Path) -> Self {
+        // Without the file nobody has access, and the other hosts have the users too.
+        let file = StateFile::<StoredUsers>::new(state_dir.join(FILE), VERSION, OnCorruption::SetAside);
+        Self {
+            stored: Mutex::new(file.load_or_log().unwrap_or_default()),
+            file,
+        }
+    }
+
+    /// Returns the copy that hosts exchange.
+    pub fn user_set(&self) -> UserSet {
+        lock(&self.stored).set.clone()
+    }
+
+    /// Returns the users that satisfy `predicate`, ordered by ID.
+    pub fn filter(&self, predicate: impl Fn(&User) -> bool) -> Vec<User> {
+        let stored = lock(&self.stored);
+        let users = stored.set.users.iter().map(|record| &record.user);
+        users.filter(|user| predicate(user)).cloned().collect()
+    }
+
+    /// Returns the user who has this secret, even after their end date.
+    pub fn find_by_secret(&self, secret: &str) -> Option<User> {
+        let digest = secret::digest(secret);
+        let stored = lock(&self.stored);
+        let record = stored
+            .set
+            .users
+            .iter()
+            .find(|record| record.digest.sha256 == digest)?;
+        Some(record.user.clone())
+    }
+
+    /// Creates or updates users by name, all or none.
+    pub fn save(&self, request: SetUsers, now: Timestamp) -> Result<Vec<SavedUser>, ApiError> {
+        let mut names = BTreeSet::new();
+        for spec in &request.users {
+            spec.validate()?;
+            if !names.insert(spec.name.clone()) {
+                return Err(name_taken(&spec.name, "the request has this name twice"));
+            }
+        }
+        self.update(|stored| {
+            let records = &mut stored.set.users;
+            let limit = USERS_MAX.max(records.len());
+            let mut saved = Vec::new();
+            for spec in request.users {
+                match records
+                    .iter_mut()
+                    .find(|record| record.user.spec.name == spec.name)
+                {
+                    Some(_) if !request.update_existing => {
+                        return Err(name_taken(&spec.name, "another user has this name"));
+                    }
+                    Some(record) => saved.push(update_user(&mut record.user, spec, now)),
+                    None => {
+                        let (record, created) = create_user(spec, now);
+                        records.push(record);
+                        saved.push(created);
+                    }
+                }
+            }
+            if records.len() > limit {
+                let message =
+                    format!("cannot save the users: a pool has at most {USERS_MAX}; remove some first");
+                return Err(ApiError::new(ErrorCode::OutOfRange, message).with("field", "users"));
+            }
+            records.sort_by_key(|record| record.user.id);
+            Ok(saved)
+        })
+    }
+
+    /// Removes a user, even one that this host has not heard of yet.
+    pub fn remove(&self, id: Uuid, now: Timestamp) -> Result<(), ApiError> {
+        self.merge(UserSet {
+            users: Vec::new(),
+            removed: vec![RemovedUser { id, removed_at: now }],
+        })
+    }
+
+    /// Replaces a user's secret, even if the clock is behind that of the host that issued the previous one.
+    pub fn issue_secret(&self, id: Uuid, now: Timestamp) -> Result<SavedUser, ApiError> {
+        self.update(|stored| {
+            let record = stored.set.users.iter_mut().find(|record| record.user.id == id);
+            let record = record.ok_or_else(|| {
+                let message = format!("user {id} does not exist or was removed");
+                ApiError::new(ErrorCode::UserNotFound, message).with("id", id.to_string())
+            })?;
+            let (secret, digest) = new_secret(now.max(record.digest.issued_at.next()));
+            record.digest = digest;
+            Ok(SavedUser {
+                user: record.user.clone(),
+                secret: Some(secret),
+            })
+        })
+    }
+
+    /// Merges the valid parts of `incoming`.
+    pub fn merge(&self, mut incoming: UserSet) -> Result<(), ApiError> {
+        incoming.users.truncate(STORED_USERS_MAX);
+        incoming.users.retain(|UserRecord { user, .. }| {
+            // A role of a newer version must replace the known one, or the user would keep their former rights.
+            let spec = UserSpec {
+                role: UserRole::Viewer,
+                ..user.spec.clone()
+            };
+            let is_valid = spec.validate().is_ok() && check_name(&user.group).is_ok();
+            if !is_valid {
+                tracing::warn!(user = %user.id, "ignoring an invalid user");
+            }
+            is_valid
+        });
+        self.update(|stored| {
+            stored.set.merge(incoming);
+            stored.set.users.truncate(STORED_USERS_MAX);
+            Ok(())
+        })
+    }
+
+    /// Records the host's current pool, and discards the users of a pool that it has left.
+    pub fn follow_pool(&self, pool: Uuid, is_alone: bool) -> Result<(), ApiError> {
+        self.update(|stored| {
+            if stored.scope.follow(pool, is_alone) {
+                tracing::warn!("discarding the users of the pool that this host has left");
+                stored.set = UserSet::default();
+            }
+            Ok(())
+        })
+    }
+
+    pub fn expired_instances(&self) -> ExpiredInstances {
+        lock(&self.stored).expired_instances.clone()
+    }
+
+    pub fn set_expired_instances(&self, instances: ExpiredInstances) -> Result<(), ApiError> {
+        self.update(|stored| {
+            stored.expired_instances = instances;
+            Ok(())
+        })
+    }
+
+    /// Applies and saves a change. If either fails, nothing changes.
+    fn update<T>(&self, change: impl FnOnce(&mut StoredUsers) -> Result<T, ApiError>) -> Result<T, ApiError> {
+        let mut stored = lock(&self.stored);
+        let mut changed = stored.clone();
+        let result = change(&mut changed)?;
+        if changed != *stored {
+            changed.version = VERSION;
+            self.file.save(&changed).map_err(|error| error.to_api())?;
+            *stored = changed;
+        }
+        Ok(result)
+    }
+}
+
+fn create_user(spec: UserSpec, now: Timestamp) -> (UserRecord, SavedUser) {
+    let user = User {
+        id: Uuid::now_v7(),
+        group: format!("{}-{}", spec.name, hex(&rand::random::<[u8; 4]>())),
+        spec,
+        created_at: now,
+        changed_at: now,
+    };
+    let (secret, digest) = new_secret(now);
+    let saved = SavedUser {
+        user: user.clone(),
+        secret: Some(secret),
+    };
+    (UserRecord { user, digest }, saved)
+}
+
+fn update_user(user: &mut User, spec: UserSpec, now: Timestamp) -> SavedUser {
+    if user.spec != spec {
+        user.spec = spec;
+        // This version must win even if the clock is behind.
+        user.changed_at = now.max(user.changed_at.next());
+    }
+    SavedUser {
+        user: user.clone(),
+        secret: None,
+    }
+}
+
+fn new_secret(issued_at: Timestamp) -> (String, SecretDigest) {
+    let secret = secret::generate();
+    let sha256 = secret::digest(&secret);
+    (secret, SecretDigest { issued_at, sha256 })
+}
+
+fn name_taken(name: &str, cause: &str) -> ApiError {
+    ApiError::new(ErrorCode::NameTaken, format!("cannot add user {name}: {cause}"))
+        .with("name", name)
+        .with("why", "user")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn save(registry: &UserRegistry, names: &[&str]) -> Result<Vec<SavedUser>, ErrorCode> {
+        let request = SetUsers {
+            users: names
+                .iter()
+                .map(|name| UserSpec::new(*name, UserRole::Owner))
+                .collect(),
+            update_existing: false,
+        };
+        registry
+            .save(request, Timestamp::default())
+            .map_err(|error| error.code)
+    }
+
+    #[test]
+    fn roster_is_saved_completely_or_not_at_all() {
+        let dir = tempfile::tempdir().unwrap();
+        let registry = UserRegistry::open(dir.path());
+        save(&registry, &["mei"]).unwrap();
+        assert_eq!(save(&registry, &["omar", "mei"]), Err(ErrorCode::NameTaken));
+        assert_eq!(save(&registry, &["omar", "omar"]), Err(ErrorCode::NameTaken));
+        assert_eq!(save(&registry, &["omar", "Li Na"]), Err(ErrorCode::InvalidName));
+        let many: Vec<String> = (0..USERS_MAX).map(|number| number.to_string()).collect();
+        let many: Vec<&str> = many.iter().map(String::as_str).collect();
+        assert_eq!(save(&registry, &many), Err(ErrorCode::OutOfRange));
+        assert_eq!(UserRegistry::open(dir.path()).filter(|_| true).len(), 1);
+    }
+
+    #[test]
+    fn stale_copy_revives_neither_a_secret_nor_a_user() {
+        let dir = tempfile::tempdir().unwrap();
+        let registry = UserRegistry::open(dir.path());
+        let first = save(&registry, &["mei"]).unwrap().remove(0);
+        let stale = registry.user_set();
+        let second = registry
+            .issue_secret(first.user.id, Timestamp::default())
+            .unwrap();
+        let is_valid = |saved: &SavedUser| registry.find_by_secret(saved.secret.as_ref().unwrap()).is_some();
+        registry.merge(stale.clone()).unwrap();
+        assert!(!is_valid(&first) && is_valid(&second));
+        let file = std::fs::read_to_string(dir.path().join(FILE)).unwrap();
+        assert!(!file.contains(second.secret.as_deref().unwrap()));
+
+        registry.remove(first.user.id, Timestamp::default()).unwrap();
+        registry.merge(stale).unwrap();
+        assert!(!is_valid(&first) && !is_valid(&second));
+        let namesake = save(&registry, &["mei"]).unwrap().remove(0);
+        assert_ne!(namesake.user.group, first.user.group);
+    }
+
+    #[test]
+    fn users_do_not_follow_a_removed_host_into_another_pool() {
+        let dir = tempfile::tempdir().unwrap();
+        let registry = UserRegistry::open(dir.path());
+        save(&registry, &["mei"]).unwrap();
+        for (pool, is_alone, remaining) in [(1, false, 1), (2, true, 1), (3, false, 0)] {
+            registry.follow_pool(Uuid::from_u128(pool), is_alone).unwrap();
+            assert_eq!(registry.filter(|_| true).len(), remaining);
+        }
+    }
+}
