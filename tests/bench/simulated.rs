@@ -4,15 +4,11 @@
 //! Like a real member, a simulated one serves ten requests per second. Requests beyond the total capacity are
 //! dropped, not queued.
 
-#[path = "../../host-runner/src/services/autoscaling.rs"]
-mod autoscaling;
-
 use std::time::Duration;
 
-use api::{ScalingReason, ServiceScale, Timestamp};
+use api::{ScalingReason, ServiceScale};
+use planner::autoscaling::{self, AutoscalerState, ObservedMember, ScalingAction, ScalingInput};
 use uuid::Uuid;
-
-use self::autoscaling::{AutoscalerState, ObservedMember, ScalingAction, ScalingInput};
 
 /// Requests per second that one member can serve.
 const MEMBER_CAPACITY: f64 = 10.0;
@@ -40,12 +36,12 @@ struct RequestTotals {
 
 /// Simulates a service for `seconds`, starting with its minimum number of members.
 fn simulate(scale: ServiceScale, seconds: u32, requests_per_s: impl Fn(u32) -> f64) -> RequestTotals {
-    let at = |second: i64| Timestamp::from_unix_ms(second * 1000).expect("the timestamp is in range");
+    let at = |second: i64| second * 1000;
     let new_member = |second| ObservedMember {
         id: Uuid::now_v7(),
         host: Uuid::nil(),
         cost: 0,
-        created_at: at(second),
+        created_at_ms: at(second),
         down: None,
         is_healthy: false,
         is_outdated: false,
@@ -65,7 +61,7 @@ fn simulate(scale: ServiceScale, seconds: u32, requests_per_s: impl Fn(u32) -> f
         .collect();
     let (mut state, mut totals) = (AutoscalerState::default(), RequestTotals::default());
     for now in 0..seconds {
-        let is_up = |member: &ObservedMember| member.created_at <= at(i64::from(now) - STARTUP_TIME_S);
+        let is_up = |member: &ObservedMember| member.created_at_ms <= at(i64::from(now) - STARTUP_TIME_S);
         let up: f64 = members.iter().filter(|member| is_up(member)).map(|_| 1.0).sum();
         let requested = requests_per_s(now);
         totals.requested += requested;

@@ -66,6 +66,13 @@ const IMPURE_PATTERNS: [&str; 9] = [
     "std::net",
 ];
 
+/// Float functions that `std` leaves to the platform, so that their last bits differ between the native build
+/// and WebAssembly. The `libm` crate has portable ones.
+const PLATFORM_FLOAT_FUNCTIONS: [&str; 22] = [
+    "exp", "exp2", "exp_m1", "ln", "ln_1p", "log", "log2", "log10", "powf", "powi", "cbrt", "hypot", "sin",
+    "cos", "sin_cos", "tan", "asin", "acos", "atan", "atan2", "sinh", "tanh",
+];
+
 #[test]
 fn workspace_crates_have_only_allowed_dependencies() {
     let manifest = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../Cargo.toml");
@@ -115,8 +122,26 @@ fn workspace_crates_have_only_allowed_dependencies() {
 
 #[test]
 fn planner_uses_no_randomness_clock_or_io() {
-    let sources = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../host-runner/planner/src");
-    let mut dirs = vec![sources];
+    assert_sources_avoid("planner", &IMPURE_PATTERNS);
+}
+
+#[test]
+fn simulation_uses_no_platform_dependent_float_functions() {
+    let calls = PLATFORM_FLOAT_FUNCTIONS.map(|name| {
+        [
+            format!(".{name}("),
+            format!("f64::{name}"),
+            format!("f32::{name}"),
+        ]
+    });
+    for name in ["planner", "practice"] {
+        assert_sources_avoid(name, calls.as_flattened());
+    }
+}
+
+fn assert_sources_avoid(crate_name: &str, patterns: &[impl AsRef<str>]) {
+    let crates = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../host-runner");
+    let mut dirs = vec![crates.join(crate_name).join("src")];
     let mut file_count = 0;
     while let Some(dir) = dirs.pop() {
         for entry in std::fs::read_dir(dir).expect("source directory is readable") {
@@ -127,10 +152,10 @@ fn planner_uses_no_randomness_clock_or_io() {
             }
             let text = std::fs::read_to_string(&path).expect("source file is readable");
             file_count += 1;
-            for pattern in IMPURE_PATTERNS {
+            for pattern in patterns.iter().map(AsRef::as_ref) {
                 assert!(!text.contains(pattern), "{} contains {pattern}", path.display());
             }
         }
     }
-    assert!(file_count > 50, "only {file_count} source files were checked");
+    assert!(file_count > 0, "{crate_name} has no source files");
 }

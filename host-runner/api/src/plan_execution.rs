@@ -1,17 +1,14 @@
 //! Converts a planner result into a request that an agent can execute, and excludes essential hosts from
 //! power saving.
 
-use planner::inventory::{Activity, Instance, Inventory, Mobility, Requirements};
+pub use planner::automation::{keep_awake, remove_awake_placeholders};
 use planner::plans::{MoveReason, Plan, PlanKind, PowerChange, Step};
 use uuid::Uuid;
 
-use crate::{ExecutePlan, HostInfo, Mib, MigrationReason, PlanStep, PlannedMigration, PlannedMigrationState};
+use crate::{ExecutePlan, HostInfo, MigrationReason, PlanStep, PlannedMigration, PlannedMigrationState};
 
 #[doc(hidden)]
 pub use crate::deprecated::plan_execution::*;
-
-/// Name of the placeholder instance that [`keep_awake`] adds.
-const AWAKE_PLACEHOLDER_NAME: &str = "keep-awake placeholder";
 
 /// Returns whether a host must stay awake regardless of its instances, because it could not be woken again or
 /// the pool depends on it. Considers only what the host itself reports.
@@ -23,27 +20,6 @@ pub fn must_stay_awake(host: &HostInfo) -> bool {
     let is_etcd_member =
         (host.failover.as_ref()).is_some_and(|failover| failover.machines.contains(&host.id));
     host.wakes_on.is_empty() || host.portable || host.door.is_some() || is_etcd_member || serves_clients
-}
-
-/// Prevents plans from suspending a host by pinning an immovable placeholder instance to it.
-pub fn keep_awake(inventory: &mut Inventory, host_id: Uuid) {
-    let mut needs = Requirements::new(1, Mib(1));
-    (needs.pin, needs.mobility) = (Some(host_id), Mobility::Fixed);
-    inventory.instances.push(Instance {
-        id: Uuid::from_u128(!host_id.as_u128()),
-        name: AWAKE_PLACEHOLDER_NAME.to_owned(),
-        machine: Some(host_id),
-        activity: Activity::Running,
-        needs,
-        usage: None,
-        moved_at_s: None,
-    });
-}
-
-/// Removes the placeholders added by [`keep_awake`] from a plan, so that users never see them.
-pub fn remove_awake_placeholders(plan: &mut Plan) {
-    plan.left_out
-        .retain(|skipped| skipped.name.as_deref() != Some(AWAKE_PLACEHOLDER_NAME));
 }
 
 /// Builds the request that executes `plan`. `to_agent_id` maps the plan's host IDs to the agents' IDs.

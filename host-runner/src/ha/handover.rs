@@ -2,12 +2,12 @@
 //! for fencing before a manual takeover.
 
 use async_trait::async_trait;
+use planner::ha::FAILOVER_DELAY;
 use uuid::Uuid;
 
 use super::HaManager;
-use super::cluster_state::{ClusterState, instance_key};
+use super::cluster_state::{instance_key, parse_cluster_state};
 use super::quorum_heartbeat::HeartbeatStatus;
-use super::rules::FAILOVER_DELAY;
 use crate::cluster::etcd::{StoreError, StoreStatus, TxnCondition, TxnWrite};
 use crate::replication::{HaCoordinator, ReplicationError};
 
@@ -31,7 +31,7 @@ impl HaCoordinator for HaManager {
         let key = instance_key(id);
         for _ in 0..RELEASE_ATTEMPTS {
             let (_, contents) = gateway.transact(&[], &[]).await.map_err(no_quorum)?;
-            let Some(entry) = ClusterState::parse(&contents).instances.remove(&id) else {
+            let Some(entry) = parse_cluster_state(&contents).instances.remove(&id) else {
                 return Ok(());
             };
             if entry.value.owner.host != source {

@@ -4,7 +4,7 @@
 //! Each host sends heartbeats to the cluster store (etcd), which accepts them only with quorum. HA-protected
 //! instances run under a lease that expires soon after the last acknowledged heartbeat. Fencing enforces the
 //! lease: a [guard](crate::compute::fencing::guard) process kills the guest on expiry, even if the agent is dead. The
-//! [`rules`] determine when another host may start it.
+//! [rules](planner::ha) determine when another host may start it.
 //!
 //! Two tasks share the work. The heartbeat task renews leases and waits only for the cluster store; the
 //! manager task acts on each heartbeat's result.
@@ -12,7 +12,6 @@
 mod cluster_state;
 mod handover;
 mod quorum_heartbeat;
-mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,20 +20,17 @@ use std::time::Duration;
 use api::{
     ClusterConfig, ErrorCode, HaState, HaStatus, PoolMember, ReplicaLocation, ReplicationConfig, Timestamp,
 };
+use planner::ha::{
+    FailoverDecision, HEARTBEAT_INTERVAL, HaAction, HaOwner, LocalHaState, Versioned, assess,
+    choose_replacement, next_action,
+};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use self::cluster_state::{
-    ClusterState, HaInstance, HaOwner, Versioned, epoch_key, heartbeat_key, instance_key,
-};
+use self::cluster_state::{HaInstance, epoch_key, heartbeat_key, instance_key, parse_cluster_state};
 use self::quorum_heartbeat::{HeartbeatAck, HeartbeatStatus};
-use self::rules::{
-    FailoverDecision, HEARTBEAT_INTERVAL, HaAction, HaAssessment, LocalHaState, assess, next_action,
-};
-use crate::cluster::etcd::{
-    ClusterStore, StoreError, StoreStatus, TxnCondition, TxnWrite, choose_replacement,
-};
+use crate::cluster::etcd::{ClusterStore, StoreError, StoreStatus, TxnCondition, TxnWrite};
 use crate::compute::fencing::{LeaseManager, clock};
 use crate::compute::manager::InstanceManager;
 use crate::host::HostInfoCache;
@@ -66,6 +62,8 @@ pub struct HaManager {
     /// Serializes changes to the set of HA-protected instances.
     update_lock: tokio::sync::Mutex<()>,
 }
+
+type HaAssessment = planner::ha::HaAssessment<Timestamp>;
 
 /// Start errors of the instances that failed over to this host.
 type StartFailures = BTreeMap<Uuid, String>;
@@ -243,8 +241,8 @@ impl HaManager {
             .copied()
             .collect();
         let absence = |host| ack.tracker.absent_for(host, ack.read_at);
-        let swap =
-            (pool.store.as_ref()).and_then(|store| choose_replacement(store, members, &reachable, absence));
+        let swap = (pool.store.as_ref())
+            .and_then(|store| choose_replacement(&store.machines, members, &reachable, absence));
         if let Some((missing, replacement)) = swap {
             tracing::warn!(%missing, %replacement, "replacing a missing voting member of the cluster store");
             self.store.replace_member(missing, replacement)?;
@@ -605,7 +603,7 @@ impl HaManager {
         };
         let this_host = self.replication.host_id();
         let (_, contents) = gateway.transact(&[], &[]).await?;
-        let state = ClusterState::parse(&contents);
+        let state = parse_cluster_state(&contents);
         let owned = state
             .instances
             .iter()
@@ -626,7 +624,7 @@ impl HaManager {
             gateway.transact(&conditions, &writes).await?;
         }
         let (_, contents) = gateway.transact(&[], &[]).await?;
-        let state = ClusterState::parse(&contents);
+        let state = parse_cluster_state(&contents);
         for record in self.protected_records().await {
             if !state.instances.contains_key(&record.id) && !state.unparsable.contains(&record.id) {
                 self.set_protected(record.id, false).await;
@@ -637,7 +635,10 @@ impl HaManager {
     }
 }
 
-async fn apply_decision(ack: &HeartbeatAck, decision: &FailoverDecision) -> Result<(), StoreError> {
+async fn apply_decision(
+    ack: &HeartbeatAck,
+    decision: &FailoverDecision<Timestamp>,
+) -> Result<(), StoreError> {
     match decision {
         FailoverDecision::Fence { host, epoch } => {
             tracing::warn!(%host, "host is unreachable; fencing it by incrementing its epoch");

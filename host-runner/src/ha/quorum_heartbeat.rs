@@ -8,14 +8,14 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use planner::ha::{HEARTBEAT_INTERVAL, HaOwner, HeartbeatTracker, LEASE_DURATION};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::HaManager;
 use super::cluster_state::{
-    CLIENT_ONLY, ClusterState, HaInstance, HaOwner, epoch_key, heartbeat_key, instance_key,
+    CLIENT_ONLY, ClusterState, HaInstance, epoch_key, heartbeat_key, instance_key, parse_cluster_state,
 };
-use super::rules::{HEARTBEAT_INTERVAL, HeartbeatTracker, LEASE_DURATION};
 use crate::cluster::etcd::{EtcdClient, StoreError, StoreStatus, TxnCondition, TxnWrite};
 use crate::compute::fencing::clock;
 
@@ -202,7 +202,7 @@ impl HaManager {
             (false, joined.1)
         };
         let read_at = clock::now().ok_or(StoreError::NoClock)?;
-        let state = ClusterState::parse(&contents);
+        let state = parse_cluster_state(&contents);
         session.tracker.observe(&state, read_at);
         let epoch = session.epoch.filter(|_| is_accepted);
         session.epoch = state.epochs.get(&host).copied();
@@ -226,7 +226,7 @@ async fn observe_while_waiting(gateway: &EtcdClient, tracker: &mut HeartbeatTrac
     if let Ok(contents) = gateway.read_stale().await
         && let Some(now) = clock::now()
     {
-        tracker.observe_stale(&ClusterState::parse(&contents), now);
+        tracker.observe_stale(&parse_cluster_state(&contents), now);
     }
     std::future::pending().await
 }

@@ -3,11 +3,10 @@
 //! Every host has all definitions in its [service registry](crate::cluster::service_registry) and runs an HAProxy
 //! [load balancer](load_balancer) that sends each service's traffic to its healthy members. keepalived
 //! provides an optional virtual IP in front of the hosts. The cluster leader creates, replaces and removes
-//! the [members] as [autoscaling] decides. Related services form a [stack](stacks).
+//! the [members] as [autoscaling](planner::autoscaling) decides. Related services form a [stack](stacks).
 
 mod activator;
 mod activator_probe;
-mod autoscaling;
 mod autoscaling_forecast;
 mod autoscaling_schedule;
 mod backend;

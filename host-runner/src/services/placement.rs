@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{
-    Affinity, AffinityKind, AffinityTarget, ApiError, ErrorCode, InstanceSpec, Placement, PortForwardSpec,
-    Service, ServiceSpec,
+    Affinity, AffinityTarget, ApiError, ErrorCode, InstanceSpec, Placement, PortForwardSpec, Service,
+    ServiceSpec,
 };
+use planner::autoscaling::{choose_member_host, soft_anti_affinity};
 use uuid::Uuid;
 
 use crate::cluster::view::Placer;
@@ -42,14 +43,6 @@ pub fn member_spec(service: &Service, name: String) -> InstanceSpec {
 /// Returns the members' instance group. All roles of a stack share one, because they must reach each other.
 fn member_group(spec: &ServiceSpec) -> &str {
     spec.role.as_ref().map_or(&spec.name, |role| &role.stack)
-}
-
-fn soft_anti_affinity(target: AffinityTarget) -> Affinity {
-    Affinity {
-        kind: AffinityKind::Apart,
-        target,
-        hard: false,
-    }
 }
 
 /// Returns the preferences for a host without another member.
@@ -122,9 +115,8 @@ fn lowest_price(
 
 /// Chooses a host for a member and adds anti-affinity to its `siblings`. `label` names the member in errors.
 ///
-/// The planner trades preferences against an even load, but availability matters more for a service. Each
-/// preference is therefore treated as a hard rule as long as some host with capacity satisfies it, in this
-/// order: lowest price, the member's own affinities, its site, a host without siblings.
+/// Preferences apply in this order: lowest price, the member's own affinities, its site, a host without
+/// siblings.
 ///
 /// # Errors
 /// Fails if no host can take the member, or none within the budget.
@@ -153,18 +145,11 @@ pub fn place_member(
     } else {
         Vec::new()
     };
-    let (mut host_id, mut constrained) = (placer.choose(member, label)?, member.clone());
-    for preferences in [own_affinities, site_rules, sibling_rules] {
-        let mut stricter = constrained.clone();
-        let rules = preferences.into_iter().map(|preference| Affinity {
-            hard: true,
-            ..preference
-        });
-        stricter.placement.affinities.extend(rules);
-        if let Ok(preferred_host) = placer.choose(&stricter, label) {
-            (host_id, constrained) = (preferred_host, stricter);
-        }
-    }
+    let host_id = choose_member_host([own_affinities, site_rules, sibling_rules], |rules| {
+        let mut constrained = member.clone();
+        constrained.placement.affinities.extend_from_slice(rules);
+        placer.choose(&constrained, label)
+    })?;
     placer.assign(id, member, host_id);
     Ok(host_id)
 }

@@ -12,10 +12,6 @@ use crate::cluster::membership;
 use crate::contract::{ConnectionState, HostAddress, PoolHost};
 use crate::error::AppError;
 
-/// With at least this many hosts on the cluster network, etcd runs on five of them and tolerates two
-/// failures.
-const LARGE_POOL_HOSTS_MIN: usize = 9;
-
 /// Enables HA: the instances of a failed host are restarted automatically on other hosts.
 pub(crate) async fn enable(app: &App, context: &RequestContext) -> Result<(), AppError> {
     let members = app.pool().read(|view| select_etcd_members(view.hosts()));
@@ -65,11 +61,7 @@ fn is_connected_peer(host: &PoolHost) -> bool {
 fn select_etcd_members<'a>(hosts: impl Iterator<Item = &'a PoolHost>) -> Vec<(Uuid, Uuid)> {
     let mut candidates: Vec<&PoolHost> = hosts.filter(|host| is_connected_peer(host)).collect();
     candidates.sort_by_key(|host| (matches!(host.address, HostAddress::Local), host.name.clone()));
-    let count = if candidates.len() >= LARGE_POOL_HOSTS_MIN {
-        5
-    } else {
-        STORE_HOSTS_MIN
-    };
+    let count = planner::ha::voting_host_count(candidates.len());
     let ids = candidates
         .iter()
         .filter_map(|host| Some((host.id, host.info.as_ref()?.id)));

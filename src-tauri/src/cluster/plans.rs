@@ -6,57 +6,35 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use api::client::RequestContext;
-use api::plan_execution::{execution_request, keep_awake, remove_awake_placeholders};
+use api::plan_execution::execution_request;
 use api::{ExecutePlan, PlanExecution, PlanStep, PlannedMigration, PlannedMigrationState, SetPlanPaused};
-use planner::inventory::{Host, HostState, Inventory, Mobility};
-use planner::placement::{PlacementRequest, Recoverability, best_hosts, n_plus_one};
-use planner::plans::{
-    BalanceOptions, ConsolidateOptions, DrainOptions, Edit, Plan, PlanError, PlanKind, PlanReport,
-    PowerChange, RecoverOptions, RecoveryStatus, WhatIfOptions, disks_at_stake,
-};
+use planner::inventory::Inventory;
+use planner::plans::request::{self, RequestError, RequestedPlan, create_plan};
+use planner::plans::{Plan, PlanError, PlanKind, PlanReport, PowerChange};
 use uuid::Uuid;
 
 use crate::app::App;
 use crate::cluster::power;
 use crate::contract::{
-    ConnectionState, GeneratedPlan, HostFailureReport, HypotheticalHost, InstanceRequest, ManualMigration,
-    PlanAction, PlanRequest, PlanValidity, PoolEdit, PoolHost, ReserveViolation,
+    ConnectionState, GeneratedPlan, HostFailureReport, InstanceRequest, ManualMigration, PlanAction,
+    PlanRequest, PlanValidity, PoolHost, ReserveViolation,
 };
 use crate::error::AppError;
 use crate::instances::placement_policy;
-use crate::instances::scheduling::{current_inventory, planner_pool};
+use crate::instances::scheduling::current_inventory;
 use crate::pool::{HistoryDepth, LivePoolView};
 
 /// Maximum number of cached plans; the oldest is evicted first.
 const RECENT_PLANS_MAX: usize = 8;
 
-/// Number of hosts, best first, that are checked for their effect on failover capacity.
-const RESERVE_CHECK_HOSTS_MAX: usize = 64;
-
-/// Maximum number of edits in a what-if request.
-const EDITS_MAX: u32 = 16;
-
-/// Maximum number of hosts that one edit can add.
-const ADDED_HOSTS_MAX: u32 = 16;
-
-/// Maximum load in a what-if request, as a percentage of the current load.
-const LOAD_PERCENT_MAX: u32 = 1_000;
-
-/// A plan and the instances that it was asked to leave in place, which its validity check needs too.
-#[derive(Debug, Clone)]
-struct CachedPlan {
-    plan: Plan,
-    excluded: Vec<Uuid>,
-}
-
 /// Cache of the most recently created plans.
 #[derive(Debug, Default)]
 pub(crate) struct RecentPlans {
-    plans: Mutex<VecDeque<(Uuid, CachedPlan)>>,
+    plans: Mutex<VecDeque<(Uuid, RequestedPlan)>>,
 }
 
 impl RecentPlans {
-    fn insert(&self, plan: CachedPlan) -> Uuid {
+    fn insert(&self, plan: RequestedPlan) -> Uuid {
         let id = Uuid::now_v7();
         let mut plans = self.lock();
         if plans.len() >= RECENT_PLANS_MAX {
@@ -66,120 +44,56 @@ impl RecentPlans {
         id
     }
 
-    fn get(&self, id: Uuid) -> Option<CachedPlan> {
+    fn get(&self, id: Uuid) -> Option<RequestedPlan> {
         let plans = self.lock();
         let (_, plan) = plans.iter().find(|(plan_id, _)| *plan_id == id)?;
         Some(plan.clone())
     }
 
-    fn lock(&self) -> MutexGuard<'_, VecDeque<(Uuid, CachedPlan)>> {
+    fn lock(&self) -> MutexGuard<'_, VecDeque<(Uuid, RequestedPlan)>> {
         self.plans.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Creates a plan. Runs on a blocking thread, because a large pool can take seconds.
 pub(crate) async fn create(app: &App, request: PlanRequest) -> Result<GeneratedPlan, AppError> {
-    validate(&request)?;
-    let mut inventory = current_inventory(app, HistoryDepth::Full);
-    let kind = match request {
-        PlanRequest::Drain { host, .. } => PlanKind::Drain { machine: host },
-        PlanRequest::Balance {} => PlanKind::Balance,
-        PlanRequest::Consolidate {} => PlanKind::Consolidate,
-        PlanRequest::Failure { .. } | PlanRequest::WhatIf { .. } => PlanKind::WhatIf,
-    };
-    let excluded = match &request {
-        PlanRequest::Drain { excluded, .. } => excluded.clone(),
-        _ => Vec::new(),
-    };
-    apply_execution_constraints(app, &mut inventory, &kind);
-    let stand_in = set_aside_excluded(&mut inventory, &kind, &excluded);
-    let (report, mut added_hosts) = tokio::task::spawn_blocking(move || {
+    let (inventory, required_awake) = planning_input(app, HistoryDepth::Full, &request.kind());
+    let (requested, took) = tokio::task::spawn_blocking(move || {
         let started_at = Instant::now();
-        let edits = edits_for_request(&inventory, &request)?;
-        let mut plan = run_planner(&planner_pool(&inventory)?, &request, &edits)?;
-        remove_awake_placeholders(&mut plan);
-        let took_ms = started_at.elapsed().as_secs_f64() * 1000.0;
-        Ok::<_, AppError>((PlanReport { plan, took_ms }, hosts_added_by(&edits)))
+        create_plan(inventory, &request, &required_awake).map(|requested| (requested, started_at.elapsed()))
     })
     .await??;
-    added_hosts.extend(stand_in);
-    let plan = report.plan.clone();
     Ok(GeneratedPlan {
-        id: app.plans().insert(CachedPlan { plan, excluded }),
-        report,
-        added: added_hosts,
+        report: PlanReport {
+            plan: requested.plan.clone(),
+            took_ms: took.as_secs_f64() * 1000.0,
+        },
+        added: requested.added.clone(),
+        id: app.plans().insert(requested),
     })
 }
 
-/// Restricts an executable plan to hosts on the cluster network, and keeps hosts awake that cannot be woken
-/// or that others depend on.
-fn apply_execution_constraints(app: &App, inventory: &mut Inventory, kind: &PlanKind) {
+/// Returns the inventory, which for an executable plan is restricted to the cluster network, and the hosts
+/// that cannot be woken or that others depend on.
+fn planning_input(app: &App, depth: HistoryDepth, kind: &PlanKind) -> (Inventory, BTreeSet<Uuid>) {
+    let mut inventory = current_inventory(app, depth);
     let drained = match kind {
         PlanKind::Drain { machine: host } => Some(*host),
         PlanKind::Balance | PlanKind::Consolidate => None,
-        PlanKind::Recover { .. } | PlanKind::WhatIf => return,
+        PlanKind::Recover { .. } | PlanKind::WhatIf => return (inventory, BTreeSet::new()),
     };
     app.pool()
-        .read(|view| view.restrict_to_cluster_network(inventory, drained));
-    if *kind == PlanKind::Consolidate {
-        for host in app.pool().read(LivePoolView::hosts_required_awake) {
-            keep_awake(inventory, host);
-        }
-    }
-}
-
-/// Keeps `excluded` instances out of a drain by reassigning them to a closed stand-in for the drained host,
-/// which is returned.
-///
-/// Pinning them would not do, because the planner drains a host completely or not at all. Dropping them from
-/// the inventory would lose the affinity rules that tie other instances to them.
-fn set_aside_excluded(
-    inventory: &mut Inventory,
-    kind: &PlanKind,
-    excluded: &[Uuid],
-) -> Option<HypotheticalHost> {
-    let PlanKind::Drain { machine: drained } = *kind else {
-        return None;
-    };
-    let excluded: BTreeSet<&Uuid> = excluded.iter().collect();
-    let stand_in = Host {
-        // Derived from the host's id, so that a validity check sees the same pool.
-        id: Uuid::from_u128(!drained.as_u128()),
-        state: HostState::Draining,
-        reported: None,
-        usage: None,
-        ..find_host(inventory, drained)
-            .ok()
-            .filter(|_| !excluded.is_empty())?
-            .clone()
-    };
-    for instance in &mut inventory.instances {
-        if instance.machine == Some(drained) && excluded.contains(&instance.id) {
-            instance.machine = Some(stand_in.id);
-            instance.needs.mobility = Mobility::Fixed;
-        }
-    }
-    let (id, name) = (stand_in.id, stand_in.name.clone());
-    inventory.machines.push(stand_in);
-    Some(HypotheticalHost { id, name })
+        .read(|view| view.restrict_to_cluster_network(&mut inventory, drained));
+    (inventory, app.pool().read(LivePoolView::hosts_required_awake))
 }
 
 /// Checks whether a plan is still valid for the current pool.
 pub(crate) async fn validity(app: &App, id: Uuid) -> Result<PlanValidity, AppError> {
-    let Some(CachedPlan { plan, excluded }) = app.plans().get(id) else {
+    let Some(requested) = app.plans().get(id) else {
         return Ok(PlanValidity::Expired);
     };
-    let mut inventory = current_inventory(app, HistoryDepth::LastHour);
-    apply_execution_constraints(app, &mut inventory, &plan.kind);
-    set_aside_excluded(&mut inventory, &plan.kind, &excluded);
-    tokio::task::spawn_blocking(move || {
-        let pool = planner_pool(&inventory)?;
-        Ok(match plan.still_valid(&pool) {
-            Ok(()) => PlanValidity::Valid,
-            Err(change) => PlanValidity::Stale { change },
-        })
-    })
-    .await?
+    let (inventory, required_awake) = planning_input(app, HistoryDepth::LastHour, &requested.plan.kind);
+    Ok(tokio::task::spawn_blocking(move || requested.validity(inventory, &required_awake)).await??)
 }
 
 /// Returns a recently created plan, provided that it is still valid.
@@ -371,22 +285,7 @@ fn undo_request(plan: &PlanExecution) -> ExecutePlan {
 pub(crate) async fn check_failure_tolerance(app: &App) -> Result<HostFailureReport, AppError> {
     let inventory = current_inventory(app, HistoryDepth::Omitted);
     let policy = placement_policy(app).await?;
-    tokio::task::spawn_blocking(move || {
-        let pool = planner_pool(&inventory)?;
-        Ok(HostFailureReport {
-            recovery: match n_plus_one(&pool, &policy) {
-                // An empty single host is trivially recoverable, but there is no other host to fail over to.
-                RecoveryStatus::Recoverable if !has_multiple_hosts(&inventory) => RecoveryStatus::NotJudged,
-                recovery => recovery,
-            },
-            disks_at_stake: disks_at_stake(&pool),
-        })
-    })
-    .await?
-}
-
-fn has_multiple_hosts(inventory: &Inventory) -> bool {
-    inventory.machines.len() > 1
+    Ok(tokio::task::spawn_blocking(move || request::host_failure_report(&inventory, &policy)).await??)
 }
 
 /// Returns those of the best hosts on which a new instance would use capacity reserved for failover.
@@ -395,150 +294,32 @@ pub(crate) async fn reserve_violations(
     request: &InstanceRequest,
 ) -> Result<Vec<ReserveViolation>, AppError> {
     let inventory = current_inventory(app, HistoryDepth::Omitted);
-    // With a single host, the risk is obvious and does not need a warning on every create.
-    if !has_multiple_hosts(&inventory) {
-        return Ok(Vec::new());
-    }
     let host_ids = app.pool().read(LivePoolView::host_ids_by_agent);
     let needs = api::planner_input::needs_of(&request.spec, &host_ids);
     let policy = placement_policy(app).await?;
-    tokio::task::spawn_blocking(move || {
-        let mut pool = planner_pool(&inventory)?;
-        let requirements = pool.resolve(&needs);
-        let new_instance = pool.add_instance(Uuid::now_v7(), "", requirements);
-        let hosts = best_hosts(
-            &PlacementRequest::of(&pool, new_instance),
-            &policy,
-            RESERVE_CHECK_HOSTS_MAX,
-        );
-        let mut recoverability = Recoverability::new(&pool, &policy);
-        let violations = hosts.into_iter().filter_map(|host| {
-            let violation = recoverability.would_break(&pool, new_instance, host)?;
-            Some(ReserveViolation {
-                host: pool.host(host).id,
-                failed_host: pool.host(violation.failure).id,
-                stranded: u32::try_from(violation.stranded.len()).unwrap_or(u32::MAX),
-            })
-        });
-        Ok(violations.collect())
-    })
-    .await?
+    Ok(
+        tokio::task::spawn_blocking(move || request::reserve_violations(&inventory, &needs, &policy))
+            .await??,
+    )
 }
 
-fn validate(request: &PlanRequest) -> Result<(), AppError> {
-    let PlanRequest::WhatIf { edits } = request else {
-        return Ok(());
-    };
-    AppError::check_range(
-        "edits",
-        u32::try_from(edits.len()).unwrap_or(u32::MAX),
-        1,
-        EDITS_MAX,
-    )?;
-    for edit in edits {
-        match edit {
-            PoolEdit::RemoveHost { .. } => {}
-            PoolEdit::AddHostsLike { count, .. } => {
-                AppError::check_range("count", *count, 1, ADDED_HOSTS_MAX)?;
-            }
-            PoolEdit::ScaleLoad { percent } => {
-                AppError::check_range("percent", *percent, 1, LOAD_PERCENT_MAX)?;
-            }
+impl From<RequestError> for AppError {
+    fn from(error: RequestError) -> Self {
+        match error {
+            RequestError::OutOfRange {
+                field,
+                value,
+                min,
+                max,
+            } => Self::OutOfRange {
+                field,
+                value,
+                min,
+                max,
+            },
+            RequestError::Inventory(error) => error.into(),
+            RequestError::Plan(error) => error.into(),
         }
-    }
-    Ok(())
-}
-
-/// Runs the planner. Deterministic for a given pool and request.
-fn run_planner(pool: &planner::Pool, request: &PlanRequest, edits: &[Edit]) -> Result<Plan, AppError> {
-    Ok(match request {
-        PlanRequest::Drain {
-            host, overcommit_cpu, ..
-        } => {
-            let mut options = DrainOptions::default();
-            if *overcommit_cpu {
-                options.cpu.load_max = None;
-            }
-            planner::plans::drain(pool, *host, &options)?
-        }
-        PlanRequest::Failure { host } if edits.is_empty() => {
-            planner::plans::recover(pool, *host, &RecoverOptions::default())?
-        }
-        PlanRequest::Balance {} => planner::plans::balance(pool, &BalanceOptions::default())?,
-        PlanRequest::Consolidate {} => planner::plans::consolidate(pool, &ConsolidateOptions::default())?,
-        PlanRequest::Failure { .. } | PlanRequest::WhatIf { .. } => {
-            planner::plans::what_if(pool, edits, &WhatIfOptions::default())?
-        }
-    })
-}
-
-/// Returns the hypothetical edits to apply to the pool before planning.
-fn edits_for_request(inventory: &Inventory, request: &PlanRequest) -> Result<Vec<Edit>, AppError> {
-    match request {
-        PlanRequest::Drain { .. } | PlanRequest::Balance {} | PlanRequest::Consolidate {} => Ok(Vec::new()),
-        PlanRequest::Failure { host } => failure_edits(inventory, *host),
-        PlanRequest::WhatIf { edits } => {
-            let parts: Result<Vec<_>, _> = edits.iter().map(|edit| expand_edit(inventory, edit)).collect();
-            Ok(parts?.into_iter().flatten().collect())
-        }
-    }
-}
-
-/// Returns the edit that simulates a host's failure, or no edits if the host is already unreachable.
-fn failure_edits(inventory: &Inventory, host: Uuid) -> Result<Vec<Edit>, AppError> {
-    if find_host(inventory, host)?.state == HostState::Unreachable {
-        return Ok(Vec::new());
-    }
-    Ok(vec![Edit::SetState {
-        machine: host,
-        state: HostState::Unreachable,
-    }])
-}
-
-fn expand_edit(inventory: &Inventory, edit: &PoolEdit) -> Result<Vec<Edit>, AppError> {
-    Ok(match edit {
-        PoolEdit::RemoveHost { host } => vec![Edit::RemoveMachine { machine: *host }],
-        PoolEdit::ScaleLoad { percent } => vec![Edit::ScaleLoad {
-            factor: f64::from(*percent) / 100.0,
-        }],
-        PoolEdit::AddHostsLike { host, count } => {
-            let model = find_host(inventory, *host)?;
-            (1..=*count)
-                .map(|number| Edit::AddMachine {
-                    machine: Box::new(hypothetical_host(model, number)),
-                })
-                .collect()
-        }
-    })
-}
-
-fn hosts_added_by(edits: &[Edit]) -> Vec<HypotheticalHost> {
-    edits
-        .iter()
-        .filter_map(|edit| match edit {
-            Edit::AddMachine { machine: host } => Some(HypotheticalHost {
-                id: host.id,
-                name: host.name.clone(),
-            }),
-            _ => None,
-        })
-        .collect()
-}
-
-fn find_host(inventory: &Inventory, id: Uuid) -> Result<&Host, AppError> {
-    let found = inventory.machines.iter().find(|host| host.id == id);
-    found.ok_or(AppError::UnknownHost { id })
-}
-
-/// Returns an empty copy of a host, with a new id and no measurements or reported state.
-fn hypothetical_host(host: &Host, number: u32) -> Host {
-    Host {
-        id: Uuid::now_v7(),
-        name: format!("{} +{number}", host.name),
-        state: HostState::Ready,
-        reported: None,
-        usage: None,
-        ..host.clone()
     }
 }
 

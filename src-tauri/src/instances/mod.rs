@@ -19,6 +19,7 @@ use api::client::{ClientError, RequestContext};
 use api::{CreateInstance, ErrorCode, Instance, InstanceSpec, StopInstance};
 use planner::Refusal;
 use planner::placement::{self, PlacementPreview, PlacementRequest, Policy};
+use planner::plans::request::placement_preview;
 use planner::state::RequestSpec;
 use uuid::Uuid;
 
@@ -50,18 +51,9 @@ pub(crate) async fn preview(
     let policy = placement_policy(app).await?;
     let inventory = scheduling::current_inventory(app, HistoryDepth::LastHour);
     let host_ids = app.pool().read(LivePoolView::host_ids_by_agent);
-    let mut pool = scheduling::planner_pool(&inventory)?;
     let mut needs = api::planner_input::needs_of(&request.spec, &host_ids);
     needs.image.take_if(|_| is_migration);
-    let requirements = pool.resolve(&needs);
-    let mut preview = placement::evaluate_hosts(&PlacementRequest::new(&pool, &requirements), &policy);
-    for result in &mut preview.verdicts {
-        // Other refusals are unreliable for an unreachable host, because its state is unknown.
-        if result.refusals.contains(&Refusal::Unreachable) {
-            result.refusals = vec![Refusal::Unreachable];
-        }
-    }
-    Ok(preview)
+    Ok(placement_preview(&inventory, &needs, &policy)?)
 }
 
 /// Returns the placement policy from the user's settings.

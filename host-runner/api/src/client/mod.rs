@@ -27,7 +27,6 @@
 //! ```
 
 mod audit;
-mod backoff;
 mod backup_jobs;
 mod backups;
 mod connector;
@@ -66,7 +65,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-pub use backoff::Backoff;
 #[cfg(unix)]
 pub use connector::LocalConnector;
 pub use connector::{BoxedStream, Connector, Duplex};
@@ -74,6 +72,7 @@ pub use context::RequestContext;
 pub use error::{BrokenConnection, ClientError};
 pub use events::EventStream;
 pub use http::GuestStream;
+pub use planner::Backoff;
 pub use retry::Retry;
 pub use tokens::ForwardedRequest;
 pub use vm_export::ExportDownload;

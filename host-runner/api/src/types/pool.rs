@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
+pub use planner::ha::STORE_HOSTS_MIN;
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 use utoipa::ToSchema;
@@ -17,8 +18,6 @@ pub const POOL_MEMBERS_MAX: usize = 1000;
 pub const POOL_TEXT_CHARS_MAX: usize = 100;
 /// Maximum number of hosts in the cluster store (etcd). More would only slow down consensus.
 pub const STORE_HOSTS_MAX: usize = 7;
-/// Minimum number of hosts in the cluster store (etcd). Fewer could not tolerate a failure.
-pub const STORE_HOSTS_MIN: usize = 3;
 /// Maximum length of each of a member's address lists.
 pub const MEMBER_ADDRESSES_MAX: usize = 32;
 

@@ -78,5 +78,5 @@ impl DecayingSums {
 
 /// Returns the factor by which a sample's weight shrinks per step.
 fn decay_factor(half_life: f64) -> f64 {
-    0.5_f64.powf(1.0 / half_life.max(f64::MIN_POSITIVE))
+    libm::pow(0.5, 1.0 / half_life.max(f64::MIN_POSITIVE))
 }

@@ -276,7 +276,7 @@ impl ForecasterScores {
         let best = self.errors.iter().copied().fold(f64::INFINITY, f64::min);
         let scale = best + ERROR_FLOOR * (1.0 + self.sample_weight);
         self.errors
-            .map(|error| (-WEIGHT_SHARPNESS * self.sample_weight.sqrt() * (error - best) / scale).exp())
+            .map(|error| libm::exp(-WEIGHT_SHARPNESS * self.sample_weight.sqrt() * (error - best) / scale))
     }
 }
 
@@ -289,7 +289,7 @@ fn weighted_median(
     for ((prediction, line), weight) in predictions.iter_mut().zip(lines).zip(weights) {
         *prediction = (line.at(steps), *weight);
     }
-    predictions.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
+    predictions.sort_by(|a, b| a.0.total_cmp(&b.0));
     let half = weights.iter().sum::<f64>() / 2.0;
     let mut cumulative = 0.0;
     for (value, weight) in predictions {

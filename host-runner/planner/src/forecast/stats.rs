@@ -23,7 +23,12 @@ pub(super) fn deviation(values: &[f64], center: f64) -> f64 {
     if values.is_empty() {
         return 0.0;
     }
-    (values.iter().map(|value| (value - center).powi(2)).sum::<f64>() / count_as_f64(values.len())).sqrt()
+    (values
+        .iter()
+        .map(|value| (value - center) * (value - center))
+        .sum::<f64>()
+        / count_as_f64(values.len()))
+    .sqrt()
 }
 
 pub(super) fn sorted(values: &[f64]) -> Vec<f64> {

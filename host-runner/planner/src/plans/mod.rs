@@ -27,6 +27,7 @@ mod plan;
 mod reasons;
 mod reassign;
 mod recover;
+pub mod request;
 mod round_trips;
 mod rules;
 mod undo_log;

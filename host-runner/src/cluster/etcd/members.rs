@@ -3,9 +3,7 @@
 //! etcd changes one member at a time: the failed member is removed first, then its replacement joins as a
 //! non-voting learner until it has caught up. Source: etcd.io, "runtime reconfiguration".
 
-use std::collections::BTreeSet;
 use std::fmt;
-use std::time::Duration;
 
 use api::ClusterStoreConfig;
 use serde::Deserialize;
@@ -13,10 +11,6 @@ use uuid::Uuid;
 
 use super::client::EtcdMember;
 use super::server::{member_name, peer_url};
-
-/// How long a member may be unreachable before it is replaced. Long enough for a reboot that installs
-/// updates.
-const REPLACEMENT_DELAY: Duration = Duration::from_secs(600);
 
 /// An entry in etcd's own member list.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -142,20 +136,6 @@ pub fn with_replaced_member(
     }
 }
 
-/// Returns a failed member and its replacement, or `None` if no member has failed or no host is available.
-/// `eligible` are the pool's hosts that can run etcd, and `reachable` those that are currently reachable.
-pub fn choose_replacement(
-    store: &ClusterStoreConfig,
-    eligible: &BTreeSet<Uuid>,
-    reachable: &[Uuid],
-    downtime: impl Fn(Uuid) -> Duration,
-) -> Option<(Uuid, Uuid)> {
-    let has_failed = |host: &&Uuid| !eligible.contains(host) || downtime(**host) >= REPLACEMENT_DELAY;
-    let failed = store.machines.iter().find(has_failed)?;
-    let replacement = reachable.iter().find(|host| !store.machines.contains(host))?;
-    Some((*failed, *replacement))
-}
-
 #[cfg(test)]
 mod tests {
     use std::net::Ipv4Addr;
@@ -224,43 +204,14 @@ mod tests {
     }
 
     #[test]
-    fn removed_or_long_unreachable_member_is_replaced_by_spare() {
+    fn replacement_advances_generation_once() {
         let ids = |ids: &[u128]| ids.iter().copied().map(Uuid::from_u128).collect::<Vec<_>>();
         let store = ClusterStoreConfig {
             generation: 3,
             machines: ids(&[1, 2, 3]),
             ..ClusterStoreConfig::default()
         };
-        let eligible: BTreeSet<Uuid> = ids(&[1, 2, 3, 4]).into_iter().collect();
-        let downtime = |host| {
-            if host == Uuid::from_u128(3) {
-                REPLACEMENT_DELAY
-            } else {
-                Duration::ZERO
-            }
-        };
         let (failed, replacement) = (Uuid::from_u128(3), Uuid::from_u128(4));
-        assert_eq!(
-            choose_replacement(&store, &eligible, &ids(&[1, 2, 4]), downtime),
-            Some((failed, replacement))
-        );
-        assert_eq!(
-            choose_replacement(&store, &eligible, &ids(&[1, 2]), downtime),
-            None,
-            "no spare host"
-        );
-        let short_downtime = |host| downtime(host) / 2;
-        assert_eq!(
-            choose_replacement(&store, &eligible, &ids(&[1, 2, 4]), short_downtime),
-            None,
-            "the member may still return"
-        );
-        let remaining: BTreeSet<Uuid> = ids(&[1, 2, 4]).into_iter().collect();
-        assert_eq!(
-            choose_replacement(&store, &remaining, &ids(&[1, 2, 4]), short_downtime),
-            Some((failed, replacement))
-        );
-
         let after = with_replaced_member(&store, failed, replacement);
         assert_eq!((after.generation, after.initial_generation()), (4, 3));
         assert_eq!(

@@ -34,7 +34,6 @@ use uuid::Uuid;
 
 pub use self::client::{EtcdClient, StoreContents, TxnCondition, TxnWrite};
 pub use self::error::StoreError;
-pub use self::members::choose_replacement;
 pub use self::version::check_installed_etcd;
 
 use self::client::EtcdMember;

@@ -2,45 +2,35 @@
 //! are not needed.
 //!
 //! Both are opt-in and run on the cluster leader, the first host whose agent responds; the desktop app does
-//! not need to be open. The leader records a [load history](load_history), asks the planner for a better
+//! not need to be open. The leader records a [load history](LoadHistory), asks the planner for a better
 //! placement, and passes the plan to the [executor](crate::scheduler::executor). Users can then see each migration with
 //! its reason, and undo it.
 
 pub mod address_conflict;
-mod load_history;
 mod power_saving;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use api::plan_execution::execution_request;
 use api::{
-    ApiError, ClusterConfig, ErrorCode, ExecutePlan, HostSnapshot, PlanExecutionState, PoolAutomation,
-    SetPoolAutomation,
+    ApiError, ClusterConfig, ErrorCode, ExecutePlan, HostSnapshot, Instance, PlanExecutionState,
+    PoolAutomation, SetPoolAutomation,
 };
-use planner::inventory::{HostState, Inventory, Mobility};
-use planner::plans::{BalanceOptions, balance};
+use planner::automation::{
+    self, EVALUATION_INTERVAL, HostLoad, InstanceLoad, LoadHistory, PowerSavingAction, is_cooling_down,
+};
+use planner::inventory::Inventory;
+use planner::plans::Plan;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use self::load_history::LoadHistory;
-use self::power_saving::PowerSavingAction;
 use crate::cluster::view::{PoolView, inventory};
 use crate::cluster::wake_on_lan;
 use crate::host::{HostError, HostInfoCache};
 use crate::scheduler::executor::PlanExecutor;
 use crate::sys::clock::now;
 use crate::sys::periodic::Periodic;
-
-const EVALUATION_INTERVAL: Duration = Duration::from_secs(60);
-/// Minutes of samples needed before a host's load can trigger migrations, so that short spikes are ignored.
-const SAMPLED_MINUTES_MIN: usize = 15;
-/// Time after a plan starts in which no other is started. Its effect must show in the samples first, and
-/// users need time to undo it.
-const PLAN_COOLDOWN_S: i64 = 1_800;
-/// Any further improvement is left to the next plan.
-const PLAN_MIGRATIONS_MAX: u32 = 3;
 
 /// Runs automatic rebalancing and power saving, and manages their settings.
 #[derive(Debug)]
@@ -123,7 +113,7 @@ impl AutoBalancer {
             return;
         }
         let (snapshots, now_s) = (self.view.snapshots().await, now().unix_ms().div_euclid(1000));
-        state.history.record(&snapshots, now_s);
+        state.history.record(&host_loads(&snapshots), now_s);
         if enabled.save_power && self.save_power(&pool, state, &snapshots, now_s).await {
             return;
         }
@@ -168,9 +158,12 @@ impl AutoBalancer {
                 }
                 true
             }
-            Some(PowerSavingAction::Suspend(request))
+            Some(PowerSavingAction::Suspend(plan))
                 if !has_recent_activity(snapshots, &self.executor.list(), now_s) =>
             {
+                let Some(request) = automatic_request(&plan) else {
+                    return false;
+                };
                 self.start_plan(request, "draining and suspending hosts that are not needed");
                 true
             }
@@ -206,7 +199,7 @@ fn has_recent_activity(snapshots: &[HostSnapshot], local_plans: &[api::PlanExecu
             .any(|instance| instance.moving.is_some())
     };
     let is_recent =
-        |plan: &api::PlanExecution| now_s - plan.begun_at.unix_ms().div_euclid(1000) < PLAN_COOLDOWN_S;
+        |plan: &api::PlanExecution| is_cooling_down(plan.begun_at.unix_ms().div_euclid(1000), now_s);
     let is_active = |plan: &api::PlanExecution| {
         matches!(
             plan.progress,
@@ -216,49 +209,45 @@ fn has_recent_activity(snapshots: &[HostSnapshot], local_plans: &[api::PlanExecu
     plans.any(|plan| is_active(plan) || is_recent(plan)) || snapshots.iter().any(is_migrating)
 }
 
-/// Builds the planner's inventory with the load history. Instances that cannot be live-migrated are pinned to
-/// their host.
-fn inventory_with_load(snapshots: &[HostSnapshot], history: &LoadHistory) -> Inventory {
-    // A laptop retains the instances that users put on it, but receives no more.
-    let mut measured = inventory(snapshots, |snapshot| !snapshot.host.portable);
-    for host in &mut measured.machines {
-        host.usage = history.usage_of(host.id, SAMPLED_MINUTES_MIN);
-        if host.usage.is_none() {
-            host.state = HostState::Draining;
-        }
-    }
-    for instance in &mut measured.instances {
-        instance.usage = history.usage_of(instance.id, SAMPLED_MINUTES_MIN);
-        instance.moved_at_s = history.migrated_at_s(instance.id);
-        // An automatic plan must not cause downtime, however brief.
-        if instance.needs.mobility != Mobility::Live {
-            instance.needs.mobility = Mobility::Fixed;
-        }
-    }
-    measured
+/// Extracts the CPU load from host snapshots.
+fn host_loads(snapshots: &[HostSnapshot]) -> Vec<HostLoad> {
+    let instance_load = |instance: &Instance| InstanceLoad {
+        id: instance.id,
+        cpu_threads: instance.usage.as_ref().map(|usage| usage.cpu_percent / 100.0),
+    };
+    let host_load = |snapshot: &HostSnapshot| HostLoad {
+        id: snapshot.host.id,
+        cpu_threads: snapshot.usage.cpu_percent / 100.0 * f64::from(snapshot.host.threads),
+        instances: snapshot.instances.iter().map(instance_load).collect(),
+    };
+    snapshots.iter().map(host_load).collect()
+}
+
+/// Builds the inventory for automatic plans. A laptop retains the instances that users put on it, but receives
+/// no more.
+fn automation_inventory(snapshots: &[HostSnapshot]) -> Inventory {
+    inventory(snapshots, |snapshot| !snapshot.host.portable)
+}
+
+/// Builds the request that executes a plan, marked as automatic.
+fn automatic_request(plan: &Plan) -> Option<ExecutePlan> {
+    Some(ExecutePlan {
+        by_itself: true,
+        ..execution_request(plan, Some)?
+    })
 }
 
 /// Plans live migrations that balance the load. Returns `None` if none is worthwhile.
 fn plan_rebalancing(snapshots: &[HostSnapshot], history: &LoadHistory, now_s: i64) -> Option<ExecutePlan> {
-    let measured = inventory_with_load(snapshots, history);
-    let pool = planner::Pool::new(&measured, now_s)
+    let plan = automation::plan_rebalancing(automation_inventory(snapshots), history, now_s)
         .inspect_err(|error| tracing::warn!(%error, "cannot plan the rebalancing"))
-        .ok()?;
-    let options = BalanceOptions {
-        moves_max: PLAN_MIGRATIONS_MAX,
-        ..BalanceOptions::default()
-    };
-    let plan = balance(&pool, &options).ok()?;
-    let request = execution_request(&plan, Some)?;
-    (!request.steps.is_empty()).then_some(ExecutePlan {
-        by_itself: true,
-        ..request
-    })
+        .ok()??;
+    automatic_request(&plan)
 }
 
 #[cfg(test)]
 pub mod tests {
-    use api::{Instance, MigrationReason};
+    use api::MigrationReason;
     use serde_json::json;
 
     use super::*;
@@ -305,7 +294,7 @@ pub mod tests {
         ];
         let mut history = LoadHistory::default();
         for minute in 0..10 {
-            history.record(&snapshots, 1_000_000 + minute * 60);
+            history.record(&host_loads(&snapshots), 1_000_000 + minute * 60);
         }
         assert_eq!(
             plan_rebalancing(&snapshots, &history, 1_000_600),
@@ -313,7 +302,7 @@ pub mod tests {
             "ten minutes of load are not enough"
         );
         for minute in 10..30 {
-            history.record(&snapshots, 1_000_000 + minute * 60);
+            history.record(&host_loads(&snapshots), 1_000_000 + minute * 60);
         }
         let request = plan_rebalancing(&snapshots, &history, 1_001_800).expect("a plan");
         assert!(request.by_itself);

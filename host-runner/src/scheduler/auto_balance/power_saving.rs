@@ -1,25 +1,14 @@
-//! Power saving: decides which hosts to drain and suspend, and which to wake. Performs no I/O: the caller
-//! supplies the observations and the time.
+//! Power saving: translates host snapshots into the input of the planner's decision. Performs no I/O.
 
 use std::collections::BTreeSet;
 
-use api::plan_execution::{execution_request, keep_awake, must_stay_awake};
-use api::{ExecutePlan, HostSnapshot};
+use api::HostSnapshot;
+use api::plan_execution::must_stay_awake;
+use planner::automation::{LoadHistory, PowerSavingAction, plan_power_saving};
 use planner::inventory::HostState;
-use planner::plans::{ConsolidateOptions, PowerChange, consolidate};
 use uuid::Uuid;
 
-use super::inventory_with_load;
-use super::load_history::LoadHistory;
-
-/// An action that saves power or restores capacity.
-#[derive(Debug, PartialEq)]
-pub enum PowerSavingAction {
-    /// Wake these hosts, because the others are overloaded.
-    Wake(Vec<Uuid>),
-    /// Execute this plan, which drains hosts and then suspends them.
-    Suspend(ExecutePlan),
-}
+use super::automation_inventory;
 
 /// Decides the next action, if any. `suspended` holds the last snapshots of the suspended hosts.
 pub fn next_action(
@@ -29,7 +18,7 @@ pub fn next_action(
     now_s: i64,
 ) -> Option<PowerSavingAction> {
     let all: Vec<HostSnapshot> = snapshots.iter().chain(suspended).cloned().collect();
-    let mut inventory = inventory_with_load(&all, history);
+    let mut inventory = automation_inventory(&all);
     let is_suspended = |host: &Uuid| suspended.iter().any(|snapshot| snapshot.host.id == *host);
     for host in inventory
         .machines
@@ -38,31 +27,9 @@ pub fn next_action(
     {
         host.state = HostState::Asleep;
     }
-    for host in hosts_required_awake(snapshots) {
-        keep_awake(&mut inventory, host);
-    }
-    let pool = planner::Pool::new(&inventory, now_s)
+    plan_power_saving(inventory, history, &hosts_required_awake(snapshots), now_s)
         .inspect_err(|error| tracing::warn!(%error, "cannot plan which hosts to suspend"))
-        .ok()?;
-    let options = ConsolidateOptions {
-        // The replicas of HA-protected instances are on hosts that stay awake anyway.
-        keep_recovery: false,
-        ..ConsolidateOptions::default()
-    };
-    let plan = consolidate(&pool, &options).ok()?;
-    let to_wake = plan.power.iter().filter_map(|change| match change {
-        PowerChange::Wake { machine: host } => Some(*host),
-        PowerChange::Sleep { .. } => None,
-    });
-    let to_wake: Vec<Uuid> = to_wake.collect();
-    if !to_wake.is_empty() {
-        return Some(PowerSavingAction::Wake(to_wake));
-    }
-    let request = execution_request(&plan, Some)?;
-    (!request.sleep.is_empty()).then_some(PowerSavingAction::Suspend(ExecutePlan {
-        by_itself: true,
-        ..request
-    }))
+        .ok()?
 }
 
 /// Returns the hosts that must stay awake regardless of their load.
@@ -88,6 +55,7 @@ fn hosts_required_awake(snapshots: &[HostSnapshot]) -> BTreeSet<Uuid> {
 #[cfg(test)]
 mod tests {
     use super::super::tests::{host_snapshot, running_instance};
+    use super::super::{automatic_request, host_loads};
     use super::*;
 
     /// Builds a host that supports Wake-on-LAN.
@@ -100,7 +68,7 @@ mod tests {
     fn steady_history(all: &[HostSnapshot]) -> LoadHistory {
         let mut history = LoadHistory::default();
         for minute in 0..30 {
-            history.record(all, 1_000_000 + minute * 60);
+            history.record(&host_loads(all), 1_000_000 + minute * 60);
         }
         history
     }
@@ -113,11 +81,11 @@ mod tests {
             wakeable_host(1, 5.0, &[running_instance(10, 10.0)]),
             wakeable_host(2, 5.0, &[running_instance(11, 10.0)]),
         ];
-        let Some(PowerSavingAction::Suspend(request)) =
-            next_action(&idle, &[], &steady_history(&idle), NOW_S)
+        let Some(PowerSavingAction::Suspend(plan)) = next_action(&idle, &[], &steady_history(&idle), NOW_S)
         else {
             panic!("expected a plan that suspends one host");
         };
+        let request = automatic_request(&plan).expect("an executable plan");
         assert!(request.by_itself);
         assert_eq!(request.sleep.len(), 1);
         assert_eq!(request.steps[0].moves[0].from, request.sleep[0]);

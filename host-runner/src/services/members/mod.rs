@@ -14,14 +14,14 @@ use api::{
     ApiError, CreateInstance, ErrorCode, HostSnapshot, Instance, RunState, ScalingEvent, ScalingReason,
     Service, Timestamp,
 };
+use planner::autoscaling::{
+    AutoscalerState, DownReason, ObservedMember, ScalingAction, ScalingInput, SizeChange, members_needed,
+    next_action,
+};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::ServiceManager;
-use super::autoscaling::{
-    AutoscalerState, DownReason, ObservedMember, ScalingAction, ScalingInput, SizeChange, members_needed,
-    next_action,
-};
 use super::autoscaling_forecast::DemandForecaster;
 use super::autoscaling_schedule::scale_at;
 use super::member_health::health_check_error;
@@ -608,7 +608,7 @@ fn observe_members(
             id: instance.id,
             host: snapshot.host.id,
             cost: service.spec.price_at(site(snapshot)),
-            created_at: instance.created_at,
+            created_at_ms: instance.created_at.unix_ms(),
             down: match instance.state {
                 RunState::Failed => Some(DownReason::Failed),
                 _ => (!instance.wanted_running).then_some(DownReason::Stopped),

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::{ApiError, ErrorCode, HostSnapshot, Instance, RunState, Service};
+use planner::autoscaling::ObservedMember;
 use uuid::Uuid;
 
 use super::{MemberReconcilerState, find_instance, first_boot_error, instances};
 use crate::cluster::wake_on_lan;
 use crate::services::ServiceManager;
-use crate::services::autoscaling::ObservedMember;
 use crate::services::stateful::{self, Membership, NameHolder, StatefulAction, member_ordinal};
 
 impl ServiceManager {

@@ -130,13 +130,13 @@ impl LocalSearch<'_> {
             * self.typical_score_change(&mut space);
         let iterations = space.iterations();
         #[expect(clippy::cast_precision_loss, reason = "at most ITERATIONS_MAX")]
-        let cooling = FINAL_TEMPERATURE_RATIO.powf(1.0 / iterations as f64);
+        let cooling = libm::pow(FINAL_TEMPERATURE_RATIO, 1.0 / iterations as f64);
         for _ in 0..iterations {
             temperature *= cooling;
             let sample: f64 = space.rng.random_range(0.0..1.0);
             if let Some(proposal) = self
                 .random_proposal(&mut space)
-                .filter(|proposal| proposal.score > temperature * sample.ln())
+                .filter(|proposal| proposal.score > temperature * libm::log(sample))
                 && self.try_apply(proposal, &mut space, &mut run)
                 && run.score > run.best_score
                 && initial.is_matched_by(&self.pool)

@@ -75,7 +75,7 @@ impl Generator {
             } => {
                 let phase = (at.seconds() - peak_hour * 3600.0) / DAY_S;
                 let noise = rng.random_range(-1.0..=1.0) * noise_percent;
-                mean_percent + swing_percent * (TAU * phase).cos() + noise
+                mean_percent + swing_percent * libm::cos(TAU * phase) + noise
             }
             Self::Bursts {
                 quiet_percent,

@@ -167,7 +167,7 @@ impl HostClass {
             clippy::cast_possible_truncation,
             reason = "the logarithm of a finite number is small"
         )]
-        let bucket = |per_unit: f64| (per_unit.log2() * 16.0).floor() as i32;
+        let bucket = |per_unit: f64| (libm::log2(per_unit) * 16.0).floor() as i32;
         Self {
             state: point.marks.of_state(),
             size: point.per_unit.map(bucket),

@@ -11,18 +11,25 @@
 //! ```
 //!
 //! where K is the time to kill a guest whose lease has expired, and r is the clock rate error (at most 8%,
-//! while chrony slews a clock). That leaves 7 s for K: the [guard](crate::compute::fencing::guard) needs 1 s, and the
-//! [watchdog](crate::compute::fencing::watchdog) behind it 6 s.
+//! while chrony slews a clock). That leaves 7 s for K: the agent's guard process needs 1 s, and the watchdog
+//! behind it 6 s.
+
+mod cluster_state;
+mod voting;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use api::failover_rules::is_failover_suspended;
-pub use api::failover_rules::{FAILOVER_DELAY, HEARTBEAT_INTERVAL};
 use uuid::Uuid;
 
-use super::cluster_state::{ClusterState, HaInstance, HaOwner};
+pub use self::cluster_state::{ClusterState, HaInstance, HaOwner, Versioned};
+pub use self::voting::{REPLACEMENT_DELAY, STORE_HOSTS_MIN, choose_replacement, voting_host_count};
 
+/// How often a host writes its HA heartbeat, and reads those of the others.
+pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
+/// How long after a host's last observed heartbeat its instances are failed over. The [module](self)
+/// documentation derives the lower bound that fencing needs.
+pub const FAILOVER_DELAY: Duration = Duration::from_secs(22);
 /// How long an instance may run after a heartbeat was sent. etcd recovers from a leader failure within 6 s
 /// (measured).
 pub const LEASE_DURATION: Duration = Duration::from_secs(12);
@@ -60,7 +67,7 @@ pub struct HeartbeatTracker {
 
 impl HeartbeatTracker {
     /// Records the heartbeats in a current read of the cluster store.
-    pub fn observe(&mut self, state: &ClusterState, now: Duration) {
+    pub fn observe<T>(&mut self, state: &ClusterState<T>, now: Duration) {
         let gap = self
             .read_at
             .replace(now)
@@ -95,7 +102,7 @@ impl HeartbeatTracker {
 
     /// Records newer heartbeats from a possibly stale read. A heartbeat is sent before it is visible
     /// anywhere, so the failover delay may safely start now.
-    pub fn observe_stale(&mut self, observed: &ClusterState, now: Duration) {
+    pub fn observe_stale<T>(&mut self, observed: &ClusterState<T>, now: Duration) {
         for (host, last) in &mut self.heartbeats {
             if let Some(revision) = observed
                 .heartbeats
@@ -160,7 +167,7 @@ impl HeartbeatTracker {
 
 /// An action against an unreachable host.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum FailoverDecision {
+pub enum FailoverDecision<T> {
     /// Increment the host's epoch, so that it can no longer renew its leases.
     Fence {
         /// The unreachable host.
@@ -175,13 +182,13 @@ pub enum FailoverDecision {
         /// The expected revision of its HA entry.
         revision: i64,
         /// The new HA entry.
-        next: HaInstance,
+        next: HaInstance<T>,
     },
 }
 
 /// One host's assessment of the pool.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct HaAssessment {
+pub struct HaAssessment<T> {
     /// The HA leader: the first reachable host. The others act after a delay if it does not, and conditional
     /// writes apply each change only once.
     pub leader: Option<Uuid>,
@@ -190,17 +197,17 @@ pub struct HaAssessment {
     /// Whether most hosts are unreachable. That suggests a network failure, so nothing is failed over.
     pub is_failover_suspended: bool,
     /// The actions for this host to apply.
-    pub decisions: Vec<FailoverDecision>,
+    pub decisions: Vec<FailoverDecision<T>>,
 }
 
 /// Assesses the pool's `members` and returns the actions for `this_host`. `now` is the time of the read.
-pub fn assess(
-    state: &ClusterState,
+pub fn assess<T: Clone>(
+    state: &ClusterState<T>,
     tracker: &HeartbeatTracker,
     members: &BTreeSet<Uuid>,
     this_host: Uuid,
     now: Duration,
-) -> HaAssessment {
+) -> HaAssessment<T> {
     let present = state.heartbeats.keys().filter(|host| members.contains(host));
     let (unreachable, reachable): (Vec<Uuid>, Vec<Uuid>) =
         present.partition(|host| tracker.unreachable_for(**host, now) >= UNREACHABLE_TIMEOUT);
@@ -244,9 +251,26 @@ pub fn assess(
     assessment
 }
 
+/// Returns whether so many hosts are unreachable that a network failure is the more likely cause, in which
+/// case nothing is failed over.
+pub fn is_failover_suspended(unreachable_hosts: usize, reachable_hosts: usize) -> bool {
+    unreachable_hosts > reachable_hosts
+}
+
+/// Returns the seconds of writes that a copy taken at `copied_at_ms` lacks if the host fails at
+/// `failed_at_ms`, rounded up.
+pub fn lost_writes_s(copied_at_ms: i64, failed_at_ms: i64) -> u32 {
+    let millis = u64::try_from(failed_at_ms.saturating_sub(copied_at_ms)).unwrap_or_default();
+    u32::try_from(millis.div_ceil(1000)).unwrap_or(u32::MAX)
+}
+
 /// Chooses the next owner of a failed host's instance: its replica host, or else its previous owner if that
 /// is back and the replica was never started.
-fn choose_next_owner(entry: &HaInstance, state: &ClusterState, reachable: &[Uuid]) -> Option<HaInstance> {
+fn choose_next_owner<T: Clone>(
+    entry: &HaInstance<T>,
+    state: &ClusterState<T>,
+    reachable: &[Uuid],
+) -> Option<HaInstance<T>> {
     let owner = |host: Uuid| {
         let is_candidate = host != entry.owner.host && reachable.contains(&host);
         let epoch = *state.epochs.get(&host).filter(|_| is_candidate)?;
@@ -304,7 +328,7 @@ pub enum HaAction {
 }
 
 /// Chooses the next step for a local instance, given its entry in the cluster store.
-pub fn next_action(local: LocalHaState, entry: Option<&HaInstance>, this_owner: HaOwner) -> HaAction {
+pub fn next_action<T>(local: LocalHaState, entry: Option<&HaInstance<T>>, this_owner: HaOwner) -> HaAction {
     match entry.map(|entry| (entry.owner, entry.ownership_epoch)) {
         // A higher local epoch means that a user has since started the instance here.
         Some((owner, ownership_epoch))
@@ -325,5 +349,4 @@ pub fn next_action(local: LocalHaState, entry: Option<&HaInstance>, this_owner: 
 }
 
 #[cfg(test)]
-#[path = "rules_tests.rs"]
 mod tests;

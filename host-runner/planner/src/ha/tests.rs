@@ -7,8 +7,11 @@ use std::collections::{BTreeMap, BinaryHeap};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use super::super::cluster_state::Versioned;
 use super::*;
+
+// The rules never read the time of a replica.
+type ClusterState = super::ClusterState<()>;
+type HaInstance = super::HaInstance<()>;
 
 /// Simulated time in milliseconds.
 type SimulatedMs = u64;
@@ -316,7 +319,7 @@ impl Simulation {
             .insert(INSTANCE, Versioned { value, revision });
     }
 
-    /// Handles a response from the cluster store as [`HaManager`](super::super::HaManager) does.
+    /// Handles a response from the cluster store as the agent's `HaManager` does.
     fn handle_response(
         &mut self,
         now: SimulatedMs,
@@ -425,7 +428,7 @@ fn ha_entry(owner: HaOwner, replica_host: Uuid, ownership_epoch: u32) -> HaInsta
         name: "web-1".to_owned(),
         owner,
         replica_host,
-        replicated_at: api::Timestamp::default(),
+        replicated_at: (),
         every_minutes: 15,
         ownership_epoch,
         failed_host: None,

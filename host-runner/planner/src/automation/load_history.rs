@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use api::HostSnapshot;
-use planner::inventory::UsageSeries;
 use uuid::Uuid;
+
+use crate::inventory::UsageSeries;
 
 /// One day, so that the history includes the daily peak.
 const HISTORY_MINUTES_MAX: usize = 24 * 60;
@@ -13,8 +13,28 @@ const SAMPLE_INTERVAL_S: u32 = 60;
 /// Marks a minute without a sample.
 const UNMEASURED: f64 = -1.0;
 
+/// The current CPU load of a host and its instances.
+#[derive(Debug, Clone, PartialEq)]
+pub struct HostLoad {
+    /// The host's ID.
+    pub id: Uuid,
+    /// Hardware threads in use.
+    pub cpu_threads: f64,
+    /// All instances on the host.
+    pub instances: Vec<InstanceLoad>,
+}
+
+/// The current CPU load of an instance.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct InstanceLoad {
+    /// The instance's ID.
+    pub id: Uuid,
+    /// Hardware threads in use; `None` if not measured.
+    pub cpu_threads: Option<f64>,
+}
+
 /// CPU load in hardware threads, by host ID or instance ID.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct LoadHistory {
     last_at_s: i64,
     series: BTreeMap<Uuid, VecDeque<f64>>,
@@ -23,26 +43,23 @@ pub struct LoadHistory {
 }
 
 impl LoadHistory {
-    /// Records the load in the host snapshots. Only the first sample within a minute counts.
-    pub fn record(&mut self, snapshots: &[HostSnapshot], now_s: i64) {
+    /// Records the load of the reachable hosts. Only the first sample within a minute counts.
+    pub fn record(&mut self, hosts: &[HostLoad], now_s: i64) {
         let minutes = (now_s - self.last_at_s) / i64::from(SAMPLE_INTERVAL_S);
         if !(0..=60).contains(&minutes) {
             // The clock was changed or this host was suspended, so the earlier samples cannot be aligned.
             self.series.clear();
         }
-        for snapshot in snapshots {
-            for instance in &snapshot.instances {
-                let location = self
-                    .locations
-                    .entry(instance.id)
-                    .or_insert((snapshot.host.id, None));
-                if location.0 != snapshot.host.id {
-                    *location = (snapshot.host.id, Some(now_s));
+        for host in hosts {
+            for instance in &host.instances {
+                let location = self.locations.entry(instance.id).or_insert((host.id, None));
+                if location.0 != host.id {
+                    *location = (host.id, Some(now_s));
                 }
             }
         }
         let exists = |id: &Uuid| {
-            let mut instances = snapshots.iter().flat_map(|snapshot| &snapshot.instances);
+            let mut instances = hosts.iter().flat_map(|host| &host.instances);
             instances.any(|instance| instance.id == *id)
         };
         self.locations.retain(|id, _| exists(id));
@@ -65,14 +82,11 @@ impl LoadHistory {
                 *last = threads;
             }
         };
-        for snapshot in snapshots {
-            set_latest(
-                snapshot.host.id,
-                snapshot.usage.cpu_percent / 100.0 * f64::from(snapshot.host.threads),
-            );
-            for instance in &snapshot.instances {
-                if let Some(usage) = &instance.usage {
-                    set_latest(instance.id, usage.cpu_percent / 100.0);
+        for host in hosts {
+            set_latest(host.id, host.cpu_threads);
+            for instance in &host.instances {
+                if let Some(threads) = instance.cpu_threads {
+                    set_latest(instance.id, threads);
                 }
             }
         }
@@ -104,48 +118,47 @@ impl LoadHistory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scheduler::auto_balance::tests::{host_snapshot, running_instance};
+
+    const WEB: Uuid = Uuid::from_u128(7);
+
+    fn host(id: u128, cpu_threads: f64, instances: &[Uuid]) -> HostLoad {
+        let unmeasured = |id: &Uuid| InstanceLoad {
+            id: *id,
+            cpu_threads: None,
+        };
+        HostLoad {
+            id: Uuid::from_u128(id),
+            cpu_threads,
+            instances: instances.iter().map(unmeasured).collect(),
+        }
+    }
 
     #[test]
     fn each_minute_counts_once_and_gaps_are_not_idle() {
         let (mut history, id) = (LoadHistory::default(), Uuid::from_u128(1));
-        let mut record_at = |second: i64, cpu| {
-            let snapshot = host_snapshot(1, cpu, &[]);
-            history.record(&[snapshot], 1_000_000 + second);
+        let mut record_at = |second: i64, threads| {
+            history.record(&[host(1, threads, &[])], 1_000_000 + second);
             history.usage_of(id, 1).map(|series| series.values)
         };
-        assert_eq!(record_at(0, 50.0), Some(vec![2.0]));
-        assert_eq!(record_at(20, 100.0), Some(vec![2.0]));
-        assert_eq!(record_at(60, 100.0), Some(vec![2.0, 4.0]));
+        assert_eq!(record_at(0, 2.0), Some(vec![2.0]));
+        assert_eq!(record_at(20, 4.0), Some(vec![2.0]));
+        assert_eq!(record_at(60, 4.0), Some(vec![2.0, 4.0]));
         assert_eq!(
-            record_at(240, 25.0),
+            record_at(240, 1.0),
             Some(vec![2.0, 4.0, UNMEASURED, UNMEASURED, 1.0])
         );
-        assert_eq!(record_at(-9_000, 25.0), Some(vec![1.0]), "the clock was set back");
+        assert_eq!(record_at(-9_000, 1.0), Some(vec![1.0]), "the clock was set back");
         assert_eq!(history.usage_of(id, 2), None);
     }
 
     #[test]
     fn host_change_is_recorded_as_migration() {
         let mut history = LoadHistory::default();
-        let web = running_instance(7, 50.0);
-        history.record(
-            &[
-                host_snapshot(1, 0.0, std::slice::from_ref(&web)),
-                host_snapshot(2, 0.0, &[]),
-            ],
-            1_000,
-        );
-        assert_eq!(history.migrated_at_s(web.id), None);
-        history.record(
-            &[
-                host_snapshot(1, 0.0, &[]),
-                host_snapshot(2, 0.0, std::slice::from_ref(&web)),
-            ],
-            1_100,
-        );
-        assert_eq!(history.migrated_at_s(web.id), Some(1_100));
-        history.record(&[host_snapshot(1, 0.0, &[])], 1_200);
-        assert_eq!(history.migrated_at_s(web.id), None, "the instance was deleted");
+        history.record(&[host(1, 0.0, &[WEB]), host(2, 0.0, &[])], 1_000);
+        assert_eq!(history.migrated_at_s(WEB), None);
+        history.record(&[host(1, 0.0, &[]), host(2, 0.0, &[WEB])], 1_100);
+        assert_eq!(history.migrated_at_s(WEB), Some(1_100));
+        history.record(&[host(1, 0.0, &[])], 1_200);
+        assert_eq!(history.migrated_at_s(WEB), None, "the instance was deleted");
     }
 }

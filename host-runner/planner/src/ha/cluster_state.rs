@@ -1,0 +1,64 @@
+//! HA state in the cluster store. The serialized form is what agents of every version read from etcd.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// The owner of an HA-protected instance: a host under one of its epochs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HaOwner {
+    /// The host's ID.
+    #[serde(rename = "machine")]
+    pub host: Uuid,
+    /// The host's epoch, which is distinct from an instance's ownership epoch.
+    pub epoch: u64,
+}
+
+/// The cluster store entry of an HA-protected instance. `T` is the caller's type for a point in time, which the
+/// rules only pass on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HaInstance<T> {
+    /// The instance's name.
+    pub name: String,
+    /// The only host that may run the instance.
+    pub owner: HaOwner,
+    /// The host that stores its replica.
+    #[serde(rename = "copy")]
+    pub replica_host: Uuid,
+    /// The time of the replica's checkpoint.
+    #[serde(rename = "copied_at")]
+    pub replicated_at: T,
+    /// The replication interval.
+    pub every_minutes: u32,
+    /// The ownership epoch, as recorded by the owner. A host with a higher one takes precedence.
+    #[serde(rename = "moves", default)]
+    pub ownership_epoch: u32,
+    /// The host that failed, while the instance is waiting to start from its replica.
+    #[serde(rename = "lost", default, skip_serializing_if = "Option::is_none")]
+    pub failed_host: Option<Uuid>,
+}
+
+/// A value in the cluster store, with its etcd revision.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Versioned<V> {
+    /// The parsed value.
+    pub value: V,
+    /// The revision of its last modification.
+    pub revision: i64,
+}
+
+/// The HA state at one revision of the cluster store.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ClusterState<T> {
+    /// Each host's epoch.
+    pub epochs: BTreeMap<Uuid, u64>,
+    /// The revision of each host's latest heartbeat.
+    pub heartbeats: BTreeMap<Uuid, i64>,
+    /// Hosts that cannot be voting members.
+    pub client_only_hosts: BTreeSet<Uuid>,
+    /// The HA-protected instances.
+    pub instances: BTreeMap<Uuid, Versioned<HaInstance<T>>>,
+    /// Instances whose entries this version cannot parse. This host must not run them.
+    pub unparsable: BTreeSet<Uuid>,
+}
