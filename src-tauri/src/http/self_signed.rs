@@ -4,7 +4,7 @@
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::Duration;
 use std::{fs, io};
 
 use jiff::{SignedDuration, Timestamp};
@@ -50,8 +50,10 @@ fn generate(host: &str, now: Timestamp) -> Result<String, rcgen::Error> {
     // Whoever trusts this certificate must not thereby trust its key for other sites.
     params.is_ca = IsCa::ExplicitNoCa;
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-    params.not_before = SystemTime::from(now - BACKDATING).into();
-    params.not_after = SystemTime::from(now + LIFETIME).into();
+    let to_date =
+        |at: Timestamp| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(at.as_second().unsigned_abs());
+    params.not_before = to_date(now - BACKDATING);
+    params.not_after = to_date(now + LIFETIME);
     let key = KeyPair::generate()?;
     let (certificate, key) = (params.self_signed(&key)?.pem(), key.serialize_pem());
     Ok(format!("{CREATED_PREFIX}{now}\n{certificate}{key}"))
