@@ -25,6 +25,7 @@ pub mod plan_execution;
 pub mod planner_input;
 pub mod strict;
 pub mod types;
+pub mod user_secret;
 
 pub use error::{ApiError, DetailValue, ErrorCode};
 pub use types::*;

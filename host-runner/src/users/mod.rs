@@ -7,7 +7,6 @@ mod expiry;
 mod ledger;
 pub mod quota;
 mod registry;
-mod secret;
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -11,7 +11,7 @@ use api::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{lock, secret};
+use super::lock;
 use crate::cluster::pool_scope::PoolScope;
 use crate::host::hex;
 use crate::state::validation::check_name;
@@ -64,7 +64,7 @@ impl UserRegistry {
 
     /// Returns the user who has this secret, even after their end date.
     pub fn find_by_secret(&self, secret: &str) -> Option<User> {
-        let digest = secret::digest(secret);
+        let digest = api::user_secret::digest(secret);
         let stored = lock(&self.stored);
         let record = stored
             .set
@@ -225,8 +225,8 @@ fn update_user(user: &mut User, spec: UserSpec, now: Timestamp) -> SavedUser {
 }
 
 fn new_secret(issued_at: Timestamp) -> (String, SecretDigest) {
-    let secret = secret::generate();
-    let sha256 = secret::digest(&secret);
+    let secret = api::user_secret::generate();
+    let sha256 = api::user_secret::digest(&secret);
     (secret, SecretDigest { issued_at, sha256 })
 }
 

@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use api::client::RequestContext;
+use api::user_secret;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared, join_all};
-use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 
 use crate::app::App;
@@ -29,7 +29,7 @@ pub(super) struct KeyFilter(Mutex<Option<(Instant, DigestsRequest)>>);
 impl KeyFilter {
     /// Returns whether an agent might accept `key`.
     pub(super) async fn may_be_valid(&self, app: &Arc<App>, key: &str, now: Instant) -> bool {
-        self.digests(app, now).await.contains(&key_digest(key))
+        self.digests(app, now).await.contains(&user_secret::digest(key))
     }
 
     fn digests(&self, app: &Arc<App>, now: Instant) -> DigestsRequest {
@@ -39,12 +39,6 @@ impl KeyFilter {
             cached.get_or_insert_with(|| (now, fetch_digests(Arc::clone(app)).boxed().shared()));
         request.clone()
     }
-}
-
-/// Returns a key's digest as the agents store it.
-pub fn key_digest(key: &str) -> String {
-    let bytes = Sha256::digest(key).into_iter().map(|byte| format!("{byte:02x}"));
-    bytes.collect::<Vec<_>>().concat()
 }
 
 async fn fetch_digests(app: Arc<App>) -> Arc<HashSet<String>> {

@@ -42,7 +42,6 @@ use axum::middleware::{from_fn_with_state, map_response};
 use axum::routing::{get, post};
 
 pub use access::{DEFAULT_SESSION_HOURS, ServerAccess};
-pub use key_filter::key_digest;
 pub use listener::Listener;
 pub use login_links::{LOGIN_LINK_LIFETIME, LoginLinks};
 pub use origin::{InvalidPublicUrl, PublicUrl};

@@ -12,7 +12,6 @@ use axum::routing::any;
 use axum::{Json, Router};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
-use millpond::http::key_digest;
 
 use crate::mock_agent::{AgentState, SharedState, now};
 
@@ -46,7 +45,7 @@ fn intercept(state: &AgentState, key: &str, path: &str) -> Option<Response> {
     let refuse = |status: StatusCode, error: ApiError| Some((status, Json(error)).into_response());
     let not_allowed = ApiError::new(ErrorCode::NotAllowed, "not allowed");
     let mut records = state.users.iter().flat_map(|set| &set.users);
-    let user = match records.find(|record| record.digest.sha256 == key_digest(key)) {
+    let user = match records.find(|record| record.digest.sha256 == api::user_secret::digest(key)) {
         None => return refuse(StatusCode::UNAUTHORIZED, not_allowed),
         Some(record) if record.user.has_expired(now()) => {
             return refuse(StatusCode::UNAUTHORIZED, not_allowed.with("why", "expired"));

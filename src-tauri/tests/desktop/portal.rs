@@ -11,7 +11,6 @@ use hyper::http::request::Builder;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use millpond::contract::{PortalOverview, SessionGrant, SessionScope};
-use millpond::http::key_digest;
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use uuid::Uuid;
@@ -60,7 +59,7 @@ fn add_user(agent: &MockAgent, name: &str, role: UserRole) -> Uuid {
     };
     let digest = SecretDigest {
         issued_at: now(),
-        sha256: key_digest(name),
+        sha256: api::user_secret::digest(name),
     };
     let mut spec = InstanceSpec::new(name, "tiny-linux", 1, Mib(128));
     spec.placement.group = Some(name.to_owned());
@@ -303,7 +302,9 @@ async fn consoles_are_limited_across_a_users_sessions() {
 async fn replaced_or_expired_key_ends_the_session_with_its_reason() {
     let server = start_portal().await;
     let edits: [(&str, UserEdit); 2] = [
-        ("unknown_key", |record| record.digest.sha256 = key_digest("new")),
+        ("unknown_key", |record| {
+            record.digest.sha256 = api::user_secret::digest("new")
+        }),
         ("expired", |record| record.user.spec.ends_at = Some(now())),
     ];
     for (name, (why, edit)) in ["mei", "omar"].into_iter().zip(edits) {
@@ -321,7 +322,9 @@ async fn administrator_loses_the_console_and_its_streams_with_their_role() {
     let server = start_portal().await;
     let host = server.fixture.desktop.local_host().await.id;
     let edits: [(&str, UserEdit); 3] = [
-        ("replaced", |record| record.digest.sha256 = key_digest("new")),
+        ("replaced", |record| {
+            record.digest.sha256 = api::user_secret::digest("new")
+        }),
         ("expired", |record| record.user.spec.ends_at = Some(now())),
         ("demoted", |record| record.user.spec.role = UserRole::Operator),
     ];
@@ -368,7 +371,7 @@ async fn wrong_keys_are_throttled_without_locking_out_a_classmate() {
         assert_eq!(reason(&server.try_key(key).await), (401, "unknown_key"));
     }
     assert_eq!(reason(&server.try_key("mie").await), (429, "throttled"));
-    server.sign_in("mei", SessionScope::Portal).await;
+    server.sign_in("M-E-1", SessionScope::Portal).await;
 }
 
 #[tokio::test]

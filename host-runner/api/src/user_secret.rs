@@ -3,8 +3,6 @@
 
 use sha2::{Digest as _, Sha256};
 
-use crate::host::hex;
-
 const ALPHABET: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 
 /// Generates a secret of 120 random bits, in six groups of four characters.
@@ -27,7 +25,10 @@ pub fn digest(secret: &str) -> String {
             other => other,
         })
         .collect();
-    hex(&Sha256::digest(canonical))
+    let bytes = Sha256::digest(canonical)
+        .into_iter()
+        .map(|byte| format!("{byte:02x}"));
+    bytes.collect::<Vec<_>>().concat()
 }
 
 #[cfg(test)]
