@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 
 use crate::Seconds;
+use crate::limits::NAME_CHARS_MAX;
 use crate::setup::{Automation, HostConfig, InstanceTemplate, Load, Replication, ServiceConfig};
 
 /// An action and its time.
@@ -116,6 +117,10 @@ pub enum ActionError {
     NoSuchInstance { name: String },
     #[error("there is no service named {name}")]
     NoSuchService { name: String },
+    #[error("there is no template named {name}")]
+    NoSuchTemplate { name: String },
+    #[error("the name {name:?} must have 1 to {NAME_CHARS_MAX} lowercase letters, digits or hyphens")]
+    InvalidName { name: String },
     #[error("the name {name} is already in use")]
     NameInUse { name: String },
     #[error("{instance} does not fit: {}", describe_refusals(.refusals))]
@@ -125,6 +130,14 @@ pub enum ActionError {
     },
     #[error("{host} is unreachable")]
     HostUnreachable { host: String },
+    #[error("{host} is reachable; migrate the instance instead")]
+    HostReachable { host: String },
+    #[error("{host} has no quorum; restore a majority of the voting hosts first")]
+    NoQuorum { host: String },
+    #[error("{instance} is already on {host}; choose another host")]
+    SameHost { instance: String, host: String },
+    #[error("a plan is being executed; wait until it ends")]
+    PlanInProgress,
     #[error("{host} still has instances; migrate or delete them first")]
     HostNotEmpty { host: String },
     #[error("{instance} is migrating; wait until the migration ends")]

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 
 use crate::Seconds;
-use crate::action::HostRefusal;
+use crate::action::{ActionError, HostRefusal};
 
 /// An entry in the pool's event log.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, TS)]
@@ -88,6 +88,8 @@ pub enum EventKind {
         waited_s: u32,
         lost_writes_s: u32,
     },
+    /// A host learned that its instance was failed over in its absence, and discarded its outdated copy.
+    InstanceYielded { instance: String, host: String },
     /// A failover or a service needs a host, and none fits.
     PlacementFailed {
         instance: String,
@@ -109,8 +111,10 @@ pub enum EventKind {
         to: String,
         duration_s: u32,
     },
-    /// A migration was abandoned, because one of its hosts became unreachable.
+    /// A migration was abandoned, because a host became unreachable, lost quorum or ran out of disk space.
     MigrationFailed { instance: String, to: String },
+    /// A plan was abandoned, because one of its migrations was refused.
+    PlanAborted { instance: String, error: ActionError },
     /// The autoscaler changed a service's desired size.
     ServiceScaled {
         service: String,

@@ -7,10 +7,15 @@
 #![warn(missing_docs)]
 
 pub mod action;
+mod demo;
 pub mod event;
+pub mod limits;
+pub mod pool;
+pub mod recording;
 pub mod request;
 pub mod setup;
 pub mod snapshot;
+mod validation;
 pub mod wasm;
 
 pub use action::{Action, ActionError, TimedAction};

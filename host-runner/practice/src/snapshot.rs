@@ -43,6 +43,7 @@ pub enum PowerState {
 
 /// State of a host.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, TS)]
+#[expect(clippy::struct_excessive_bools, reason = "independent conditions")]
 pub struct HostStatus {
     /// Host ID.
     pub id: Uuid,
@@ -54,7 +55,9 @@ pub struct HostStatus {
     pub changed_at_s: Seconds,
     /// Whether a partition cuts it off from the clients.
     pub isolated: bool,
-    /// Whether it reaches a majority of the cluster store's voters.
+    /// Whether it is a voting member of the cluster store, which exists only with HA.
+    pub is_voter: bool,
+    /// Whether it is on and, with HA, reaches a majority of the cluster store's voters.
     pub has_quorum: bool,
     /// Whether it is closed to new instances.
     pub draining: bool,
@@ -82,7 +85,7 @@ pub enum RunState {
     Stopped,
     /// Paused, because its host's disk is full.
     Paused,
-    /// Should run but does not: its host is off, has fenced it, or lacks the memory.
+    /// Should run but does not: its host is off or has fenced it.
     Down,
 }
 
