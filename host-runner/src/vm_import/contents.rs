@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use api::{ImportEffect, ImportTopic, Mib, SourceVm};
+use api::{CHECKPOINT_REFUSAL, ImportEffect, ImportTopic, Mib, SourceVm, is_checkpoint_of};
 use sha2::{Digest as _, Sha256};
 use vm_formats::{Compression, DiskFormat, ForeignFile, Location};
 
 use super::digests::hex;
 use super::error::VmImportError;
-use super::folder::{file_name, parent};
+use super::folder::{file_name, names_beside, parent};
 use super::host::{FileInfo, FileKind, SourceHost};
 use super::inventory::{DiskPlace, FoundVm, ListedVm, note};
 use super::volumes::Volumes;
@@ -163,6 +163,9 @@ impl<'a> VmFiles<'a> {
             );
             return Err(VmImportError::Source(reason));
         }
+        if matches!(file.format, Some(DiskFormat::Vhdx | DiskFormat::Vhd)) {
+            self.check_no_checkpoint(slice.name())?;
+        }
         let declared = match file.format {
             Some(DiskFormat::Raw) => DeclaredFormat::Raw,
             Some(_) => DeclaredFormat::Container,
@@ -178,6 +181,21 @@ impl<'a> VmFiles<'a> {
             return Ok(Content::Compressed(slice, declared));
         }
         self.open_disk(slice, declared).map(Content::Disk)
+    }
+
+    fn check_no_checkpoint(&self, path: &str) -> Result<(), VmImportError> {
+        // A member of an archive has no path on the source.
+        let Some(disk) = self.opened.get(path) else {
+            return Ok(());
+        };
+        let checkpoints = names_beside(self.host, &disk.real_path, "avhdx?")?;
+        if checkpoints
+            .iter()
+            .any(|name| is_checkpoint_of(name, file_name(&disk.real_path)))
+        {
+            return Err(VmImportError::Source(CHECKPOINT_REFUSAL.to_owned()));
+        }
+        Ok(())
     }
 
     /// Opens a disk, with the files that it refers to.

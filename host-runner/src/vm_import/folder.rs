@@ -3,6 +3,8 @@
 //! A definition or disk from a stranger can name any path, directly, through a symbolic link or as a backing
 //! file. The import would copy that file into a disk that the stranger's guest then reads.
 
+use api::client::ssh::shell_quote;
+
 use super::error::VmImportError;
 use super::host::{FileInfo, FileKind, SourceHost};
 
@@ -14,6 +16,22 @@ pub fn parent(path: &str) -> &str {
 /// Returns the last component of a Unix or Windows path.
 pub fn file_name(path: &str) -> &str {
     path.rsplit(['/', '\\']).next().unwrap_or(path)
+}
+
+/// Returns the names of the files beside `path` whose extension matches a regular expression, in any case.
+pub fn names_beside(
+    host: &dyn SourceHost,
+    path: &str,
+    extension: &str,
+) -> Result<Vec<String>, VmImportError> {
+    let folder = shell_quote(&format!("{}/", parent(path)));
+    let output = host.run(&format!(
+        "ls {folder} 2>/dev/null | grep -iE '[.]{extension}$'; exit 0"
+    ))?;
+    Ok(String::from_utf8_lossy(&output)
+        .lines()
+        .map(str::to_owned)
+        .collect())
 }
 
 /// A folder on a source.

@@ -60,6 +60,13 @@ pub fn propose(file_name: &str, generation: Generation) -> Result<ForeignVm, For
             "The file is a checkpoint, which holds only changes. Delete the VM's checkpoints in Hyper-V Manager, \
              wait for the merge, and import the .vhdx file.",
         );
+    } else {
+        draft.notes.dropped(
+            ImportTopic::Snapshots,
+            file_name,
+            "A disk does not record whether its VM has checkpoints. If it has, everything written since the oldest \
+             one is missing. Delete them in Hyper-V Manager and wait for the merge before you copy the disk.",
+        );
     }
     Ok(draft.finish())
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use api::client::{Client, RequestContext};
-use api::{ImportChunk, Mib};
+use api::{CHECKPOINT_REFUSAL, ImportChunk, Mib, is_checkpoint_of};
 use sha2::{Digest as _, Sha256};
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _};
@@ -112,7 +112,25 @@ async fn inspect(folder: &Path, names: &[String]) -> Result<Vec<LocalFile>, AppE
             path,
         });
     }
+    check_no_checkpoints(folder, names).await?;
     Ok(files)
+}
+
+/// Refuses a Hyper-V disk that has a checkpoint, which the host cannot see because it stays on this computer.
+async fn check_no_checkpoints(folder: &Path, names: &[String]) -> Result<(), AppError> {
+    let read_error = |err| AppError::file("read", folder, err);
+    let mut entries = tokio::fs::read_dir(folder).await.map_err(read_error)?;
+    while let Some(entry) = entries.next_entry().await.map_err(read_error)? {
+        let other = entry.file_name().to_string_lossy().into_owned();
+        if let Some(disk) = names.iter().find(|disk| is_checkpoint_of(&other, disk)) {
+            return Err(AppError::file(
+                "upload",
+                folder.join(disk),
+                io::Error::other(CHECKPOINT_REFUSAL),
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Derives the upload's ID from the files, so that unchanged files resume and changed ones start afresh.
@@ -184,4 +202,25 @@ async fn read_chunk(path: &Path, at: u64, length: u64) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; usize::try_from(length).map_err(io::Error::other)?];
     file.read_exact(&mut bytes).await?;
     Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn disk_with_a_checkpoint_is_refused() {
+        let (folder, names) = (tempfile::tempdir().unwrap(), ["dc.vhdx".to_owned()]);
+        std::fs::write(folder.path().join("dc.vhdx"), "").unwrap();
+        assert!(inspect(folder.path(), &names).await.is_ok());
+        std::fs::write(
+            folder
+                .path()
+                .join("dc_0A1B2C3D-0000-4000-8000-0123456789AB.avhdx"),
+            "",
+        )
+        .unwrap();
+        let error = inspect(folder.path(), &names).await.err().unwrap().to_api();
+        assert!(error.message.contains("has a checkpoint"), "{error}");
+    }
 }

@@ -143,8 +143,9 @@ pub use vm_export::{
     ExportProgress, ExportStage, InstanceExport, StartExport,
 };
 pub use vm_import::{
-    AfterImport, ImportChunk, ImportEffect, ImportKey, ImportNote, ImportSource, ImportSourceKind,
-    ImportTopic, SourceServer, SourceVm, StartImport, UploadedFile, VmFormat,
+    AfterImport, CHECKPOINT_REFUSAL, ImportChunk, ImportEffect, ImportKey, ImportNote, ImportSource,
+    ImportSourceKind, ImportTopic, SourceServer, SourceVm, StartImport, UploadedFile, VmFormat,
+    is_checkpoint_of,
 };
 pub use windows::{VIRTIO_WIN_IMAGE, WindowsSetup, windows_spec};
 

@@ -250,3 +250,19 @@ pub struct UploadedFile {
     /// File size, in bytes.
     pub total: u64,
 }
+
+/// Returns whether the file `name` is a Hyper-V checkpoint of the file `disk` in the same folder: `NAME_GUID.avhdx`
+/// for `NAME.vhdx`. Such a disk lacks everything written since the checkpoint, and nothing in it tells.
+pub fn is_checkpoint_of(name: &str, disk: &str) -> bool {
+    let (name, disk) = (name.to_lowercase(), disk.to_lowercase());
+    let guid = || {
+        let stem = disk.strip_suffix(".vhdx").or(disk.strip_suffix(".vhd"))?;
+        let checkpoint = name.strip_suffix(".avhdx").or(name.strip_suffix(".avhd"))?;
+        checkpoint.strip_prefix(stem)?.strip_prefix('_')
+    };
+    guid().is_some_and(|guid| Uuid::try_parse(guid).is_ok())
+}
+
+/// Why a disk with a [checkpoint](is_checkpoint_of) is refused, and the remedy.
+pub const CHECKPOINT_REFUSAL: &str = "the disk has a checkpoint, and lacks everything written since; delete the VM's \
+    checkpoints in Hyper-V Manager, and wait for the merge";

@@ -161,14 +161,6 @@ fn read_vms(
                 );
             }
         }
-        if format == VmFormat::Vhdx && has_checkpoint(host, &info.path)? {
-            let message = "The disk has a checkpoint, and lacks everything written since. Delete the VM's checkpoints \
-                           in Hyper-V Manager, and wait for the merge.";
-            for vm in &mut vms {
-                vm.notes
-                    .push(note(ImportEffect::Blocked, ImportTopic::Snapshots, name, message));
-            }
-        }
         let manifest = (format == VmFormat::Ovf).then(|| format!("{stem}.mf"));
         (vms, DiskPlace::Folder { folder, manifest })
     };
@@ -180,15 +172,6 @@ fn read_vms(
         last_start: String::new(),
     };
     Ok(vms.into_iter().map(found).collect())
-}
-
-/// Returns whether the disk `NAME.vhdx` has a `NAME_GUID.avhdx` beside it. Nothing in the disk itself tells.
-fn has_checkpoint(host: &dyn SourceHost, path: &str) -> Result<bool, VmImportError> {
-    let stem = shell_quote(path.rsplit_once('.').map_or(path, |(stem, _)| stem));
-    let output = host.run(&format!(
-        "set -- {stem}_????????-????-????-????-????????????.[aA][vV][hH][dD]*; [ ! -e \"$1\" ] || echo found"
-    ))?;
-    Ok(!output.is_empty())
 }
 
 /// Reads a definition that is not in an archive.

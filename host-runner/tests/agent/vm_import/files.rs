@@ -309,12 +309,16 @@ async fn vhdx_that_a_checkpoint_has_superseded_is_refused() {
     let importer = Importer::start().await;
     importer.shell(
         "qemu-img create -f vhdx web.vhdx 8M; cp web.vhdx 'web_my data.vhdx'
-        touch 'web_my data_0A1B2C3D-0000-4000-8000-0123456789AB.avhdx'",
+        touch 'WEB_my data_0A1B2C3D-0000-4000-8000-0123456789AB.avhdx'",
     );
     let vms = importer.scan(&importer.files("web.vhdx")).await;
     assert!(vms[0].can_import(), "{vms:?}");
-    let vms = importer.scan(&importer.files("web_my data.vhdx")).await;
-    assert!(obstacle(&vms[0]).contains("checkpoint"), "{vms:?}");
+    let disks = [("vhdx", "/images/web_my data.vhdx")];
+    importer.write("web.xml", domain_xml("web", MAC, &disks));
+    for file in ["web_my data.vhdx", "web.xml"] {
+        let vms = importer.scan(&importer.files(file)).await;
+        assert!(obstacle(&vms[0]).contains("has a checkpoint"), "{vms:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -209,7 +209,10 @@ fn generation_of_a_hyper_v_disk_selects_firmware_and_bus() {
             (vm.spec.name.as_str(), vm.spec.hardware().firmware, buses(&vm)),
             ("dc01", Some(firmware), vec![bus])
         );
-        assert!(!vm.is_blocked());
+        assert_eq!(
+            effects(&vm)[0],
+            (api::ImportEffect::Dropped, ImportTopic::Snapshots)
+        );
     }
     assert_eq!(
         effects(&vhdx::propose("dc01.avhdx", Generation::One).unwrap())[0],

@@ -6,7 +6,7 @@ use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use api::VmFormat;
+use api::{CHECKPOINT_REFUSAL, VmFormat, is_checkpoint_of};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 use vm_formats::{DEFINITION_BYTES_MAX, ForeignVm};
@@ -74,11 +74,23 @@ fn select_files(path: &Path) -> Result<BTreeSet<PathBuf>, FileError> {
         referenced.contains(&name)
             || descriptor.is_some_and(|(stem, _)| referenced.contains(&format!("{stem}.vmdk")))
     };
-    let mut files = files_in(path.parent().unwrap_or(path))?;
+    let neighbours = files_in(path.parent().unwrap_or(path))?;
+    let mut files = neighbours.clone();
     files.retain(|file| {
         is_needed(name_of(file)) || (!referenced.is_empty() && *file == path.with_extension("mf"))
     });
     files.insert(path.to_owned());
+    // The host cannot see a checkpoint that stays here.
+    let has_checkpoint = |disk: &&PathBuf| {
+        neighbours
+            .iter()
+            .any(|other| is_checkpoint_of(&name_of(other), &name_of(disk)))
+    };
+    if let Some(disk) = files.iter().find(has_checkpoint) {
+        return Err(file_error("upload", disk)(std::io::Error::other(
+            CHECKPOINT_REFUSAL,
+        )));
+    }
     Ok(files)
 }
 
@@ -103,6 +115,20 @@ fn referenced_names(name: &str, definition: &[u8]) -> BTreeSet<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn disk_with_a_checkpoint_is_not_uploaded() {
+        let dir = tempfile::tempdir().unwrap();
+        for name in [
+            "dc.vhdx",
+            "dc_2.vhdx",
+            "dc_2_0A1B2C3D-0000-4000-8000-0123456789AB.avhdx",
+        ] {
+            fs::write(dir.path().join(name), "").unwrap();
+        }
+        let is_selected = |name| select_files(&dir.path().join(name)).is_ok();
+        assert_eq!(["dc.vhdx", "dc_2.vhdx"].map(is_selected), [true, false]);
+    }
 
     #[test]
     fn selects_a_definition_with_its_disks_and_nothing_else() {
