@@ -24,9 +24,10 @@ mod versions_tests;
 
 pub use error::ImageError;
 pub use import::{
-    DeclaredFormat, DiskCopier, DiskFormat, DiskImport, DiskSource, FileSlice, ImportCallback, ImportError,
-    ImportProgress, ImportRequest, ImportStep, RangeCallback, RemoteFile, StagingFile, VirtualDisk,
-    check_free_space, decompress_to, decompressed, find_writer, import, tar_members,
+    DeclaredBacking, DeclaredFormat, DiskCopier, DiskFormat, DiskImport, DiskSource, FileSlice,
+    ImportCallback, ImportError, ImportProgress, ImportRequest, ImportStep, RangeCallback, RemoteFile,
+    StagingFile, VirtualDisk, check_free_space, decompress_to, decompressed, find_writer, import,
+    tar_members,
 };
 pub use manifest::check_name;
 pub use store::{BaseDisk, BootFiles, BootMethod, ImageStore, KernelFiles};

@@ -1,10 +1,10 @@
 //! Opens the disks and firmware state that a VM's definition refers to.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::{CHECKPOINT_REFUSAL, ImportEffect, ImportTopic, Mib, SourceVm, is_checkpoint_of};
 use sha2::{Digest as _, Sha256};
-use vm_formats::{Compression, DiskFormat, ForeignFile, Location};
+use vm_formats::{BackingChain, Compression, DiskFormat, ForeignFile, Location};
 
 use super::digests::hex;
 use super::error::VmImportError;
@@ -12,7 +12,7 @@ use super::folder::{file_name, names_beside, parent};
 use super::host::{FileInfo, FileKind, SourceHost};
 use super::inventory::{DiskPlace, FoundVm, ListedVm, note};
 use super::volumes::Volumes;
-use crate::images::{DeclaredFormat, FileSlice, VirtualDisk, find_writer};
+use crate::images::{DeclaredBacking, DeclaredFormat, FileSlice, VirtualDisk, find_writer};
 
 /// Why a VM's files are opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,7 +85,7 @@ impl<'a> VmFiles<'a> {
         for (index, disk) in vm.disks.clone().into_iter().enumerate() {
             let opened = disk
                 .file
-                .map(|file| self.open(&file, disk.size_bytes.is_some()))
+                .map(|file| self.open(&file, &disk.backing, disk.size_bytes.is_some()))
                 .transpose();
             match &opened {
                 Ok(Some(Content::Disk(opened))) => vm.set_disk_size(index, opened.size()),
@@ -103,7 +103,7 @@ impl<'a> VmFiles<'a> {
             disks.push(opened.ok().flatten());
         }
         let mut open_state = |file: Option<&ForeignFile>, topic, what: &str, consequence: &str| {
-            let opened = self.open(file?, true);
+            let opened = self.open(file?, &BackingChain::default(), true);
             // A scan has promised such a volume without opening it.
             let is_promised = matches!(
                 (&self.place, &file?.location),
@@ -138,21 +138,47 @@ impl<'a> VmFiles<'a> {
         Ok(contents)
     }
 
-    fn open(&mut self, file: &ForeignFile, is_size_known: bool) -> Result<Content, VmImportError> {
-        let is_on_hypervisor = matches!(self.place, DiskPlace::Hypervisor { .. });
+    fn is_on_hypervisor(&self) -> bool {
+        matches!(self.place, DiskPlace::Hypervisor { .. })
+    }
+
+    /// Returns the path or file name of a location.
+    fn reference_to(&mut self, location: &Location) -> Result<String, VmImportError> {
+        match location {
+            Location::Relative(path) | Location::Absolute(path) => Ok(path.clone()),
+            Location::ProxmoxVolume(volume) if self.is_on_hypervisor() => match self.purpose {
+                Purpose::Copy => self.volumes.activate_proxmox(volume),
+                Purpose::Scan => self.volumes.proxmox_path(volume),
+            },
+            Location::LibvirtVolume { pool, volume } if self.is_on_hypervisor() => {
+                self.volumes.libvirt_path(pool, volume)
+            }
+            other => Ok(other.file_name().unwrap_or_default().to_owned()),
+        }
+    }
+
+    fn declared_format(&self, file: &ForeignFile) -> DeclaredFormat {
+        match file.format {
+            Some(DiskFormat::Raw) => DeclaredFormat::Raw,
+            Some(_) => DeclaredFormat::Container,
+            // As on the hypervisor itself. Otherwise a guest could name a backing file in its own first sector.
+            None if self.is_on_hypervisor() => DeclaredFormat::Raw,
+            None => DeclaredFormat::Unknown,
+        }
+    }
+
+    fn open(
+        &mut self,
+        file: &ForeignFile,
+        backing: &BackingChain,
+        is_size_known: bool,
+    ) -> Result<Content, VmImportError> {
+        // Finding the path of a Proxmox VE volume takes a second.
+        let can_skip = self.purpose == Purpose::Scan && is_size_known && self.is_on_hypervisor();
         let reference = match &file.location {
             Location::VmaDevice(device) => return Ok(Content::VmaDevice(*device)),
-            Location::Relative(path) | Location::Absolute(path) => path.clone(),
-            Location::ProxmoxVolume(volume) if is_on_hypervisor => match self.purpose {
-                Purpose::Copy => self.volumes.activate_proxmox(volume)?,
-                // Finding the path takes a second.
-                Purpose::Scan if is_size_known => return Ok(Content::Unopened),
-                Purpose::Scan => self.volumes.proxmox_path(volume)?,
-            },
-            Location::LibvirtVolume { pool, volume } if is_on_hypervisor => {
-                self.volumes.libvirt_path(pool, volume)?
-            }
-            other => other.file_name().unwrap_or_default().to_owned(),
+            Location::ProxmoxVolume(_) if can_skip => return Ok(Content::Unopened),
+            location => self.reference_to(location)?,
         };
         let count = self.opened.len();
         let slice = self.open_file(None, &reference)?;
@@ -166,13 +192,7 @@ impl<'a> VmFiles<'a> {
         if matches!(file.format, Some(DiskFormat::Vhdx | DiskFormat::Vhd)) {
             self.check_no_checkpoint(slice.name())?;
         }
-        let declared = match file.format {
-            Some(DiskFormat::Raw) => DeclaredFormat::Raw,
-            Some(_) => DeclaredFormat::Container,
-            // As on the hypervisor itself. Otherwise a guest could name a backing file in its own first sector.
-            None if is_on_hypervisor => DeclaredFormat::Raw,
-            None => DeclaredFormat::Unknown,
-        };
+        let declared = self.declared_format(file);
         if let Location::OvfFile {
             compression: Compression::Gzip,
             ..
@@ -180,7 +200,33 @@ impl<'a> VmFiles<'a> {
         {
             return Ok(Content::Compressed(slice, declared));
         }
-        self.open_disk(slice, declared).map(Content::Disk)
+        let backing = self.open_backing(&slice, backing)?;
+        self.open_disk(slice, declared, backing).map(Content::Disk)
+    }
+
+    /// Opens the backing files that the definition names for the disk `top`.
+    fn open_backing(
+        &mut self,
+        top: &FileSlice,
+        chain: &BackingChain,
+    ) -> Result<DeclaredBacking, VmImportError> {
+        let mut backing = if chain.is_complete {
+            DeclaredBacking::Absent
+        } else {
+            DeclaredBacking::Unknown
+        };
+        let mut paths = BTreeSet::from([top.name().to_owned()]);
+        for file in chain.files.iter().rev() {
+            let reference = self.reference_to(&file.location)?;
+            let slice = self.open_file(None, &reference)?;
+            if !paths.insert(slice.name().to_owned()) {
+                let name = file_name(&reference);
+                let reason = format!("two files of a backing chain have the name {name}; rename one of them");
+                return Err(VmImportError::Source(reason));
+            }
+            backing = DeclaredBacking::File(slice, self.declared_format(file), Box::new(backing));
+        }
+        Ok(backing)
     }
 
     fn check_no_checkpoint(&self, path: &str) -> Result<(), VmImportError> {
@@ -203,8 +249,9 @@ impl<'a> VmFiles<'a> {
         &mut self,
         slice: FileSlice,
         declared: DeclaredFormat,
+        backing: DeclaredBacking,
     ) -> Result<VirtualDisk, VmImportError> {
-        VirtualDisk::open(slice, declared, &mut |referrer, name| {
+        VirtualDisk::open(slice, declared, backing, &mut |referrer, name| {
             self.open_file(Some(referrer.name()), name)
         })
     }
@@ -235,8 +282,7 @@ impl<'a> VmFiles<'a> {
         }
         let slice = self.host.open(&info)?;
         // Looking through all processes is slow, and a hypervisor has told the scan what is running.
-        let is_known_idle =
-            self.purpose == Purpose::Scan && matches!(self.place, DiskPlace::Hypervisor { .. });
+        let is_known_idle = self.purpose == Purpose::Scan && self.is_on_hypervisor();
         if let Some(writer) = slice
             .local_file()
             .filter(|_| !is_known_idle)

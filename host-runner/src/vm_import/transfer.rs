@@ -19,7 +19,9 @@ use super::error::VmImportError;
 use super::inventory::{DiskPlace, FoundVm, ListedVm, OpenSource, read_definition};
 use crate::hypervisor::firmware_state::{self, FirmwareStateError, IMPORT_BYTES_MAX};
 use crate::hypervisor::instance_dir::{InstanceFiles, raw_disk_path};
-use crate::images::{DiskCopier, FileSlice, StagingFile, VirtualDisk, decompress_to, decompressed};
+use crate::images::{
+    DeclaredBacking, DiskCopier, FileSlice, StagingFile, VirtualDisk, decompress_to, decompressed,
+};
 use crate::sys::fs::{create_private_dir, sync_dir};
 
 /// How often a copy checks that the VM is still shut down. The check at the end is what makes the copy safe;
@@ -221,7 +223,11 @@ impl Transfer<'_> {
                         ControlFlow::Continue(())
                     }
                 })?;
-                *content = Some(Content::Disk(files.open_disk(unpacked, *declared)?));
+                *content = Some(Content::Disk(files.open_disk(
+                    unpacked,
+                    *declared,
+                    DeclaredBacking::Unknown,
+                )?));
             }
         }
         Ok(())

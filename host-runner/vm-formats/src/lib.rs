@@ -33,7 +33,7 @@ use api::VmFormat;
 pub use error::FormatError;
 pub use location::{Compression, DiskFormat, ForeignFile, Location};
 pub use name::instance_name;
-pub use vm::{ForeignDisk, ForeignVm};
+pub use vm::{BackingChain, ForeignDisk, ForeignVm};
 
 /// Maximum size of a definition or manifest.
 pub const DEFINITION_BYTES_MAX: usize = 4 << 20;

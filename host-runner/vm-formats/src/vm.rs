@@ -32,6 +32,17 @@ pub struct ForeignDisk {
     pub file: Option<ForeignFile>,
     /// Virtual size, if the definition states it. Otherwise the spec's disk has size 0.
     pub size_bytes: Option<u64>,
+    /// The files beneath `file`, as far as the definition names them.
+    pub backing: BackingChain,
+}
+
+/// The backing files that a definition names. The hypervisor prefers them to those in the files' headers.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BackingChain {
+    /// From the top down.
+    pub files: Vec<ForeignFile>,
+    /// Whether the chain ends here. Otherwise it continues as the header of its last file says.
+    pub is_complete: bool,
 }
 
 impl ForeignVm {

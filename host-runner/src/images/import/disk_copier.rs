@@ -233,9 +233,12 @@ mod tests {
     }
 
     fn open(dir: &Path, name: &str, declared: DeclaredFormat) -> Result<VirtualDisk, ImportError> {
-        VirtualDisk::open(open_input(&dir.join(name))?, declared, &mut |_, name| {
-            open_input(&dir.join(name))
-        })
+        VirtualDisk::open(
+            open_input(&dir.join(name))?,
+            declared,
+            crate::images::DeclaredBacking::Unknown,
+            &mut |_, name| open_input(&dir.join(name)),
+        )
     }
 
     /// Copies each batch with a new copier, as if the agent were killed after every one.

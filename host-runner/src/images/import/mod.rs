@@ -50,7 +50,7 @@ pub use self::in_use::find_writer;
 pub use self::progress::{ImportCallback, ImportProgress, ImportStep};
 pub use self::staging_file::{StagingFile, check_free_space};
 pub use self::unpack::{decompress_to, decompressed, tar_members};
-pub use self::virtual_disk::{DeclaredFormat, VirtualDisk};
+pub use self::virtual_disk::{DeclaredBacking, DeclaredFormat, VirtualDisk};
 
 /// Size limit of a kernel or initrd, which is copied into guest memory.
 const BOOT_FILE_BYTES_MAX: u64 = 1 << 30;

@@ -31,6 +31,17 @@ pub enum DeclaredFormat {
     Unknown,
 }
 
+/// What a VM's definition says about the backing file of a disk.
+#[derive(Debug)]
+pub enum DeclaredBacking {
+    /// Nothing; the disk's header decides.
+    Unknown,
+    /// The disk has none.
+    Absent,
+    /// This file, with its own format and backing file, whatever the header names.
+    File(FileSlice, DeclaredFormat, Box<DeclaredBacking>),
+}
+
 /// The guest-visible content of a foreign disk.
 #[derive(Debug, Clone)]
 pub struct VirtualDisk {
@@ -57,6 +68,7 @@ impl VirtualDisk {
     pub fn open<E: From<ImportError>>(
         slice: FileSlice,
         declared: DeclaredFormat,
+        backing: DeclaredBacking,
         resolve: Resolver<'_, E>,
     ) -> Result<Self, E> {
         let name = slice.name().to_owned();
@@ -70,7 +82,7 @@ impl VirtualDisk {
         } else if format == ContainerFormat::Raw {
             Self::whole(slice.length(), DiskPart::Raw(slice))
         } else {
-            let (chain, size) = open_chain(slice, format, BACKING_CHAIN_MAX, resolve)?;
+            let (chain, size) = open_chain(slice, format, backing, BACKING_CHAIN_MAX, resolve)?;
             Self::whole(size - size % SECTOR_BYTES, DiskPart::Container(chain))
         };
         match disk.size {
@@ -159,6 +171,7 @@ fn format_of(slice: &FileSlice, declared: DeclaredFormat) -> Result<ContainerFor
 fn open_chain<E: From<ImportError>>(
     slice: FileSlice,
     format: ContainerFormat,
+    backing: DeclaredBacking,
     files_max: usize,
     resolve: Resolver<'_, E>,
 ) -> Result<(SourceDisk, u64), E> {
@@ -175,10 +188,27 @@ fn open_chain<E: From<ImportError>>(
         ContainerFormat::Raw => disk.slice.length(),
         ContainerFormat::Qcow2 => {
             let header = Qcow2Summary::read(&disk.slice)?;
-            if let Some((name, declared)) = header.backing {
-                let base = resolve(&disk.slice, &name)?;
+            let base = match (backing, header.backing) {
+                (DeclaredBacking::File(base, declared, below), _) => Some((base, declared, *below)),
+                (DeclaredBacking::Unknown, Some((name, declared))) => {
+                    Some((resolve(&disk.slice, &name)?, declared, DeclaredBacking::Unknown))
+                }
+                // Which of the two the guest saw depends on the hypervisor's version.
+                (DeclaredBacking::Absent, Some((name, _))) => {
+                    let description = format!(
+                        "based on {name:?}, although the VM's definition ends the backing chain here"
+                    );
+                    return Err(
+                        invalid_input(disk.slice.name(), description, "correct the definition").into(),
+                    );
+                }
+                (_, None) => None,
+            };
+            if let Some((base, declared, below)) = base {
                 let format = format_of(&base, declared)?;
-                disk.backing = Some(Box::new(open_chain(base, format, files_max - 1, resolve)?.0));
+                disk.backing = Some(Box::new(
+                    open_chain(base, format, below, files_max - 1, resolve)?.0,
+                ));
             }
             header.size
         }

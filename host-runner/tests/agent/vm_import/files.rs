@@ -305,6 +305,42 @@ async fn uploaded_vm_boots_for_a_test_with_a_snapshot_and_no_network() {
 }
 
 #[tokio::test]
+async fn backing_store_of_a_domain_overrides_the_header() {
+    let importer = Importer::start().await;
+    importer.write_disk("stale.raw", 8, 1, &[1]);
+    importer.write_disk("base.raw", 8, 1, &[2]);
+    importer.shell(
+        "qemu-img create -f qcow2 -b stale.raw -F raw top.qcow2
+        qemu-io -c 'write 4M 64k' top.qcow2
+        cp top.qcow2 expected.qcow2; qemu-img rebase -u -b base.raw -F raw expected.qcow2",
+    );
+    let source = |backing_store: &str| {
+        let xml = domain_xml("web", MAC, &[("qcow2", "/images/top.qcow2")]);
+        importer.write(
+            "web.xml",
+            xml.replace("</disk>", &format!("{backing_store}</disk>")),
+        );
+        importer.files("web.xml")
+    };
+    let based_on = |path: &str| {
+        format!(
+            "<backingStore type='file'><format type='raw'/><source file='{path}'/><backingStore/></backingStore>"
+        )
+    };
+    for (backing_store, cause) in [
+        ("<backingStore/>".to_owned(), "ends the backing chain"),
+        (based_on("/templates/top.qcow2"), "two files of a backing chain"),
+    ] {
+        let vms = importer.scan(&source(&backing_store)).await;
+        assert!(obstacle(&vms[0]).contains(cause), "{vms:?}");
+    }
+    let id = importer
+        .import(&source(&based_on("/images/base.raw")), "web.xml")
+        .await;
+    importer.assert_copied("expected.qcow2", &importer.instance_file(id, "disk.raw"));
+}
+
+#[tokio::test]
 async fn vhdx_that_a_checkpoint_has_superseded_is_refused() {
     let importer = Importer::start().await;
     importer.shell(

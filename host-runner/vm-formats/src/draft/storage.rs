@@ -9,7 +9,7 @@ use api::{
 
 use crate::location::ForeignFile;
 use crate::notes::{Notes, enumerate, excerpt};
-use crate::vm::ForeignDisk;
+use crate::vm::{BackingChain, ForeignDisk};
 
 /// Two channels with two devices each, which the CD drives share with the disks.
 const IDE_DEVICES_MAX: usize = 4;
@@ -39,6 +39,7 @@ impl Disk {
                 subject: excerpt(subject),
                 file,
                 size_bytes: None,
+                backing: BackingChain::default(),
             },
             controller,
             limit: DiskLimit::default(),

@@ -8,6 +8,7 @@ use crate::error::FormatError;
 use crate::location::{DiskFormat, ForeignFile, Location};
 use crate::notes::excerpt;
 use crate::text::{self, is_listed};
+use crate::vm::BackingChain;
 use crate::xml::Element;
 
 const DEVICES_MAX: usize = 1024;
@@ -83,6 +84,7 @@ fn read_drive(
         controller(drive, devices, subject, draft.chipset),
         Some(file),
     );
+    disk.content.backing = backing_chain(drive, subject, draft);
     if let Some(limits) = drive.find("iotune") {
         let limit =
             |name: &str| text::optional_number(name, limits.text_at(name)).map(Option::unwrap_or_default);
@@ -101,11 +103,27 @@ fn read_drive(
     Ok(())
 }
 
-/// Returns a disk's file, or notes why it cannot be read.
+/// Reads the nested `backingStore` elements. An empty one ends the chain.
+fn backing_chain(drive: Element<'_>, subject: &str, draft: &mut Draft) -> BackingChain {
+    let mut chain = BackingChain::default();
+    for store in std::iter::successors(drive.find("backingStore"), |store| store.find("backingStore")) {
+        if store.children().next().is_none() {
+            chain.is_complete = true;
+        } else {
+            chain.files.extend(locate(store, subject, draft));
+        }
+    }
+    chain
+}
+
+/// Returns the file of a disk or backing store, or notes why it cannot be read.
 fn locate(drive: Element<'_>, subject: &str, draft: &mut Draft) -> Option<ForeignFile> {
     let source = |name: &str| drive.attribute_at("source", name);
     // libvirt never probes.
-    let format_name = drive.attribute_at("driver", "type").unwrap_or("raw");
+    let format_name = drive
+        .attribute_at("driver", "type")
+        .or(drive.attribute_at("format", "type"))
+        .unwrap_or("raw");
     let format = DiskFormat::from_name(format_name);
     let obstacle = if drive
         .find("encryption")

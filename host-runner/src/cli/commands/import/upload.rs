@@ -105,7 +105,11 @@ fn referenced_names(name: &str, definition: &[u8]) -> BTreeSet<String> {
     };
     let files = vms.iter().flat_map(|vm| {
         let disks = vm.disks.iter().map(|disk| &disk.file);
-        disks.chain([&vm.uefi_variables, &vm.tpm_state]).flatten()
+        let backing = vm.disks.iter().flat_map(|disk| &disk.backing.files);
+        disks
+            .chain([&vm.uefi_variables, &vm.tpm_state])
+            .flatten()
+            .chain(backing)
     });
     files
         .filter_map(|file| file.location.file_name().map(str::to_owned))
