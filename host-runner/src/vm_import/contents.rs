@@ -14,6 +14,9 @@ use super::inventory::{DiskPlace, FoundVm, ListedVm, note};
 use super::volumes::Volumes;
 use crate::images::{DeclaredBacking, DeclaredFormat, FileSlice, VirtualDisk, find_writer};
 
+/// Limit on the extents and backing files of all disks of a VM. On this host, each takes a file descriptor.
+const OPEN_FILES_MAX: usize = 2_500;
+
 /// Why a VM's files are opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
@@ -49,6 +52,8 @@ pub struct VmFiles<'a> {
     purpose: Purpose,
     /// By path.
     opened: BTreeMap<String, FileInfo>,
+    /// Counts a file each time that it is opened.
+    open_count: usize,
     volumes: Volumes<'a>,
 }
 
@@ -72,6 +77,7 @@ impl<'a> VmFiles<'a> {
             place: found.place.clone(),
             purpose,
             opened: BTreeMap::new(),
+            open_count: 0,
             volumes: Volumes::new(host),
         }
     }
@@ -279,6 +285,13 @@ impl<'a> VmFiles<'a> {
                 "{} is neither a file nor a block device",
                 info.path
             )));
+        }
+        self.open_count += 1;
+        if self.open_count > OPEN_FILES_MAX {
+            let reason = format!(
+                "the VM's disks consist of more than {OPEN_FILES_MAX} files; convert each disk to a single file"
+            );
+            return Err(VmImportError::Source(reason));
         }
         let slice = self.host.open(&info)?;
         // Looking through all processes is slow, and a hypervisor has told the scan what is running.

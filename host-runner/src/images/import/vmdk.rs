@@ -12,6 +12,8 @@ const ACCESS_MODES: [&str; 3] = ["RW", "RDONLY", "NOACCESS"];
 const EXPORT_OVA_REMEDY: &str = "export the VM as an OVA and import that";
 /// For comparison, a 2 TiB disk split into 2 GiB extents has a descriptor of 20 KiB.
 const DESCRIPTOR_BYTES_MAX: usize = 1 << 20;
+/// Each extent keeps a file open. VMware splits its largest such disk, of 2 TiB, into 1,025 extents.
+const EXTENTS_MAX: usize = 1_100;
 
 /// Layout of a VMDK disk that spans several files.
 #[derive(Debug, PartialEq, Eq)]
@@ -94,6 +96,10 @@ impl VmdkDescriptor {
             .fold(0_u64, |sum, extent| sum.saturating_add(extent.length));
         if extents.is_empty() {
             let description = "a VMDK descriptor without extents";
+            return Err(invalid_input(name, description, EXPORT_OVA_REMEDY));
+        }
+        if extents.len() > EXTENTS_MAX {
+            let description = format!("a VMDK disk with more than {EXTENTS_MAX} extents");
             return Err(invalid_input(name, description, EXPORT_OVA_REMEDY));
         }
         if length > DISK_BYTES_MAX {
@@ -207,6 +213,14 @@ mod tests {
                 .to_string()
                 .contains("without extents")
         );
+    }
+
+    #[test]
+    fn limits_the_number_of_extents() {
+        let parse = |count| VmdkDescriptor::parse("disk", &"RW 8 FLAT \"a.vmdk\" 0\n".repeat(count));
+        assert!(parse(EXTENTS_MAX).is_ok());
+        let message = parse(EXTENTS_MAX + 1).unwrap_err().to_string();
+        assert!(message.contains("more than 1100 extents"), "{message}");
     }
 
     #[test]
