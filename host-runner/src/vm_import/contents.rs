@@ -93,6 +93,7 @@ impl<'a> VmFiles<'a> {
                 .file
                 .map(|file| self.open(&file, &disk.backing, disk.size_bytes.is_some()))
                 .transpose();
+            let opened = self.unless_retryable(opened)?;
             match &opened {
                 Ok(Some(Content::Disk(opened))) => vm.set_disk_size(index, opened.size()),
                 Err(error) if !is_blocked => {
@@ -109,10 +110,12 @@ impl<'a> VmFiles<'a> {
             disks.push(opened.ok().flatten());
         }
         let mut open_state = |file: Option<&ForeignFile>, topic, what: &str, consequence: &str| {
-            let opened = self.open(file?, &BackingChain::default(), true);
+            let Some(file) = file else { return Ok(None) };
+            let opened = self.open(file, &BackingChain::default(), true);
+            let opened = self.unless_retryable(opened)?;
             // A scan has promised such a volume without opening it.
             let is_promised = matches!(
-                (&self.place, &file?.location),
+                (&self.place, &file.location),
                 (DiskPlace::Hypervisor { .. }, Location::ProxmoxVolume(_))
             );
             vm.notes.push(match &opened {
@@ -123,7 +126,7 @@ impl<'a> VmFiles<'a> {
                     note(ImportEffect::Dropped, topic, "", &message)
                 }
             });
-            opened.ok()
+            Ok::<_, VmImportError>(opened.ok())
         };
         let contents = VmContents {
             disks,
@@ -132,16 +135,27 @@ impl<'a> VmFiles<'a> {
                 ImportTopic::UefiVariables,
                 "UEFI variable store",
                 "The firmware starts without the guest's boot entries.",
-            ),
+            )?,
             tpm_state: open_state(
                 vm.tpm_state.as_ref(),
                 ImportTopic::Tpm,
                 "TPM state",
                 "The guest gets an empty TPM, so have any BitLocker recovery key ready.",
-            ),
+            )?,
         };
         self.host.check_connection()?;
         Ok(contents)
+    }
+
+    /// Passes a result on for the VM's notes, except that a failed command fails a copy, which can be retried.
+    fn unless_retryable<T>(
+        &self,
+        result: Result<T, VmImportError>,
+    ) -> Result<Result<T, VmImportError>, VmImportError> {
+        match result {
+            Err(error @ VmImportError::Command(_)) if self.purpose == Purpose::Copy => Err(error),
+            other => Ok(other),
+        }
     }
 
     fn is_on_hypervisor(&self) -> bool {

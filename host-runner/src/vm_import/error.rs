@@ -23,6 +23,9 @@ pub enum VmImportError {
     /// A problem with the source or its VM, with the remedy.
     #[error("{0}")]
     Source(String),
+    /// A command on the source failed, for this reason.
+    #[error("a command on the source failed: {0}")]
+    Command(String),
     #[error("the VM changed during the import: {0}. Leave it shut down, and import it again")]
     Changed(String),
     #[error("{0}")]
@@ -85,7 +88,7 @@ impl VmImportError {
             Self::Unreadable { err, .. } if err.kind() == io::ErrorKind::PermissionDenied => {
                 with_code(ErrorCode::NotAllowed)
             }
-            Self::Unreadable { .. } | Self::Source(_) | Self::Changed(_) => {
+            Self::Unreadable { .. } | Self::Source(_) | Self::Command(_) | Self::Changed(_) => {
                 with_code(ErrorCode::ImportFailed)
             }
             Self::WrongState(_) => with_code(ErrorCode::WrongState),

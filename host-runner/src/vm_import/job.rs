@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::checkpoint::Checkpoint;
 use super::error::VmImportError;
 use super::request::ImportRequest;
 use super::transfer::Transfer;
@@ -80,6 +81,8 @@ impl ImportJob<'_> {
             let before = furthest.load(Ordering::Relaxed);
             let error = match self.attempt(&furthest).await {
                 Err(error) if error.is_transient() => error,
+                // The hypervisor's management service may be restarting, which must not cost the partial copy.
+                Err(error @ VmImportError::Command(_)) if self.has_partial_copy().await? => error,
                 result => return result,
             };
             if furthest.load(Ordering::Relaxed) > before {
@@ -89,7 +92,7 @@ impl ImportJob<'_> {
             if failing_since.get_or_insert_with(Instant::now).elapsed() > RECONNECT_TIMEOUT {
                 return Err(error);
             }
-            tracing::info!(instance = %self.id, %error, "lost the source of an import; reconnecting");
+            tracing::info!(instance = %self.id, %error, "cannot read the source of an import; reconnecting");
             self.report(TaskStepKind::Wait, Some(error.to_api()));
             let delay = backoff.after_failure(Backoff::NO_JITTER);
             self.cancel
@@ -97,6 +100,13 @@ impl ImportJob<'_> {
                 .await
                 .ok_or(VmImportError::Cancelled)?;
         }
+    }
+
+    async fn has_partial_copy(&self) -> Result<bool, VmImportError> {
+        let dir = self.workspace.instance_dir(self.id);
+        Ok(spawn_blocking_thread(move || Checkpoint::load(&dir))
+            .await??
+            .is_some())
     }
 
     /// Waits for a slot and copies until done or disconnected. Raises `furthest` to the bytes copied.

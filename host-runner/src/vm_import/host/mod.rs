@@ -66,8 +66,5 @@ pub trait SourceHost {
 /// Returns the error for a script that failed.
 fn script_error(stderr: &str) -> VmImportError {
     let cause = stderr.lines().rfind(|line| !line.trim().is_empty());
-    VmImportError::Source(format!(
-        "a command on the source failed: {}",
-        cause.unwrap_or("it gave no reason")
-    ))
+    VmImportError::Command(cause.unwrap_or("it gave no reason").to_owned())
 }

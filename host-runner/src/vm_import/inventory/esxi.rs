@@ -7,7 +7,8 @@ use crate::vm_import::error::VmImportError;
 use crate::vm_import::folder::parent;
 use crate::vm_import::host::SourceHost;
 
-/// Each call of `vim-cmd` takes about a second, so eight run at once.
+/// Each call of `vim-cmd` takes about a second, so eight run at once. If the state of the one requested VM
+/// cannot be read, the script fails, so that an import retries and does not take the VM for started.
 const SCRIPT: &str = r#"
 vms=$(vim-cmd vmsvc/getallvms) || exit
 section vms
@@ -15,7 +16,12 @@ printf '%s\n' "$vms"
 section power
 started=0
 for id in $(printf '%s\n' "$vms" | awk '$1 ~ /^[0-9]+$/ && /\.vmx/ { print $1 }'); do
-    [ -z "$only" ] || [ "$only" = "$id" ] || continue
+    if [ -n "$only" ]; then
+        [ "$only" = "$id" ] || continue
+        state=$(vim-cmd vmsvc/power.getstate "$id") || exit
+        echo "$id $(printf '%s\n' "$state" | tail -n 1)"
+        continue
+    fi
     echo "$id $(vim-cmd vmsvc/power.getstate "$id" | tail -n 1)" &
     started=$((started + 1))
     [ $((started % 8)) -ne 0 ] || wait

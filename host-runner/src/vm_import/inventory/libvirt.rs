@@ -24,10 +24,11 @@ for id in $all; do
     batch="${batch}echo $boundary domain $id;dumpxml --inactive $id;"
     [ ${#batch} -lt 50000 ] || { virsh "$batch"; batch=; }
 done
-[ -z "$batch" ] || virsh "$batch"
+[ -z "$batch" ] || virsh "$batch" || [ -z "$only" ] || exit
 if [ -n "$only" ] && [ -n "$batch" ]; then
     section last-start "$only"
-    stat -c %Y "/var/log/libvirt/qemu/$(virsh domname "$only").log"
+    name=$(virsh domname "$only") || exit
+    stat -c %Y "/var/log/libvirt/qemu/$name.log"
 fi
 exit 0
 "#;

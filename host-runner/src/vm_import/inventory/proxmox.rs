@@ -15,7 +15,7 @@ printf '%s\n' "$vms"
 for id in $(printf '%s\n' "$vms" | awk '$1 ~ /^[0-9]+$/ { print $1 }'); do
     [ -z "$only" ] || [ "$only" = "$id" ] || continue
     section config "$id"
-    cat "/etc/pve/qemu-server/$id.conf" 2>/dev/null || qm config "$id" --current
+    cat "/etc/pve/qemu-server/$id.conf" 2>/dev/null || qm config "$id" --current || [ -z "$only" ] || exit
     section last-start "$id"
     [ -z "$only" ] || cat /var/log/pve/tasks/index.1 /var/log/pve/tasks/index 2>/dev/null |
         grep -E ":(qmstart|qmrollback|qmrestore|resize):$id:" | tail -n 1

@@ -167,6 +167,21 @@ async fn copy_resumes_after_a_cut_link() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn copy_is_kept_while_the_hypervisor_cannot_be_queried() {
+    // The listing fails, or only the batch that dumps the definition.
+    for command in ["list", "echo"] {
+        let importer = Importer::start().await;
+        let (_sshd, relay, task) = importer.stall_halfway().await;
+        importer.write("failing", command);
+        relay.release();
+        let waiting = importer.task_when(&task, |task| task.error.is_some()).await;
+        assert_eq!(waiting.state, TaskState::Running, "{waiting:?}");
+        importer.shell("rm failing");
+        importer.assert_resumes(&relay).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn copy_resumes_after_the_agent_is_killed() {
     let mut importer = Importer::start().await;
     let (_sshd, relay, _) = importer.stall_halfway().await;

@@ -7,8 +7,12 @@ use support::{ExecTarget, PASSWORD, SshServer, SshServerOptions, TestHost, USER}
 
 use super::{Importer, domain_xml, obstacle, proxmox_config, request, vmx};
 
-/// Lists the files in `domains/` as domains, and those in `active/` as running.
+/// Lists the files in `domains/` as domains, and those in `active/` as running. Fails the commands that start with
+/// the text in `failing`.
 const VIRSH: &str = r#"
+if failing=$(cat "$SOURCE/failing" 2>/dev/null); then
+    case "$*" in "$failing"*) echo "error: failed to connect to the hypervisor" >&2; exit 1 ;; esac
+fi
 case "$*" in
     "list --all --uuid") ls "$SOURCE/domains" ;;
     "list --uuid") ls "$SOURCE/active" 2>/dev/null ;;
