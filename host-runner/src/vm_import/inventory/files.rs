@@ -6,12 +6,12 @@
 use api::client::ssh::shell_quote;
 use api::{ImportEffect, ImportTopic, VmFormat};
 use vm_formats::vhdx::Generation;
-use vm_formats::{ForeignVm, vma};
+use vm_formats::{ForeignVm, Location, vma};
 
 use super::{DiskPlace, FoundVm, ListedVm, note, read_definition};
 use crate::images::{FileSlice, decompressed, tar_members};
 use crate::vm_import::error::VmImportError;
-use crate::vm_import::folder::{Folder, file_name};
+use crate::vm_import::folder::{Folder, file_name, names_beside};
 use crate::vm_import::host::{FileInfo, FileKind, SourceHost};
 
 /// Limit on the files in a folder, which guards against choosing one such as `/usr`.
@@ -161,6 +161,11 @@ fn read_vms(
                 );
             }
         }
+        if format == VmFormat::Libvirt {
+            for vm in &mut vms {
+                choose_tpm_state(host, &folder, &info.path, vm)?;
+            }
+        }
         let manifest = (format == VmFormat::Ovf).then(|| format!("{stem}.mf"));
         (vms, DiskPlace::Folder { folder, manifest })
     };
@@ -172,6 +177,43 @@ fn read_vms(
         last_start: String::new(),
     };
     Ok(vms.into_iter().map(found).collect())
+}
+
+/// Finds the TPM state of the domain that is defined in `path`. libvirt gives every domain's state the same file
+/// name, so that file counts only if no other domain in the folder could own it. `NAME.permall` beside
+/// `NAME.xml` always counts.
+fn choose_tpm_state(
+    host: &dyn SourceHost,
+    folder: &Folder,
+    path: &str,
+    vm: &mut ForeignVm,
+) -> Result<(), VmImportError> {
+    let Some(state) = &mut vm.tpm_state else {
+        return Ok(());
+    };
+    let name = file_name(path);
+    let own_name = format!("{}.permall", name.rsplit_once('.').map_or(name, |(stem, _)| stem));
+    if folder.find(host, None, &own_name).is_ok() {
+        state.location = Location::Relative(own_name);
+        return Ok(());
+    }
+    let tpm_state_of = |name: &str| {
+        let file = host.open(&folder.find(host, None, name).ok()?).ok()?;
+        vm_formats::libvirt::read(&read_definition(&file).ok()?, name)
+            .ok()?
+            .tpm_state
+    };
+    let is_rival = |other: &String| tpm_state_of(other).is_some_and(|other| other != *state);
+    if let Some(rival) = names_beside(host, path, "xml")?.into_iter().find(is_rival) {
+        let message = format!(
+            "The TPM state is not copied, because tpm2-00.permall could also belong to {rival}. Put this VM's state \
+             into the folder as {own_name}, or have any BitLocker recovery key ready."
+        );
+        vm.tpm_state = None;
+        vm.notes
+            .push(note(ImportEffect::Dropped, ImportTopic::Tpm, "", &message));
+    }
+    Ok(())
 }
 
 /// Reads a definition that is not in an archive.

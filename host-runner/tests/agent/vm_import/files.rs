@@ -341,6 +341,37 @@ async fn backing_store_of_a_domain_overrides_the_header() {
 }
 
 #[tokio::test]
+async fn domains_in_one_folder_do_not_share_a_tpm_state() {
+    let importer = Importer::start().await;
+    let add_domain = |name: &str| {
+        let tpm = format!(
+            "<uuid>{}</uuid><devices><tpm><backend type='emulator' version='2.0'/></tpm>",
+            Uuid::now_v7()
+        );
+        importer.write(
+            &format!("vms/{name}.xml"),
+            domain_xml(name, MAC, &[]).replace("<devices>", &tpm),
+        );
+    };
+    let is_copied = async || {
+        let vms = importer.scan(&importer.files("vms")).await;
+        let is_kept = |note: &api::ImportNote| {
+            (note.topic, note.effect) == (api::ImportTopic::Tpm, api::ImportEffect::Kept)
+        };
+        vms.iter()
+            .map(|vm| vm.notes.iter().any(is_kept))
+            .collect::<Vec<_>>()
+    };
+    add_domain("db");
+    importer.write("vms/tpm2-00.permall", [1; 512]);
+    assert_eq!(is_copied().await, [true]);
+    add_domain("web");
+    assert_eq!(is_copied().await, [false, false]);
+    importer.shell("mv vms/tpm2-00.permall vms/web.permall");
+    assert_eq!(is_copied().await, [false, true]);
+}
+
+#[tokio::test]
 async fn vhdx_that_a_checkpoint_has_superseded_is_refused() {
     let importer = Importer::start().await;
     importer.shell(

@@ -77,7 +77,11 @@ fn select_files(path: &Path) -> Result<BTreeSet<PathBuf>, FileError> {
     let neighbours = files_in(path.parent().unwrap_or(path))?;
     let mut files = neighbours.clone();
     files.retain(|file| {
-        is_needed(name_of(file)) || (!referenced.is_empty() && *file == path.with_extension("mf"))
+        is_needed(name_of(file))
+            || (!referenced.is_empty()
+                && ["mf", "permall"]
+                    .iter()
+                    .any(|extension| *file == path.with_extension(extension)))
     });
     files.insert(path.to_owned());
     // The host cannot see a checkpoint that stays here.
