@@ -19,6 +19,7 @@ use crate::compute::admission::{self, Capacity, MemoryLimits};
 use crate::compute::error::InstanceError;
 use crate::host::{HostInfoCache, with_current_passthrough};
 use crate::hypervisor::instance_dir::{DiskSpace, InstanceFiles, NewDiskSource, NewDisks};
+use crate::hypervisor::passthrough::HostDevices;
 use crate::hypervisor::{HypervisorError, Hypervisors};
 use crate::images::downloads::DownloadManager;
 use crate::images::{BootFiles, BootMethod, ImageError, ImageRef, ImageStore};
@@ -205,7 +206,12 @@ impl AdmissionController {
     /// if they pass.
     pub async fn admit(&self, record: &InstanceRecord) -> Result<(), InstanceError> {
         let inputs = self.inputs_for_record(record).await?;
-        let decide = |records: &InstanceRecords| check_can_start(record.id, &record.spec, records, &inputs);
+        let (mut spec, requests) = (record.spec.clone(), &record.spec.hardware().devices);
+        if !requests.is_empty() {
+            let devices = HostDevices::new(self.files.agent_state_dir());
+            spec.hardware_mut().devices = devices.required_at_start(record.id, requests);
+        }
+        let decide = |records: &InstanceRecords| check_can_start(record.id, &spec, records, &inputs);
         match self.registry.allocate(record.id, decide).await {
             Ok(()) => Ok(()),
             Err(error) => Err(self.with_image_details(error).await),

@@ -96,6 +96,16 @@ impl HostDevices {
             .is_ok_and(|all| all.iter().any(|assignment| assignment.instance == id))
     }
 
+    /// Returns the requests whose devices must be present for the instance to start. A guest that restarts can do
+    /// without its USB devices, as it could while it ran.
+    pub fn required_at_start(&self, id: Uuid, requests: &[DeviceRequest]) -> Vec<DeviceRequest> {
+        let is_restart = self.load().is_ok_and(|all| is_assigned(&all, id, requests));
+        let required = requests
+            .iter()
+            .filter(|request| !is_restart || request.bus != DeviceBus::Usb);
+        required.cloned().collect()
+    }
+
     /// Assigns a device for each request and binds the PCI devices to `vfio-pci`. Returns the functions of each
     /// PCI device. The instance must have no guest; after an error, [`release`](Self::release) it.
     pub fn acquire(
@@ -106,12 +116,10 @@ impl HostDevices {
         let _lock = self.lock()?;
         let mut all = self.load()?;
         let devices = self.choose(id, requests, &mut all)?;
-        let own = all.iter_mut().filter(|assignment| assignment.instance == id);
+        let own = (all.iter_mut())
+            .filter(|assignment| assignment.instance == id && assignment.request.bus == DeviceBus::Pci);
         let mut pci = Vec::new();
-        for (assignment, device) in own
-            .zip(devices)
-            .filter(|(_, device)| device.bus == DeviceBus::Pci)
-        {
+        for (assignment, device) in own.zip(devices) {
             let functions: Vec<String> = [device.address].into_iter().chain(device.functions).collect();
             let is_borrowed = |function: &&String| {
                 assignment.borrowed.contains(function) || !drivers::is_bound_to_vfio(&self.root, function)
@@ -127,22 +135,20 @@ impl HostDevices {
         Ok(pci)
     }
 
-    /// Gives the instance one assignment per request, in order, and returns their devices. A guest that
-    /// restarts keeps its devices, so that the host does not start to use them in between.
+    /// Gives the instance one assignment per request, in order, and returns the PCI devices. A guest that
+    /// restarts keeps its devices, so that the host does not start to use them in between. That includes a USB
+    /// device that is unplugged, which is attached when it returns.
     fn choose(
         &self,
         id: Uuid,
         requests: &[DeviceRequest],
         all: &mut Vec<Assignment>,
     ) -> Result<Vec<HostDevice>, PassthroughError> {
-        let own: Vec<&Assignment> = all
-            .iter()
-            .filter(|assignment| assignment.instance == id)
-            .collect();
-        if own.iter().map(|assignment| &assignment.request).eq(requests) {
+        if is_assigned(all, id, requests) {
             let devices = self.scan(all);
+            let own = all.iter().filter(|assignment| assignment.instance == id);
             let kept = own
-                .iter()
+                .filter(|assignment| assignment.request.bus == DeviceBus::Pci)
                 .map(|assignment| usable_device(assignment, &devices).cloned());
             if let Some(kept) = kept.collect::<Option<Vec<_>>>() {
                 return Ok(kept);
@@ -162,7 +168,10 @@ impl HostDevices {
             address: device.address.clone(),
             borrowed: Vec::new(),
         }));
-        Ok(chosen)
+        Ok(chosen
+            .into_iter()
+            .filter(|device| device.bus == DeviceBus::Pci)
+            .collect())
     }
 
     /// Returns the instance's devices to the host. Its guest must have exited.
@@ -292,6 +301,12 @@ impl HostDevices {
             }
         }
     }
+}
+
+/// Returns whether the instance has an assignment for exactly these requests.
+fn is_assigned(all: &[Assignment], id: Uuid, requests: &[DeviceRequest]) -> bool {
+    let own = all.iter().filter(|assignment| assignment.instance == id);
+    own.map(|assignment| &assignment.request).eq(requests)
 }
 
 fn usable_device<'a>(assignment: &Assignment, devices: &'a [HostDevice]) -> Option<&'a HostDevice> {

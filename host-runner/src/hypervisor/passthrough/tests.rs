@@ -345,6 +345,24 @@ fn usb_request_by_model_follows_its_device_to_another_port() {
 }
 
 #[test]
+fn unplugged_usb_device_prevents_a_start_but_not_a_restart() {
+    let (host, requests) = (FakeHost::new(), by_model(DeviceBus::Usb, STICK));
+    let devices = host.devices();
+    host.usb("1-1", STICK, 2);
+    devices.acquire(FIRST, &requests).unwrap();
+    host.unplug("1-1");
+    assert_eq!(devices.required_at_start(FIRST, &requests), []);
+    devices.acquire(FIRST, &requests).unwrap();
+    host.usb("1-2", STICK, 3);
+    assert_eq!(host.usb_nodes(FIRST), ["003"]);
+
+    host.unplug("1-2");
+    devices.release(FIRST).unwrap();
+    assert_eq!(devices.required_at_start(FIRST, &requests), requests);
+    assert!(devices.acquire(FIRST, &requests).is_err());
+}
+
+#[test]
 fn usb_request_by_port_gets_any_device_there_that_the_host_does_not_use() {
     let host = FakeHost::new();
     host.usb("1-1", STICK, 2);
