@@ -188,7 +188,8 @@ pub fn without_image_requirement(mut instance: inventory::Instance) -> inventory
     instance
 }
 
-/// Returns whether the instance can be live migrated, judging by the source host alone.
+/// Returns whether the instance can be live migrated, judging by the source host alone. A LAN NIC also needs a
+/// destination on the same LAN, which is assumed here.
 fn supports_live_migration(instance: &Instance) -> bool {
     let hypervisor = instance.engine.as_ref().map(|hypervisor| hypervisor.kind);
     let (spec, hardware) = (&instance.spec, instance.spec.hardware());
@@ -197,11 +198,7 @@ fn supports_live_migration(instance: &Instance) -> bool {
         && spec.image().is_some()
         && !hardware.tpm
         && hardware.os != Some(GuestOs::Windows);
-    hypervisor == Some(HypervisorKind::Qemu) && !has_lan(spec) && !has_clipboard
-}
-
-fn has_lan(spec: &InstanceSpec) -> bool {
-    spec.networks.iter().any(|network| network.lan.is_some())
+    hypervisor == Some(HypervisorKind::Qemu) && !has_clipboard
 }
 
 /// Returns whether a connected NIC is on a LAN or an isolated network, which user-mode networking cannot
@@ -384,6 +381,25 @@ mod tests {
         assert_eq!(
             needs_of(&spec, &BTreeMap::new()).features,
             [planner::inventory::HostFeature::HardwareSettings]
+        );
+    }
+
+    #[test]
+    fn lan_nic_migrates_live_only_under_qemu() {
+        let mobility = |hypervisor: &str| {
+            let instance = serde_json::json!({
+                "id": Uuid::nil(), "generation": 1, "state": "running", "wanted_running": true, "created_at": "2026-01-01T00:00:00Z", "ports": [],
+                "engine": {"kind": hypervisor, "accelerated": true, "reason": ""},
+                "spec": {"name": "web-1", "image": "own", "vcpus": 1, "memory_mib": 128, "networks": [{}, {"lan": {}}]},
+            });
+            let instance = serde_json::from_value(instance).unwrap();
+            placed_instance(&instance, Uuid::nil(), &BTreeMap::new(), None)
+                .needs
+                .mobility
+        };
+        assert_eq!(
+            ["qemu", "microvm"].map(mobility),
+            [Mobility::Live, Mobility::Cold]
         );
     }
 

@@ -9,7 +9,7 @@
 pub mod address_conflict;
 mod power_saving;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api::plan_execution::execution_request;
@@ -20,7 +20,7 @@ use api::{
 use planner::automation::{
     self, EVALUATION_INTERVAL, HostLoad, InstanceLoad, LoadHistory, PowerSavingAction, is_cooling_down,
 };
-use planner::inventory::Inventory;
+use planner::inventory::{Inventory, Mobility};
 use planner::plans::Plan;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -226,7 +226,20 @@ fn host_loads(snapshots: &[HostSnapshot]) -> Vec<HostLoad> {
 /// Builds the inventory for automatic plans. A laptop retains the instances that users put on it, but receives
 /// no more.
 fn automation_inventory(snapshots: &[HostSnapshot]) -> Inventory {
-    inventory(snapshots, |snapshot| !snapshot.host.portable)
+    let mut inventory = inventory(snapshots, |snapshot| !snapshot.host.portable);
+    // An instance with a LAN NIC restarts if its destination is on another LAN, which only its own host can tell.
+    let has_lan_nic = |instance: &&Instance| instance.spec.networks.iter().any(|nic| nic.lan.is_some());
+    let instances = snapshots.iter().flat_map(|snapshot| &snapshot.instances);
+    let on_lan: BTreeSet<Uuid> = instances
+        .filter(has_lan_nic)
+        .map(|instance| instance.id)
+        .collect();
+    for instance in &mut inventory.instances {
+        if on_lan.contains(&instance.id) {
+            instance.needs.mobility = Mobility::Fixed;
+        }
+    }
+    inventory
 }
 
 /// Builds the request that executes a plan, marked as automatic.
@@ -280,6 +293,15 @@ pub mod tests {
             "images": [], "makes": ["tiny-linux"], "instances": instances, "cursor": "0-0",
         });
         serde_json::from_value(snapshot).unwrap_or_else(|error| panic!("{error}"))
+    }
+
+    #[test]
+    fn instance_with_a_lan_nic_is_not_migrated_automatically() {
+        let mut instances = [10, 11].map(|id| running_instance(id, 95.0));
+        instances[1].spec.networks = serde_json::from_value(json!([{}, {"lan": {}}])).unwrap();
+        let planned = automation_inventory(&[host_snapshot(1, 96.0, &instances)]).instances;
+        let mobility: Vec<_> = planned.iter().map(|instance| instance.needs.mobility).collect();
+        assert_eq!(mobility, [Mobility::Live, Mobility::Fixed]);
     }
 
     #[test]
