@@ -25,7 +25,7 @@ use super::shared_storage::{find_shared_disks, set_offered_shared_disks};
 use super::{ReplicationError, ReplicationManager, images, release_internal_snapshots};
 use crate::compute::error::InstanceError;
 use crate::host::hex;
-use crate::hypervisor::firmware_state::FirmwareState;
+use crate::hypervisor::firmware_state::{FirmwareState, is_newer_sidecar};
 use crate::hypervisor::instance_dir::{InstanceFiles, SIDECAR_PREFIX, replica_memory_file_name};
 use crate::images::ImageBundle;
 use crate::state::db::{InstanceRecord, SnapshotRecord};
@@ -259,15 +259,20 @@ impl ReplicationManager {
         checkpoint: &PinnedCheckpoint,
     ) -> Result<(), ReplicationError> {
         let (context, started_at) = (RequestContext::generate(), Instant::now());
-        // An older agent would store the replica, and later start it with other hardware or not at all.
-        if self.get_record(id).await?.spec.needs_hardware_support()
-            && client.snapshot(&context).await?.host.hardware.is_none()
-        {
-            return Err(ReplicationError::HardwareUnsupported);
+        let (record, mut offer) = (self.get_record(id).await?, checkpoint.offer.clone());
+        let needs_support = record.spec.needs_hardware_support();
+        let has_newer_sidecars = offer.beside.keys().any(|name| is_newer_sidecar(name));
+        if (needs_support || has_newer_sidecars) && client.snapshot(&context).await?.host.hardware.is_none() {
+            // An older agent would store the replica, and later start it with other hardware or not at all. A
+            // replica can do without the state of a TPM that is turned off, but a migration would destroy it.
+            if needs_support || record.active_migration().is_some() {
+                return Err(ReplicationError::HardwareUnsupported);
+            }
+            omit_newer_sidecars(&mut offer.beside, &mut offer.files);
         }
         let (mut offers, mut retries) = (0, 0);
         while offers < OFFERS_MAX {
-            let response = match client.offer_replica(&context, id, &checkpoint.offer).await {
+            let response = match client.offer_replica(&context, id, &offer).await {
                 // The receiver is still verifying the files; an image can be large.
                 Err(error) if error.is_timeout() && started_at.elapsed() < OFFER_PROCESSING_TIMEOUT => {
                     continue;
@@ -471,6 +476,14 @@ fn read_sidecars(
     Ok(sidecars)
 }
 
+/// Removes from an offer the sidecars that older agents refuse, and the files that only those use.
+fn omit_newer_sidecars(sidecars: &mut BTreeMap<String, String>, files: &mut Vec<OfferedFile>) {
+    sidecars.retain(|name, _| !is_newer_sidecar(name));
+    files.retain(|file| {
+        !file.name.starts_with(SIDECAR_PREFIX) || sidecars.values().any(|name| *name == file.name)
+    });
+}
+
 impl PinnedCheckpoint {
     /// Pins the files of an internal snapshot and of the user's snapshots, and builds their offer.
     fn collect(
@@ -583,6 +596,26 @@ mod tests {
     use std::os::unix::fs::FileExt as _;
 
     use super::*;
+
+    #[test]
+    fn offer_for_an_older_agent_keeps_only_the_current_uefi_variables() {
+        let [variables, tpm] = ["a", "b"].map(|digest| format!("{SIDECAR_PREFIX}{digest}"));
+        let kept = ("uefi-variables.raw".to_owned(), variables.clone());
+        let mut sidecars = BTreeMap::from([
+            kept.clone(),
+            (format!("uefi-variables-{}", Uuid::nil()), variables.clone()),
+            ("tpm-state".to_owned(), tpm.clone()),
+        ]);
+        let offered = |name: &str| OfferedFile {
+            name: name.to_owned(),
+            size_mib: Mib(1),
+            stamp: String::new(),
+        };
+        let mut files = vec![offered("disk.raw"), offered(&variables), offered(&tpm)];
+        omit_newer_sidecars(&mut sidecars, &mut files);
+        assert_eq!(sidecars, BTreeMap::from([kept]));
+        assert_eq!(files, [offered("disk.raw"), offered(&variables)]);
+    }
 
     #[test]
     fn adjacent_data_is_coalesced_and_holes_are_skipped() {
