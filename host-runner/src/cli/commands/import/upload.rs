@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use api::{CHECKPOINT_REFUSAL, VmFormat, is_checkpoint_of};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
+use vm_formats::export::libvirt::TPM_STATE_FILE;
 use vm_formats::{DEFINITION_BYTES_MAX, ForeignVm};
 
 use super::ImportCommandError;
@@ -63,18 +64,30 @@ fn select_files(path: &Path) -> Result<BTreeSet<PathBuf>, FileError> {
     if path.is_dir() {
         return files_in(path);
     }
-    let mut head = Vec::new();
-    let read =
-        File::open(path).and_then(|file| file.take(DEFINITION_BYTES_MAX as u64).read_to_end(&mut head));
-    read.map_err(file_error("read", path))?;
-    let referenced = referenced_names(&name_of(path), &head);
+    let referenced_by = |file: &Path| {
+        let mut head = Vec::new();
+        let read =
+            File::open(file).and_then(|file| file.take(DEFINITION_BYTES_MAX as u64).read_to_end(&mut head));
+        read.map_err(file_error("read", file))?;
+        Ok::<_, FileError>(referenced_names(&name_of(file), &head))
+    };
+    let mut referenced = referenced_by(path)?;
+    let neighbours = files_in(path.parent().unwrap_or(path))?;
+    // Every libvirt domain calls its TPM state the same, and the host cannot see the domains that stay here.
+    let is_rival = |other: &PathBuf| {
+        other.extension() == path.extension()
+            && other.file_name() != path.file_name()
+            && referenced_by(other).is_ok_and(|names| names.contains(TPM_STATE_FILE))
+    };
+    if referenced.contains(TPM_STATE_FILE) && neighbours.iter().any(is_rival) {
+        referenced.remove(TPM_STATE_FILE);
+    }
     let is_needed = |name: String| {
         // The extents of `disk.vmdk` are `disk-flat.vmdk`, `disk-s001.vmdk` and so on.
         let descriptor = name.strip_suffix(".vmdk").and_then(|stem| stem.rsplit_once('-'));
         referenced.contains(&name)
             || descriptor.is_some_and(|(stem, _)| referenced.contains(&format!("{stem}.vmdk")))
     };
-    let neighbours = files_in(path.parent().unwrap_or(path))?;
     let mut files = neighbours.clone();
     files.retain(|file| {
         is_needed(name_of(file))
