@@ -14,6 +14,8 @@ pub enum InstanceChange {
     Put(Box<InstanceSpec>),
     /// Replaces the hardware in the instance's spec.
     SetHardware(Box<HardwareConfig>),
+    /// Discards the pending hardware changes.
+    DiscardHardware,
     /// Creates another instance from the instance's spec.
     Clone(CloneInstance),
     /// Replaces the instance with one that has this ID and the same spec.
@@ -31,6 +33,7 @@ impl InstanceChange {
         Ok(match (method, below_instance) {
             (&Method::PUT, []) => Self::Put(Box::new(parse_json::<CreateInstance>(body)?.spec)),
             (&Method::PUT, ["hardware"]) => Self::SetHardware(Box::new(parse_json(body)?)),
+            (&Method::DELETE, ["pending-hardware"]) => Self::DiscardHardware,
             (&Method::POST, ["snapshots", _, "clone"]) => Self::Clone(parse_json(body)?),
             (&Method::POST, ["reset"]) => Self::Reinstall(parse_json::<ReinstallInstance>(body)?.id),
             (&Method::PUT, ["snapshots", snapshot]) => Self::Snapshot(parse_canonical_uuid(snapshot)?),
@@ -65,7 +68,7 @@ impl InstanceChange {
                 }
                 Some(spec)
             }
-            Self::Reinstall(_) | Self::Snapshot(_) | Self::Other => None,
+            Self::DiscardHardware | Self::Reinstall(_) | Self::Snapshot(_) | Self::Other => None,
         }
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use api::{
-    ApiError, DeviceRequest, Hardware, HostSnapshot, Instance, InstanceSpec, PortForwardSpec,
+    ApiError, DeviceRequest, Hardware, HardwareConfig, HostSnapshot, Instance, InstanceSpec, PortForwardSpec,
     SharedFolderMount,
 };
 use uuid::Uuid;
@@ -16,6 +16,7 @@ use uuid::Uuid;
 use super::find_instance;
 use super::principal::Principal;
 use crate::network::{DNS_PORT, ETCD_PEER_PORT};
+use crate::server::instance_change::InstanceChange;
 
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 /// The ports of the cluster network and the cluster store.
@@ -43,6 +44,53 @@ pub fn check(
     }
     let granted = find_instance(snapshots, id).map(|(_, instance)| &instance.spec);
     check_spec(spec, granted, &ports).map_err(|denial| denial.to_api(principal))
+}
+
+/// Checks that a change leaves in force what the instance's pending hardware grants or revokes.
+///
+/// # Errors
+/// Fails if it would undo a pending change of a LAN interface, a device or a folder.
+pub fn check_pending_kept(
+    principal: &Principal,
+    instance: &Instance,
+    change: &InstanceChange,
+) -> Result<(), ApiError> {
+    let pending = instance.pending_hardware.as_deref();
+    if pending.is_some_and(|pending| undoes_pending_access(&instance.spec, pending, change)) {
+        return Err(Denial::PendingChange.to_api(principal));
+    }
+    Ok(())
+}
+
+fn undoes_pending_access(current: &InstanceSpec, pending: &HardwareConfig, change: &InstanceChange) -> bool {
+    let replacement = match change {
+        InstanceChange::DiscardHardware => current.hardware_config(),
+        InstanceChange::SetHardware(config) => HardwareConfig::clone(config),
+        InstanceChange::Put(spec) => {
+            let mut config = spec.hardware_config();
+            // A spec without a hardware section keeps the current one.
+            if spec.hardware.is_none() {
+                config.hardware.clone_from(current.hardware());
+            }
+            // An update of other settings leaves the pending changes alone.
+            if config == current.hardware_config() {
+                return false;
+            }
+            config
+        }
+        _ => return false,
+    };
+    let spec_with = |config: HardwareConfig| {
+        let mut spec = current.with_hardware_config(config);
+        spec.hardware.get_or_insert_default();
+        spec
+    };
+    let pending = spec_with(pending.clone());
+    let differs_from_pending = |config| {
+        let spec = spec_with(config);
+        check_hardware(&spec, Some(&pending)).is_err() || check_hardware(&pending, Some(&spec)).is_err()
+    };
+    differs_from_pending(current.hardware_config()) && differs_from_pending(replacement)
 }
 
 /// Host and virtual IP ports of services and of other groups' instances. They are collected from all hosts
@@ -87,6 +135,10 @@ enum Denial {
     )]
     Passthrough,
     #[error(
+        "discard or replace pending changes to a LAN interface, device or shared folder; restart the instance to apply them, or ask an administrator"
+    )]
+    PendingChange,
+    #[error(
         "use host port {0}, which is privileged; set the port's `host` to {FIRST_UNPRIVILEGED_PORT} or higher, or ask an administrator"
     )]
     PrivilegedPort(u16),
@@ -101,7 +153,7 @@ impl Denial {
         let error = principal.denial(self);
         match self {
             Self::LanInterface => error.with("field", "networks"),
-            Self::Passthrough => error.with("field", "hardware"),
+            Self::Passthrough | Self::PendingChange => error.with("field", "hardware"),
             Self::PrivilegedPort(port) | Self::ReservedPort(port) => {
                 error.with("field", "ports").with("port", u32::from(*port))
             }
@@ -115,17 +167,22 @@ fn check_spec(
     granted: Option<&InstanceSpec>,
     reserved: &ReservedPorts,
 ) -> Result<(), Denial> {
+    check_hardware(spec, granted)?;
+    let is_new = |port: &&PortForwardSpec| !granted.is_some_and(|granted| granted.ports.contains(port));
+    spec.ports
+        .iter()
+        .filter(is_new)
+        .try_for_each(|port| check_port(*port, reserved))
+}
+
+fn check_hardware(spec: &InstanceSpec, granted: Option<&InstanceSpec>) -> Result<(), Denial> {
     if !(0..spec.networks.len()).all(|index| is_lan_access_granted(spec, granted, index)) {
         return Err(Denial::LanInterface);
     }
     if !is_passthrough_granted(spec, granted) {
         return Err(Denial::Passthrough);
     }
-    let is_new = |port: &&PortForwardSpec| !granted.is_some_and(|granted| granted.ports.contains(port));
-    spec.ports
-        .iter()
-        .filter(is_new)
-        .try_for_each(|port| check_port(*port, reserved))
+    Ok(())
 }
 
 /// Returns whether the NIC at `index` gets no more access to the LAN than it has in `granted`. NICs are
@@ -194,6 +251,31 @@ mod tests {
 
     fn spec(field: &str, value: &Value) -> InstanceSpec {
         serde_json::from_value(json!({"name": "web", "image": "tiny-linux", field: value})).unwrap()
+    }
+
+    #[test]
+    fn pending_grant_or_revocation_cannot_be_undone() {
+        let plain = spec("hardware", &json!({"tpm": true}));
+        let with_folder = spec("hardware", &json!({"shared_folders": [{"name": "media"}]}));
+        let set = |spec: &InstanceSpec| InstanceChange::SetHardware(Box::new(spec.hardware_config()));
+        for (current, pending) in [(&plain, &with_folder), (&with_folder, &plain)] {
+            let resized = InstanceSpec {
+                vcpus: 7,
+                ..current.clone()
+            };
+            let undoes = |pending: &InstanceSpec, change| {
+                undoes_pending_access(current, &pending.hardware_config(), &change)
+            };
+            assert!(undoes(pending, InstanceChange::DiscardHardware));
+            assert!(undoes(pending, set(&resized)));
+            assert!(undoes(pending, InstanceChange::Put(Box::new(resized.clone()))));
+            assert!(!undoes(pending, InstanceChange::Put(Box::new(current.clone()))));
+            assert!(!undoes(pending, set(pending)));
+            assert!(
+                !undoes(&resized, InstanceChange::DiscardHardware),
+                "the caller may resize anyway"
+            );
+        }
     }
 
     #[test]

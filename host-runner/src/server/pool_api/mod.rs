@@ -419,6 +419,9 @@ impl PoolApi {
                 .with("field", "id")
                 .into());
         }
+        if let Some((_, instance)) = found.filter(|_| principal.is_restricted()) {
+            group_limits::check_pending_kept(principal, instance, change)?;
+        }
         let current = found.map(|(_, instance)| &instance.spec);
         let Some(spec) = change
             .requested_spec(current)
