@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use api::{CHECKPOINT_REFUSAL, VmFormat, is_checkpoint_of};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
-use vm_formats::export::libvirt::TPM_STATE_FILE;
+use vm_formats::export::TPM_STATE_FILE;
 use vm_formats::{DEFINITION_BYTES_MAX, ForeignVm};
 
 use super::ImportCommandError;
