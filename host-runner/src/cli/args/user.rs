@@ -141,7 +141,13 @@ fn end_of_access(text: &str, zone: TimeZone) -> Option<Timestamp> {
     if text.contains(':') {
         return text.parse().ok().map(Timestamp);
     }
-    let midnight = text.parse::<Date>().ok()?.tomorrow().ok()?.to_zoned(zone).ok()?;
+    let midnight = text
+        .parse::<Date>()
+        .ok()?
+        .tomorrow()
+        .ok()?
+        .to_zoned_datetime(zone)
+        .ok()?;
     Some(Timestamp(midnight.timestamp()))
 }
 
