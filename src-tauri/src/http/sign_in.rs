@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
 use axum::{Extension, Json};
 use serde::Deserialize;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::access::ServerAccess;
@@ -22,12 +23,15 @@ use crate::contract::{SessionGrant, SessionScope};
 
 /// Far above the length of any key, and below what an agent accepts in a header.
 const KEY_BYTES_MAX: usize = 256;
+/// Further keys wait, so that sign-ins cannot use up an agent's connections.
+const CONCURRENT_CHECKS_MAX: usize = 16;
 
 pub(super) struct SignIn {
     app: Arc<App>,
     access: Arc<ServerAccess>,
     throttle: Throttle,
     key_filter: KeyFilter,
+    checks: Semaphore,
 }
 
 #[derive(Deserialize)]
@@ -62,6 +66,7 @@ impl SignIn {
             access,
             throttle: Throttle::default(),
             key_filter: KeyFilter::default(),
+            checks: Semaphore::new(CONCURRENT_CHECKS_MAX),
         }
     }
 
@@ -91,6 +96,7 @@ impl SignIn {
         if key.len() > KEY_BYTES_MAX {
             return Err(Rejection::UnknownKey);
         }
+        let _permit = self.checks.acquire().await;
         let (pool, groups) = (
             UserPool::new(Arc::clone(&self.app), key),
             HostGroup::all(&self.app),

@@ -1,6 +1,7 @@
 //! WebSocket handlers for an instance's serial console, an instance's screen and a shell on a host.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::client::RequestContext;
 use axum::Extension;
@@ -26,6 +27,10 @@ const CLOSE_OPEN_FAILED: u16 = 4000;
 
 /// Close code for a stream whose instance stopped or whose connection dropped.
 const CLOSE_NORMAL: u16 = 1000;
+
+/// Without traffic, the stream of a tablet that has left the network would stay open, and count against its
+/// user's limit.
+const PING_AFTER_IDLE: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Deserialize)]
 pub(super) struct StreamQuery {
@@ -132,6 +137,11 @@ async fn relay(mut socket: WebSocket, stream: ConsoleStream) {
                     return close(&mut socket, CLOSE_NORMAL, "stream closed").await;
                 };
                 if socket.send(Message::Binary(chunk)).await.is_err() {
+                    return;
+                }
+            }
+            () = tokio::time::sleep(PING_AFTER_IDLE) => {
+                if socket.send(Message::Ping(bytes::Bytes::new())).await.is_err() {
                     return;
                 }
             }

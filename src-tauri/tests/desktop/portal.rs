@@ -303,7 +303,7 @@ async fn replaced_or_expired_key_ends_the_session_with_its_reason() {
     let server = start_portal().await;
     let edits: [(&str, UserEdit); 2] = [
         ("unknown_key", |record| {
-            record.digest.sha256 = api::user_secret::digest("new")
+            record.digest.sha256 = api::user_secret::digest("new");
         }),
         ("expired", |record| record.user.spec.ends_at = Some(now())),
     ];
@@ -323,7 +323,7 @@ async fn administrator_loses_the_console_and_its_streams_with_their_role() {
     let host = server.fixture.desktop.local_host().await.id;
     let edits: [(&str, UserEdit); 3] = [
         ("replaced", |record| {
-            record.digest.sha256 = api::user_secret::digest("new")
+            record.digest.sha256 = api::user_secret::digest("new");
         }),
         ("expired", |record| record.user.spec.ends_at = Some(now())),
         ("demoted", |record| record.user.spec.role = UserRole::Operator),
