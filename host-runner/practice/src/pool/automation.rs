@@ -17,8 +17,8 @@ use crate::event::Cause;
 use crate::snapshot::PowerState;
 
 /// Planning takes milliseconds, too long for every simulated minute. An evaluation that found nothing to do is
-/// therefore repeated only after this time, unless the pool or a host's utilization changes.
-const REEVALUATION_DELAY_S: Seconds = 900;
+/// therefore repeated only at this interval, unless the pool or a host's utilization changes.
+const REEVALUATION_INTERVAL_S: Seconds = 900;
 const UTILIZATION_CHANGE_MIN: f64 = 0.2;
 
 /// The circumstances of an evaluation.
@@ -32,7 +32,7 @@ pub(super) struct Evaluation {
 impl Evaluation {
     fn still_holds(&self, current: &Self) -> bool {
         let mut utilizations = self.utilizations.iter().zip(&current.utilizations);
-        current.at_s - self.at_s < REEVALUATION_DELAY_S
+        current.at_s / REEVALUATION_INTERVAL_S == self.at_s / REEVALUATION_INTERVAL_S
             && self.could_migrate == current.could_migrate
             && utilizations.all(|(then, now)| (now - then).abs() < UTILIZATION_CHANGE_MIN)
     }

@@ -23,6 +23,8 @@ mod replication;
 mod services;
 mod start;
 mod status;
+#[cfg(test)]
+mod tests;
 mod timeline;
 mod usage;
 
