@@ -299,3 +299,51 @@ fn tuning_rejects_single_day_before_reading_its_traces() {
     let stderr = stderr_of(&run_tuning(days.path(), &[]));
     assert!(stderr.contains("at least two subdirectories"), "{stderr}");
 }
+
+fn example_recording() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/examples/failover-recording.json")
+}
+
+#[test]
+fn recording_prints_events_and_totals_or_the_final_state() {
+    let file = example_recording();
+    let output = simulate(&[file.to_str().unwrap()]);
+    assert!(output.status.success(), "{}", stderr_of(&output));
+    let stdout = String::from_utf8(output.stdout).unwrap();
+    for expected in [
+        "Day 1 10:20:12  web-1 fenced on atlas",
+        "Day 1 10:20:22  web-1 failed over from atlas to borea after 22 s, losing 312 s of writes",
+        "Failovers        1",
+    ] {
+        assert!(stdout.contains(expected), "expected {expected:?} in:\n{stdout}");
+    }
+    let recording = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
+    let snapshot = practice::recording::Run::replay(&recording)
+        .unwrap()
+        .pool()
+        .snapshot();
+    let output = simulate(&[file.to_str().unwrap(), "--json"]);
+    let stdout = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(
+        stdout.trim_end(),
+        serde_json::to_string_pretty(&snapshot).unwrap()
+    );
+}
+
+#[test]
+fn invalid_recording_errors_name_the_cause() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("recording.json");
+    let example = std::fs::read_to_string(example_recording()).unwrap();
+    for (from, to, options, expected) in [
+        ("practice/1", "practice/2", &[][..], "unsupported format"),
+        ("[\"atlas\"]", "[\"atlantis\"]", &[], "no host named atlantis"),
+        ("\"seed\": 1", "\"seed\": \"x\"", &[], "line 4, setup.seed"),
+        ("", "", &["--seed", "2"], "apply only to scenarios"),
+    ] {
+        std::fs::write(&file, example.replacen(from, to, 1)).unwrap();
+        let output = simulate(&[&[file.to_str().unwrap()], options].concat());
+        assert_eq!(output.status.code(), Some(1));
+        assert!(stderr_of(&output).contains(expected), "{}", stderr_of(&output));
+    }
+}

@@ -112,7 +112,7 @@ pub enum MemoryModeChoice {
 /// Options of `simulate SCENARIO`.
 #[derive(Debug, Args)]
 pub struct ScenarioArgs {
-    /// Scenario file; see host-runner/docs/planning.md for the format
+    /// Scenario file (see host-runner/docs/planning.md), or a recording saved from the practice pool
     #[arg(value_name = "SCENARIO", required = true)]
     pub scenario: Option<PathBuf>,
 
@@ -130,7 +130,7 @@ pub struct ScenarioArgs {
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
 
-    /// Print the summary as JSON instead of text
+    /// Print the summary, or a recording's final state, as JSON instead of text
     #[arg(long)]
     pub json: bool,
 }

@@ -1,25 +1,31 @@
-//! The `simulate` command: runs the planner's simulator on a scenario file or on the PlanetLab benchmark.
+//! The `simulate` command: runs the planner's simulator on a scenario file or on the PlanetLab benchmark, or
+//! replays a recording of the practice pool.
 
 mod charts;
 mod planetlab;
+mod recording;
 mod report;
 mod scenario;
 mod tune;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use input::json::JsonError;
 use planner::simulation::traces::TraceError;
 use planner::simulation::{PowerCurveError, ScenarioError};
+use practice::recording::RecordingError;
 
 use charts::ChartError;
 
 use super::CommandError;
 use super::formatting::Suggestions;
-use super::text_file::TextFileError;
-use crate::cli::args::{SimulateArgs, SimulateCommand};
+use super::text_file::{self, TextFileError};
+use crate::cli::args::{ScenarioArgs, SimulateArgs, SimulateCommand};
 use crate::sys::fs::FileError;
+
+/// Maximum size of a scenario, recording or trace file.
+const FILE_BYTES_MAX: u64 = 256 << 20;
 
 /// Why a simulation could not be run or reported.
 #[derive(Debug, thiserror::Error)]
@@ -63,6 +69,20 @@ pub enum SimulateError {
         #[source]
         err: ScenarioError,
     },
+    #[error("cannot parse {} as a recording of the practice pool", path.display())]
+    MalformedRecording {
+        path: PathBuf,
+        #[source]
+        err: JsonError,
+    },
+    #[error("cannot replay {}", path.display())]
+    Replay {
+        path: PathBuf,
+        #[source]
+        err: Box<RecordingError>,
+    },
+    #[error("{} is a recording; --output, --policy and --seed apply only to scenarios", path.display())]
+    ScenarioOptions { path: PathBuf },
     #[error("cannot encode the report")]
     Encode {
         #[source]
@@ -80,7 +100,16 @@ pub fn run(args: &SimulateArgs) -> Result<ExitCode, CommandError> {
     match (&args.command, &args.scenario_args.scenario) {
         (Some(SimulateCommand::Planetlab(args)), _) => planetlab::run(args),
         (Some(SimulateCommand::PlanetlabTune(args)), _) => tune::run(args),
-        (None, Some(file)) => scenario::simulate(&args.scenario_args, file),
+        (None, Some(file)) => simulate_file(&args.scenario_args, file),
         (None, None) => Err(SimulateError::MissingScenario.into()),
+    }
+}
+
+fn simulate_file(args: &ScenarioArgs, file: &Path) -> Result<ExitCode, CommandError> {
+    let text = text_file::read(file, FILE_BYTES_MAX).map_err(SimulateError::from)?;
+    if recording::is_recording(&text) {
+        recording::simulate(args, file, &text)
+    } else {
+        scenario::simulate(args, file, &text)
     }
 }

@@ -11,22 +11,20 @@ use planner::simulation::policies::PolicyName;
 use planner::simulation::traces::{Trace, read_csv, read_planetlab};
 use planner::simulation::{Load, Scenario, run};
 
-use super::SimulateError;
 use super::report::{self, PolicyRun};
+use super::{FILE_BYTES_MAX, SimulateError};
 use crate::cli::args::ScenarioArgs;
 use crate::cli::commands::formatting::{format_duration, format_list, sanitize, suggest_names};
 use crate::cli::commands::{CommandError, print_notice, text_file};
 
-/// Maximum size of a scenario or trace file.
-const FILE_BYTES_MAX: u64 = 256 << 20;
 /// Appended to the scenario's name to form the default report directory.
 const REPORT_DIR_SUFFIX: &str = "-report";
 /// Separates the file from the instance in a trace name of the form `FILE.csv/INSTANCE`.
 const CSV_SEPARATOR: &str = ".csv/";
 
 /// Runs the scenario under each requested policy and writes the report.
-pub(super) fn simulate(args: &ScenarioArgs, file: &Path) -> Result<ExitCode, CommandError> {
-    let mut scenario = read_scenario(file)?;
+pub(super) fn simulate(args: &ScenarioArgs, file: &Path, text: &str) -> Result<ExitCode, CommandError> {
+    let mut scenario = parse_scenario(file, text)?;
     scenario.seed = args.seed.unwrap_or(scenario.seed);
     let traces = load_traces(&scenario, file.parent().unwrap_or(Path::new("")))?;
     let mut policies: Vec<PolicyName> = args.policies.iter().map(|policy| (*policy).into()).collect();
@@ -72,9 +70,8 @@ pub(super) fn simulate(args: &ScenarioArgs, file: &Path) -> Result<ExitCode, Com
     Ok(ExitCode::SUCCESS)
 }
 
-fn read_scenario(file: &Path) -> Result<Scenario, SimulateError> {
-    let text = text_file::read(file, FILE_BYTES_MAX)?;
-    input::json::from_str(&text).map_err(|err| SimulateError::Malformed {
+fn parse_scenario(file: &Path, text: &str) -> Result<Scenario, SimulateError> {
+    input::json::from_str(text).map_err(|err| SimulateError::Malformed {
         path: file.to_owned(),
         err,
     })
