@@ -10,6 +10,7 @@ pub mod action;
 mod demo;
 pub mod event;
 pub mod limits;
+pub mod observation;
 pub mod pool;
 pub mod recording;
 pub mod request;

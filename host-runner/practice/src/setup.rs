@@ -72,6 +72,7 @@ pub struct InstanceTemplate {
 /// CPU load over time, in percent of an instance's vCPUs.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, TS)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
+#[ts(rename = "LoadPattern")]
 pub enum Load {
     /// Always the same.
     Constant {

@@ -1,45 +1,22 @@
 //! Generates the UI's TypeScript bindings from the Rust types and checks that the committed file is up to
 //! date.
 
-use std::any::TypeId;
-use std::collections::{BTreeMap, HashSet};
+#[path = "../../../host-runner/practice/tests/typescript/bindings.rs"]
+mod bindings;
+
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use api::{ErrorCode, Hardware, HostSnapshot, SPEC_BOUNDS, SpecBounds, VIRTIO_WIN_IMAGE, windows_spec};
-use millpond::contract::{CommandError, CommandRequest, CommandResults, PortalAction, PortalOverview, SessionGrant, UiEvent};
-use ts_rs::{Config, TS, TypeVisitor};
+use millpond::contract::{
+    CommandError, CommandRequest, CommandResults, PortalAction, PortalOverview, SessionGrant, UiEvent,
+};
+use ts_rs::TypeVisitor;
 
-/// Set this environment variable to `1` to regenerate the file.
-const UPDATE_ENV_VAR: &str = "UPDATE_GENERATED";
+use self::bindings::{DeclarationCollector, assert_up_to_date};
 
 const HEADER: &str = "// Generated from Rust: src-tauri/src/contract, host-runner/api and host-runner/planner. Do not edit.\n\
     // To regenerate: UPDATE_GENERATED=1 cargo test -p millpond --test desktop typescript\n";
-
-/// Collects TypeScript declarations, sorted by name so that the output is deterministic.
-struct DeclarationCollector {
-    config: Config,
-    visited: HashSet<TypeId>,
-    by_name: BTreeMap<String, String>,
-}
-
-impl TypeVisitor for DeclarationCollector {
-    fn visit<T: TS + 'static + ?Sized>(&mut self) {
-        if !self.visited.insert(TypeId::of::<T>()) {
-            return;
-        }
-        // Declare only types that would get their own file. Wrappers such as `Vec` and `Option` are inlined.
-        if T::output_path().is_some() {
-            let mut text = T::docs().unwrap_or_default();
-            text.push_str("export ");
-            text.push_str(&T::decl(&self.config));
-            text.push('\n');
-            let previous = self.by_name.insert(T::ident(&self.config), text);
-            assert_eq!(previous, None, "two types are named {}", T::ident(&self.config));
-        }
-        T::visit_dependencies(self);
-        T::visit_generics(self);
-    }
-}
 
 fn constant(doc: &str, name_and_type: &str, value: &impl serde::Serialize) -> String {
     let value = serde_json::to_string_pretty(value).expect("serialize constant");
@@ -78,11 +55,7 @@ fn constants() -> [String; 4] {
 }
 
 fn generate_bindings() -> String {
-    let mut declarations = DeclarationCollector {
-        config: Config::new(),
-        visited: HashSet::new(),
-        by_name: BTreeMap::new(),
-    };
+    let mut declarations = DeclarationCollector::default();
     declarations.visit::<CommandRequest>();
     declarations.visit::<CommandResults>();
     declarations.visit::<CommandError>();
@@ -93,25 +66,11 @@ fn generate_bindings() -> String {
     declarations.visit::<ErrorCode>();
     declarations.visit::<HostSnapshot>();
     declarations.visit::<SpecBounds>();
-    let constants = constants();
-    let types = declarations.by_name.values().map(String::as_str);
-    types
-        .chain(constants.iter().map(String::as_str))
-        .fold(HEADER.to_owned(), |file, declaration| file + "\n" + declaration)
+    declarations.render(HEADER, &constants())
 }
 
 #[test]
 fn committed_typescript_matches_rust_types() {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../ui/src/api/generated/contract.ts");
-    let expected = generate_bindings();
-    if std::env::var(UPDATE_ENV_VAR).is_ok_and(|value| value == "1") {
-        std::fs::create_dir_all(path.parent().expect("path has a parent")).expect("create output directory");
-        std::fs::write(&path, &expected).expect("write bindings");
-    }
-    let committed = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(
-        committed == expected,
-        "{} is out of date; regenerate it with {UPDATE_ENV_VAR}=1",
-        path.display()
-    );
+    assert_up_to_date(&path, &generate_bindings());
 }
