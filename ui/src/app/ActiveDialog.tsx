@@ -184,6 +184,11 @@ export function ActiveDialog() {
       return <CapacitySimulationDialog />;
     case 'new_instance':
       return <NewInstanceDialog template={dialog.template} initialImage={dialog.image} />;
+    // `PracticeApp` renders these.
+    case 'practice_faults':
+    case 'practice_load':
+    case 'practice_resize':
+    case 'practice_traffic':
     case undefined:
       return null;
   }

@@ -1,8 +1,9 @@
 // The app shell: the sidebar, the header, the current page and the overlays.
 
-import { useEffect, useLayoutEffect, useRef } from 'react';
+import { useEffect, useLayoutEffect, useRef, type ReactNode } from 'react';
 
-import { sectionOf } from '../domain/route';
+import { featureOfRoute } from '../domain/platformFeatures';
+import { HOME, sectionOf } from '../domain/route';
 import { LatestEvent } from '../features/activity/LatestEvent';
 import { PoolStatus } from '../features/attention/PoolStatus';
 import { TopBar } from '../features/header/TopBar';
@@ -22,8 +23,18 @@ import { useImeGuard } from './useImeGuard';
 import { useIsMapOnly } from './useIsMapOnly';
 import { useShortcuts } from './useShortcuts';
 
+/** Parts of the shell that the practice pool adds or replaces. */
+interface AppSlots {
+  /** Shown in the header, before the pool's status. */
+  headerActions?: ReactNode;
+  /** A column to the right of the page. */
+  aside?: ReactNode;
+  bottomBar?: ReactNode;
+  dialog?: ReactNode;
+}
+
 /** Root component. Features never import each other; they are composed only in `app`. */
-export function App() {
+export function App({ headerActions, aside, bottomBar = <TaskDrawer idle={<LatestEvent />} />, dialog = <ActiveDialog /> }: AppSlots) {
   const session = useSession();
   const isLoaded = session.pool((state) => state.read);
   const announcement = session.view((state) => state.announcement);
@@ -43,12 +54,13 @@ export function App() {
   return (
     <div className={styles.app}>
       {!isMapOnly && <Sidebar />}
-      <TopBar status={<PoolStatus />} />
+      <TopBar actions={headerActions} status={<PoolStatus />} />
       <PageFrame />
-      <TaskDrawer idle={<LatestEvent />} />
+      {bottomBar}
+      {aside}
       <DragCard />
       <DragAnnouncer />
-      <ActiveDialog />
+      {dialog}
       <Toasts />
       <Tooltip />
       <Announcer text={announcement.text} sequence={announcement.sequence} />
@@ -60,7 +72,8 @@ export function App() {
 function PageFrame() {
   const session = useSession();
   const i18n = useI18n();
-  const route = session.view((state) => state.route);
+  // An address can name a page that this platform lacks.
+  const route = session.view((state) => (session.supports(featureOfRoute(state.route)) ? state.route : HOME));
   const pageKey = route.page === 'instance' || route.page === 'host' ? route.id : route.page;
   const frame = useRef<HTMLElement>(null);
   const shownKey = useRef(pageKey);

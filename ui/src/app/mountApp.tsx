@@ -1,4 +1,4 @@
-import { StrictMode } from 'react';
+import { StrictMode, type ReactNode } from 'react';
 import { flushSync } from 'react-dom';
 import { createRoot, type Root } from 'react-dom/client';
 
@@ -9,6 +9,7 @@ import { syncHistory } from '../session/history';
 import { DEFAULT_SETTINGS } from '../session/settings';
 import '../styles/base.css';
 import { App } from './App';
+import { watchPracticeRequests } from './practiceSwitch';
 
 /**
  * Starts a session on `platform` and renders the app.
@@ -16,30 +17,49 @@ import { App } from './App';
  * Nothing is rendered until the settings are known, so the wrong theme or language never flashes. If the platform has
  * preloaded the initial state, the first frame already shows it. Disposing of the returned session unmounts the app.
  */
-export async function mountApp(platform: Platform): Promise<Session> {
+export async function mountApp(platform: Platform, app: ReactNode = <App />): Promise<Session> {
   // Render even if the backend does not respond; the pool state then reports the error.
   const initialState = platform.initialState ?? (await platform.call('window_open', {}).catch(() => undefined));
   const settings = initialState?.settings ?? DEFAULT_SETTINGS;
   await initI18n(resolveLanguage(settings.language, navigator.languages));
   const session = startSession(platform, settings, initialState);
-  syncHistory(session.view);
+  let unmount: (() => void) | undefined;
+  const screen = {
+    show: () => {
+      unmount ??= renderSession(session, app);
+    },
+    hide: () => {
+      unmount?.();
+      unmount = undefined;
+    },
+  };
+  screen.show();
+  const stopPractice = watchPracticeRequests(session, screen);
+  return {
+    ...session,
+    dispose: () => {
+      stopPractice();
+      screen.hide();
+      session.dispose();
+    },
+  };
+}
+
+/** Gives the page's root element and its address to a session, until the returned function is called. */
+function renderSession(session: Session, app: ReactNode): () => void {
+  const stopHistory = syncHistory(session.view);
   const root = createAppRoot();
   // Render synchronously: an empty frame would only delay the first frame with content.
   flushSync(() =>
     root.render(
       <StrictMode>
-        <SessionProvider session={session}>
-          <App />
-        </SessionProvider>
+        <SessionProvider session={session}>{app}</SessionProvider>
       </StrictMode>,
     ),
   );
-  return {
-    ...session,
-    dispose: () => {
-      root.unmount();
-      session.dispose();
-    },
+  return () => {
+    root.unmount();
+    stopHistory();
   };
 }
 

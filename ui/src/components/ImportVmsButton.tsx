@@ -6,6 +6,7 @@ import { useSession } from '../session';
 export function ImportVmsButton() {
   const session = useSession();
   const i18n = useI18n();
+  if (!session.supports('import')) return null;
   return (
     <Button icon="import" title={i18n.t('import.open.line')} onClick={session.imports.open}>
       {i18n.t('import.open')}

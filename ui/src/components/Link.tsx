@@ -1,5 +1,6 @@
 import type { ComponentProps, MouseEvent } from 'react';
 
+import { featureOfRoute } from '../domain/platformFeatures';
 import { formatRoute, type Route } from '../domain/route';
 import { useSession } from '../session';
 import styles from './Link.module.css';
@@ -10,7 +11,7 @@ interface LinkProps extends Omit<ComponentProps<'a'>, 'href' | 'onClick'> {
   kind?: 'text' | 'name';
 }
 
-/** A link to a page of the console. */
+/** A link to a page of the console. It is plain text if the platform lacks that page. */
 export function Link({ to, kind = 'text', className = styles.link, children, ...rest }: LinkProps) {
   const session = useSession();
   const onClick = (event: MouseEvent) => {
@@ -18,6 +19,7 @@ export function Link({ to, kind = 'text', className = styles.link, children, ...
     // In a table, a click with a modifier key extends the selection.
     if (!event.ctrlKey && !event.metaKey && !event.shiftKey) session.view.getState().navigate(to);
   };
+  if (!session.supports(featureOfRoute(to))) return children;
   return (
     <a {...rest} href={formatRoute(to)} className={className} data-kind={kind} draggable={false} onClick={onClick}>
       {children}

@@ -17,6 +17,7 @@ import { partitionByRecoverability } from './migration';
 import { describeConnection } from './placement';
 import { describePlanProgress, planProgressPercent } from './planExecution';
 import { describeFailoverCapacity } from './plans';
+import { SECTION_FEATURES, type PlatformFeature } from './platformFeatures';
 import { countFailedInstances, type Pool } from './pool';
 import { degradedServices, describeServiceProblem } from './serviceMembers';
 import { listServices } from './services';
@@ -36,6 +37,11 @@ export type Remedy =
   | { readonly kind: 'fail_back'; readonly host: string; readonly ids: readonly string[] }
   | { readonly kind: 'add_hosts' | 'join_cluster_network' };
 
+/** Returns the platform feature that a remedy needs, if any. */
+export function featureOfRemedy(remedy: Remedy): PlatformFeature | undefined {
+  return remedy.kind === 'open_page' ? SECTION_FEATURES[remedy.page] : undefined;
+}
+
 /** One entry of the "Needs attention" list. */
 export interface AttentionItem {
   /** Stable for as long as the condition lasts. */
@@ -54,6 +60,8 @@ export interface PoolObservation {
   /** The latest failover capacity check. */
   readonly report: HostFailureReport | undefined;
   readonly backups: BackupReports;
+  /** False on a platform without backups. */
+  readonly hasBackups?: boolean;
   readonly nowMs: number;
 }
 

@@ -125,6 +125,8 @@ const CODES_WITH_TECHNICAL_MESSAGE: readonly ErrorCode[] = ['unreachable', 'auth
  */
 export function describeError(error: ApiError, i18n: MessageLookup): ErrorDescription {
   const { code, details } = error;
+  // The practice pool words its refusals in the UI's language.
+  if (details['why'] === 'simulated') return { cause: error.message, remedy: undefined, details: undefined };
   const isEnglish = i18n.locale.startsWith('en');
   const hasDetails = REASONS_WITHOUT_DETAILS.includes(String(details['why'])) || REQUIRED_DETAILS[code].every((fact) => details[fact] !== undefined);
   // Some codes have a separate message, and possibly a remedy, for each reason, form field or resource.

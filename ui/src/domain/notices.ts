@@ -13,10 +13,10 @@ export function listNotices(observation: PoolObservation, hasAlerts: boolean, i1
 }
 
 /** Says what a host failure would cost. Capacity is not enough: a failed host's disks survive only if they are replicated. */
-function protectionNotices({ pool, report: latestReport, backups }: PoolObservation, hasAlerts: boolean, i18n: I18n): AttentionItem[] {
+function protectionNotices({ pool, report: latestReport, backups, hasBackups = true }: PoolObservation, hasAlerts: boolean, i18n: I18n): AttentionItem[] {
   const report = trustedFailureReport(pool, latestReport);
   if (!report) return [];
-  const unreplicated = report.disks_at_stake.instances > 0 ? describeUnreplicated(pool, backups, i18n) : undefined;
+  const unreplicated = report.disks_at_stake.instances > 0 ? describeUnreplicated(pool, hasBackups ? backups : undefined, i18n) : undefined;
   if (unreplicated) return [unreplicated];
   // Reassurance is out of place beside a current problem.
   if (hasAlerts || report.recovery.verdict !== 'recoverable') return [];

@@ -174,6 +174,9 @@ const REFUSED_CONNECTION_KEYS: Partial<Record<ErrorCode, MessageKey>> = {
 /** Longer waits are shown in minutes. */
 const MAX_COUNTDOWN_SECONDS = 90;
 
+/** Unlike a desktop, the practice pool knows why a host is unreachable. */
+const SIMULATED_OUTAGES = ['off', 'booting', 'isolated'] as const;
+
 /** Describes a connection's state, with the time until the next retry. */
 export function describeConnection(connection: ConnectionState, nowMs: number): Message {
   switch (connection.state) {
@@ -185,6 +188,8 @@ export function describeConnection(connection: ConnectionState, nowMs: number): 
       if (connection.error.details['why'] === 'questions') return { key: 'connection.questions' };
       return { key: REFUSED_CONNECTION_KEYS[connection.error.code] ?? 'connection.refused' };
     case 'unreachable': {
+      const outage = SIMULATED_OUTAGES.find((candidate) => candidate === connection.error.details['outage']);
+      if (outage) return { key: `practice.outage.${outage}` };
       const seconds = Math.ceil((Date.parse(connection.retry_at) - nowMs) / 1000);
       if (seconds > MAX_COUNTDOWN_SECONDS) return { key: 'connection.unreachable_later', values: { minutes: Math.round(seconds / 60) } };
       return seconds > 0

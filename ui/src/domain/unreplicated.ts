@@ -20,9 +20,9 @@ interface Exposure {
   readonly isOnSharedStorage: boolean;
 }
 
-/** Names the instances without a replica, says whether backups cover them, and offers a remedy. */
-export function describeUnreplicated(pool: Pool, reports: BackupReports, i18n: I18n): AttentionItem | undefined {
-  const exposures = listExposures(pool, reports);
+/** Names the instances without a replica, says whether backups cover them, and offers a remedy. `reports` is undefined on a platform without backups. */
+export function describeUnreplicated(pool: Pool, reports: BackupReports | undefined, i18n: I18n): AttentionItem | undefined {
+  const exposures = listExposures(pool, reports ?? new Map());
   const [first] = exposures;
   if (!first) return undefined;
   const describe = (key: MessageKey, group: readonly Exposure[]) => {
@@ -37,6 +37,7 @@ export function describeUnreplicated(pool: Pool, reports: BackupReports, i18n: I
   const obstacle = replicableIds.length === 0 ? describeMissingClusterNetwork(pool.hosts.values(), first.host) : undefined;
   const remedies: Remedy[] = [];
   if (replicableIds.length > 0) remedies.push({ kind: 'replicate', ids: replicableIds });
+  if (!reports) return { id: 'unreplicated', tone: 'plain', title: summarize(pool, exposures, i18n), detail: describe('recovery.disks', exposures) ?? '', remedies };
   if (unprotected.length > 0) remedies.push({ kind: 'set_up_backups' });
   if (obstacle?.key === 'cluster_network.blocked.open') remedies.push({ kind: 'join_cluster_network' });
   const detail = i18n.join(

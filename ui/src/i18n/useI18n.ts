@@ -46,7 +46,8 @@ function createI18n(locale: string): I18n {
 
 let current: I18n | undefined;
 
-function currentI18n(): I18n {
+/** Returns the translation functions for the current language, outside components. */
+export function currentI18n(): I18n {
   if (current?.locale !== i18next.language) current = createI18n(i18next.language);
   return current;
 }

@@ -1,6 +1,9 @@
 // The `Platform` interface between the UI and its backend, and the error type for failed commands.
 
 import type { ApiError, Command, CommandError, CommandResults, InitialState, UiEvent } from '../api/generated/contract';
+import type { PlatformFeature } from '../domain/platformFeatures';
+import type { Clock } from '../primitives/useNow';
+import type { PracticeController } from './practice/controller';
 
 export type CommandName = Command['name'];
 
@@ -75,6 +78,12 @@ export interface Platform {
   readonly chooseFolder: ((title: string) => Promise<string | undefined>) | undefined;
   /** Reports that the pool has been rendered for the first time. */
   reportFirstRender(): void;
+  /** The features that this backend does not have. The UI shows nothing of them. */
+  readonly missingFeatures?: ReadonlySet<PlatformFeature>;
+  /** The pool's time, if it is not this computer's. */
+  readonly clock?: Clock;
+  /** Controls the simulation. Available only in the practice pool. */
+  readonly practice?: PracticeController;
   /** Ends the session. Available only in a browser. */
   readonly signOut?: () => Promise<void>;
   /** Sets the page's zoom factor. Unavailable in a browser, which has its own zoom shortcuts. */

@@ -43,7 +43,7 @@ export type DropResult =
   | { readonly kind: 'cancelled' };
 
 interface Dependencies {
-  readonly platform: Pick<Platform, 'call'>;
+  readonly platform: Pick<Platform, 'call' | 'practice'>;
   readonly pool: PoolStore;
   readonly drag: DragStore;
   readonly toasts: ToastStore;
@@ -199,6 +199,10 @@ export function createDragController({ platform, pool, drag, toasts, instances, 
     // migration.
     if (source && (target.kind === 'water' || (target.id === source.from && !isSimulating))) return { kind: 'cancelled' };
     const outcome = resolveDrop(preview, target);
+    if (outcome.kind === 'refused' || outcome.kind === 'nowhere_fits') {
+      const refusing = preview.verdicts.filter(({ machine }) => outcome.kind === 'nowhere_fits' || machine === outcome.host);
+      platform.practice?.noteRefusedDrop(lifted.request.name_prefix, refusing);
+    }
     switch (outcome.kind) {
       case 'cancelled':
         return { kind: 'cancelled' };

@@ -7,8 +7,10 @@ import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
 import type { InstallStatus, InitialState, Settings } from '../api/generated/contract';
 import { hostDisplayName } from '../domain/displayNames';
+import type { Gated, PlatformFeature } from '../domain/platformFeatures';
 import { isVmFile } from '../domain/vmImport';
 import type { Platform } from '../platform';
+import { ClockContext } from '../primitives/useNow';
 import { createActivityStore, type ActivityStore } from './activity';
 import { watchHealthAlerts } from './alerts';
 import { createBackupMonitor, type BackupMonitor } from './backupMonitor';
@@ -39,6 +41,10 @@ import { createViewStore, type ViewStore } from './view';
 /** All state of the UI, created once at startup. Contains stores and actions, never markup. */
 export interface Session {
   readonly platform: Platform;
+  /** Whether the platform has a feature. Undefined stands for what needs none. */
+  readonly supports: (feature: PlatformFeature | undefined) => boolean;
+  /** Returns the entries whose features the platform has. */
+  readonly supported: <Entry extends object>(entries: readonly Gated<Entry>[]) => Entry[];
   /** Version of the app and of its bundled host-runner; empty if unknown. */
   readonly version: string;
   readonly pool: PoolStore;
@@ -76,6 +82,7 @@ export interface Session {
 
 /** Creates the stores and subscribes to the platform. `initialState` is shown until the first reload completes. */
 export function startSession(platform: Platform, settings: Settings, initialState?: InitialState): Session {
+  const supports = (feature: PlatformFeature | undefined) => feature === undefined || platform.missingFeatures?.has(feature) !== true;
   const feed = createPoolFeed(platform, scheduleOnNextFrame, initialState?.picture);
   const activity = createActivityStore(platform);
   const templates = createTemplateStore(platform, initialState?.templates);
@@ -100,9 +107,9 @@ export function startSession(platform: Platform, settings: Settings, initialStat
     void feed.reload();
     tasks.reload();
     void templates.getState().reload();
-    void stacks.reload();
+    if (supports('images')) void stacks.reload();
     // On failure the activity log stays empty; the pool's connection status is the more useful error.
-    activity.getState().reload().catch(() => undefined);
+    if (supports('tasks')) activity.getState().reload().catch(() => undefined);
   };
   const requestMigration = (id: string, to: string) => {
     if (simulation.store.getState().on) simulation.setDestination(id, to);
@@ -157,6 +164,8 @@ export function startSession(platform: Platform, settings: Settings, initialStat
   });
   return {
     platform,
+    supports,
+    supported: (entries) => entries.filter(({ needs }) => supports(needs)),
     version: initialState?.version ?? '',
     pool: feed.store,
     activity,
@@ -204,7 +213,11 @@ const SessionContext = createContext<Session | undefined>(undefined);
 
 /** Provides the session to descendant components. */
 export function SessionProvider({ session, children }: { session: Session; children: ReactNode }) {
-  return <SessionContext value={session}>{children}</SessionContext>;
+  return (
+    <SessionContext value={session}>
+      <ClockContext value={session.platform.clock}>{children}</ClockContext>
+    </SessionContext>
+  );
 }
 
 /** Returns the session of the enclosing `SessionProvider`. */

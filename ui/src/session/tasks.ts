@@ -36,7 +36,7 @@ function connectionsFingerprint({ hosts }: Pool): string {
   return [...hosts.values()].map(({ id, link }) => (link.state === 'connected' ? `${id}@${link.since}` : '')).join();
 }
 
-export function createTaskFeed({ platform, pool, toasts }: { platform: Pick<Platform, 'call'>; pool: PoolStore; toasts: ToastStore }): TaskFeed {
+export function createTaskFeed({ platform, pool, toasts }: { platform: Pick<Platform, 'call' | 'missingFeatures'>; pool: PoolStore; toasts: ToastStore }): TaskFeed {
   const store = create<TasksState>(() => ({ tasks: new Map(), isLoaded: false, error: undefined, failedHosts: [] }));
   let listedFor: string | undefined;
   /** Set while a listing is in flight, which may predate these events. */
@@ -46,6 +46,7 @@ export function createTaskFeed({ platform, pool, toasts }: { platform: Pick<Plat
 
   const listIfStale = async () => {
     const { pool: current, read } = pool.getState();
+    if (platform.missingFeatures?.has('tasks')) return;
     if (!read || isDisposed || eventsDuringListing || pause !== undefined) return;
     const fingerprint = connectionsFingerprint(current);
     if (fingerprint === listedFor) return;

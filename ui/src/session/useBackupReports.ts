@@ -12,7 +12,7 @@ const POLL_INTERVALS_MS = {
 
 /** Returns the backup status of each connected host, and keeps it current while the calling component is mounted. */
 export function useBackupReports(priority: keyof typeof POLL_INTERVALS_MS = 'background'): BackupReports {
-  const { backups } = useSession();
-  useEffect(() => backups.watch(POLL_INTERVALS_MS[priority]), [backups, priority]);
+  const { backups, supports } = useSession();
+  useEffect(() => (supports('backups') ? backups.watch(POLL_INTERVALS_MS[priority]) : undefined), [backups, supports, priority]);
   return backups.store((state) => state.reports);
 }

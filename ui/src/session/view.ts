@@ -58,6 +58,12 @@ export type OpenDialog =
   | { readonly kind: 'start_stack'; readonly template: StackTemplate }
   /** Show the passwords of, or delete, the stack that contains this service. */
   | { readonly kind: 'stack_passwords' | 'delete_stack'; readonly id: string }
+  /** In the practice pool: cause and repair host failures. */
+  | { readonly kind: 'practice_faults' }
+  /** In the practice pool: change an instance's load or size. */
+  | { readonly kind: 'practice_load' | 'practice_resize'; readonly id?: string }
+  /** In the practice pool: change the traffic of a group or service. */
+  | { readonly kind: 'practice_traffic'; readonly group?: string }
   | { readonly kind: 'palette' }
   /** Confirm an action on one or more instances. */
   | { readonly kind: 'bulk_action'; readonly action: InstanceAction; readonly ids: readonly string[] }
@@ -132,6 +138,8 @@ export interface ViewState {
   readonly replacesHistoryEntry: boolean;
   readonly dialog: OpenDialog | undefined;
   readonly isTaskDrawerOpen: boolean;
+  /** Whether the user has asked for the practice pool, which takes this session's place in the window. */
+  readonly isPracticeOpen: boolean;
   /** Set when the user opens a console explicitly, so that it takes the keyboard focus. */
   readonly consoleFocusRequested: boolean;
   /** The latest screen reader announcement. `sequence` distinguishes repeats of the same text. */
@@ -143,6 +151,7 @@ export interface ViewState {
   readonly clearConsoleFocusRequest: () => void;
   readonly openDialog: (dialog: OpenDialog | undefined) => void;
   readonly showTaskDrawer: (open: boolean) => void;
+  readonly showPractice: (open: boolean) => void;
   readonly announce: (text: string) => void;
 }
 
@@ -154,6 +163,7 @@ export function createViewStore(): ViewStore {
     replacesHistoryEntry: false,
     dialog: undefined,
     isTaskDrawerOpen: false,
+    isPracticeOpen: false,
     consoleFocusRequested: false,
     announcement: { text: '', sequence: 0 },
     navigate: (route, { replace = false } = {}) => set({ route, replacesHistoryEntry: replace }),
@@ -161,6 +171,7 @@ export function createViewStore(): ViewStore {
     clearConsoleFocusRequest: () => set({ consoleFocusRequested: false }),
     openDialog: (dialog) => set({ dialog }),
     showTaskDrawer: (isTaskDrawerOpen) => set({ isTaskDrawerOpen }),
+    showPractice: (isPracticeOpen) => set({ isPracticeOpen }),
     announce: (text) => set(({ announcement }) => ({ announcement: { text, sequence: announcement.sequence + 1 } })),
   }));
 }

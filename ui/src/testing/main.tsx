@@ -1,4 +1,6 @@
 import { mountApp } from '../app/mountApp';
+import { mountPractice } from '../app/mountPractice';
+import { loadEngine } from '../platform/practice/engine';
 import { SCENES, TEMPLATES } from '../platform/testing/scenes';
 import { TEST_SETTINGS, ScriptedPlatform } from '../platform/testing/scripted';
 import type { Settings } from '../api/generated/contract';
@@ -24,7 +26,8 @@ const platform = new ScriptedPlatform({
   bootStepMs: Number(query.get('step') ?? 1200),
   addHostResults: [HOST_KEY_PROMPT, PASSWORD_PROMPT],
 });
-const session = await mountApp(platform);
+const engine = query.get('scene') === 'practice' ? await loadEngine() : undefined;
+const session = await (engine ? mountPractice(engine, { settings }) : mountApp(platform));
 
 /** The API that browser tests call through `window.stage`. */
 const stage = {
@@ -39,6 +42,8 @@ const stage = {
     await new Promise(requestAnimationFrame);
   },
   choose: session.settings.update,
+  /** The simulation's controller, in the scene `practice`. */
+  practice: session.platform.practice,
 };
 Object.assign(window, { stage });
 const initialView = query.get('show');

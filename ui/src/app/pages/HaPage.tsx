@@ -1,5 +1,6 @@
 import { useMemo } from 'react';
 
+import { IfSupported } from '../../components/IfSupported';
 import { listReplicationEntries } from '../../domain/replicas';
 import { PoolFailbackSections } from '../../features/ha/FailbackSection';
 import { HaActions } from '../../features/ha/HaActions';
@@ -20,7 +21,9 @@ export function HaPage() {
       <HaNotices pool={pool} />
       <HaTiles pool={pool} entries={entries} />
       <PoolFailbackSections />
-      <RecoveryReport pool={pool} />
+      <IfSupported feature="recovery_report">
+        <RecoveryReport pool={pool} />
+      </IfSupported>
       <ReplicationTable pool={pool} entries={entries} />
     </Page>
   );

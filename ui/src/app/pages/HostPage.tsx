@@ -1,6 +1,7 @@
 import type { PoolHost } from '../../api/generated/contract';
 import { Link } from '../../components/Link';
 import { createHostNamer } from '../../domain/displayNames';
+import { HOST_TAB_FEATURES } from '../../domain/platformFeatures';
 import type { HostTab } from '../../domain/route';
 import { HostClusterNetworkCard } from '../../features/cluster-network/HostClusterNetworkCard';
 import { HostFailbackSection } from '../../features/ha/FailbackSection';
@@ -27,6 +28,7 @@ import { useSession } from '../../session';
 import { onDemand } from '../onDemand';
 
 const HostShell = onDemand(async () => (await import('../../features/console/Console')).HostShell);
+const SimulatedHostCard = onDemand(async () => (await import('../../features/practice/SimulatedHostCard')).SimulatedHostCard);
 
 const TABS: readonly HostTab[] = ['overview', 'instances', 'metrics', 'storage', 'network', 'devices', 'shell', 'logs', 'system', 'tasks'];
 /** An ingress gateway runs no instances and stores nothing. */
@@ -49,7 +51,7 @@ export function HostPage({ id, tab }: { id: string; tab: HostTab }) {
       </Page>
     );
   }
-  const tabs = TABS.filter((candidate) => !host.host?.door || !NON_GATEWAY_TABS.includes(candidate));
+  const tabs = TABS.filter((candidate) => session.supports(HOST_TAB_FEATURES[candidate]) && !(host.host?.door && NON_GATEWAY_TABS.includes(candidate)));
   const selected = tabs.includes(tab) ? tab : 'overview';
   return (
     // The key keeps input and open streams from carrying over to another host.
@@ -70,6 +72,7 @@ export function HostPage({ id, tab }: { id: string; tab: HostTab }) {
         selected={selected}
         onSelect={(next) => session.view.getState().navigate({ page: 'host', id, tab: next })}
       >
+        {session.platform.practice && selected === 'overview' && <SimulatedHostCard id={id} />}
         <HostTabContent host={host} tab={selected} />
       </Tabs>
     </Page>

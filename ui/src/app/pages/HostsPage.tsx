@@ -7,11 +7,13 @@ import { Button } from '../../primitives/Button';
 import { FilterField } from '../../primitives/Filters';
 import { Card, Page, Toolbar } from '../../primitives/Page';
 import { useSession } from '../../session';
+import { useRestrictions } from '../../session/usePractice';
 import { useSampledPool } from '../../session/useSampledPool';
 
 export function HostsPage() {
   const session = useSession();
   const i18n = useI18n();
+  const restrictionOn = useRestrictions();
   const pool = useSampledPool();
   const [query, setQuery] = useState('');
   const states = [...pool.hosts.values()].map(hostStateOf);
@@ -20,7 +22,7 @@ export function HostsPage() {
   const counts = [['online', online], ['maintenance', maintenance], ['offline', states.length - online - maintenance]] as const;
   const summary = counts.flatMap(([group, number]) => (number > 0 ? [i18n.t(`hosts.summary.${group}`, { number })] : [])).join(' · ');
   const addButton = (
-    <Button icon="plus" onClick={() => session.view.getState().openDialog({ kind: 'add_host' })}>
+    <Button icon="plus" disabledReason={restrictionOn('add_host')} onClick={() => session.view.getState().openDialog({ kind: 'add_host' })}>
       {i18n.t('add_host.title')}
     </Button>
   );

@@ -1,3 +1,4 @@
+import { INSTANCE_TAB_FEATURES } from '../../domain/platformFeatures';
 import type { InstanceTab } from '../../domain/route';
 import { InstanceBackups } from '../../features/backups/InstanceBackups';
 import { InternetAccessSection } from '../../features/ingress/IngressForwards';
@@ -12,13 +13,16 @@ import type { InstanceProps } from '../../features/instances/useInstance';
 import { InstanceMetrics } from '../../features/metrics/InstanceMetrics';
 import { TaskTable } from '../../features/tasks/TaskTable';
 import { useI18n } from '../../i18n/useI18n';
+import { useSession } from '../../session';
 import { onDemand } from '../onDemand';
 
 // The terminal and the VNC client are large.
 const Console = onDemand(async () => (await import('../../features/console/Console')).Console);
 const GuestDisplay = onDemand(async () => (await import('../../features/console/GuestDisplay')).GuestDisplay);
+const SimulatedInstanceCard = onDemand(async () => (await import('../../features/practice/SimulatedInstanceCard')).SimulatedInstanceCard);
 
 export function InstancePage({ id, tab }: { id: string; tab: InstanceTab }) {
+  const session = useSession();
   const i18n = useI18n();
   const tabs = [
     { id: 'overview', label: i18n.t('instance.tab.overview') },
@@ -31,10 +35,12 @@ export function InstancePage({ id, tab }: { id: string; tab: InstanceTab }) {
     { id: 'ha', label: i18n.t('instance.tab.ha') },
     { id: 'tasks', label: i18n.t('task.tab.tasks') },
   ] as const;
-  return <InstanceFrame key={id} id={id} tab={tab} tabs={tabs} renderTab={(found) => <TabContent tab={tab} {...found} />} />;
+  const supportedTabs = tabs.filter((candidate) => session.supports(INSTANCE_TAB_FEATURES[candidate.id]));
+  return <InstanceFrame key={id} id={id} tab={tab} tabs={supportedTabs} renderTab={(found) => <TabContent tab={tab} {...found} />} />;
 }
 
 function TabContent({ tab, host, instance }: InstanceProps & { tab: InstanceTab }) {
+  const { practice } = useSession().platform;
   switch (tab) {
     case 'console':
     case 'display':
@@ -59,6 +65,6 @@ function TabContent({ tab, host, instance }: InstanceProps & { tab: InstanceTab 
     case 'tasks':
       return <TaskTable instanceId={instance.id} />;
     default:
-      return <OverviewTab host={host} instance={instance} />;
+      return <OverviewTab host={host} instance={instance} simulation={practice && <SimulatedInstanceCard id={instance.id} />} />;
   }
 }

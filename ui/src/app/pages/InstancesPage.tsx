@@ -1,3 +1,4 @@
+import { IfSupported } from '../../components/IfSupported';
 import { ImportVmsButton } from '../../components/ImportVmsButton';
 import { InstanceTable } from '../../features/list/InstanceTable';
 import { useI18n } from '../../i18n/useI18n';
@@ -16,9 +17,11 @@ export function InstancesPage() {
       actions={
         <>
           <ImportVmsButton />
-          <Button icon="bin" onClick={() => session.view.getState().openDialog({ kind: 'recycle_bin' })}>
-            {i18n.t('recycle_bin.title')}
-          </Button>
+          <IfSupported feature="recycle_bin">
+            <Button icon="bin" onClick={() => session.view.getState().openDialog({ kind: 'recycle_bin' })}>
+              {i18n.t('recycle_bin.title')}
+            </Button>
+          </IfSupported>
         </>
       }
     >

@@ -1,3 +1,4 @@
+import { IfSupported } from '../../components/IfSupported';
 import { AboutCard } from '../../features/settings/AboutCard';
 import { NotificationsCard } from '../../features/settings/NotificationsCard';
 import { AccessibilityCard, AppearanceCard, PlacementPolicyCard } from '../../features/settings/PreferenceCards';
@@ -20,13 +21,15 @@ export function SettingsPage() {
           </>
         }
         aside={
-          <>
+          <IfSupported feature="administration">
             <NotificationsCard />
             <AboutCard />
-          </>
+          </IfSupported>
         }
       />
-      <TokensCard />
+      <IfSupported feature="administration">
+        <TokensCard />
+      </IfSupported>
     </Page>
   );
 }

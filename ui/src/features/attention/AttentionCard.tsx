@@ -1,6 +1,6 @@
 import { useMemo, useState } from 'react';
 
-import type { AttentionItem } from '../../domain/attention';
+import { featureOfRemedy, type AttentionItem } from '../../domain/attention';
 import { listNotices } from '../../domain/notices';
 import { useI18n } from '../../i18n/useI18n';
 import { Badge } from '../../primitives/Badge';
@@ -21,11 +21,12 @@ const ICONS: Readonly<Record<AttentionItem['tone'], IconName>> = { no: 'error', 
 /** Lists the pool's alerts, and then advice, each with its remedies. */
 export function AttentionCard() {
   const i18n = useI18n();
-  const isCurrent = useSession().pool(({ read, live }) => read && live);
+  const session = useSession();
+  const isCurrent = session.pool(({ read, live }) => read && live);
   const { alerts, observation } = useAlerts();
   const notices = useMemo(() => listNotices(observation, alerts.length > 0, i18n), [observation, alerts, i18n]);
   const [showsAll, setShowsAll] = useState(false);
-  const items = [...alerts, ...notices];
+  const items = [...alerts, ...notices].map((item) => ({ ...item, remedies: item.remedies.filter((remedy) => session.supports(featureOfRemedy(remedy))) }));
   const shown = showsAll ? items : items.slice(0, INITIAL_ITEM_COUNT);
   if (observation.pool.order.length === 0) return null;
   return (

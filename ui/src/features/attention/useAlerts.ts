@@ -12,12 +12,14 @@ import { useSampledPool } from '../../session/useSampledPool';
 export function useAlerts(): { readonly alerts: readonly AttentionItem[]; readonly observation: PoolObservation } {
   const i18n = useI18n();
   const pool = useSampledPool();
-  const report = useSession().recovery((state) => state.report);
+  const session = useSession();
+  const report = session.recovery((state) => state.report);
+  const hasBackups = session.supports('backups');
   const backups = useBackupReports();
   // A service becomes degraded when a member has been unhealthy for some seconds.
   const nowMs = useNow(hasUnhealthyMember(pool) ? 1000 : 60_000);
   return useMemo(() => {
-    const observation = { pool, report, backups, nowMs };
+    const observation = { pool, report, backups, hasBackups, nowMs };
     return { alerts: listAlerts(observation, i18n), observation };
-  }, [pool, report, backups, nowMs, i18n]);
+  }, [pool, report, backups, hasBackups, nowMs, i18n]);
 }

@@ -3,6 +3,7 @@
 import { useRef, useState } from 'react';
 
 import type { Instance } from '../../api/generated/contract';
+import { IfSupported } from '../../components/IfSupported';
 import { HA_AVAILABILITY_HINTS, checkHaAvailability } from '../../domain/highAvailability';
 import { REPLICATION_INTERVALS_MINUTES, DEFAULT_REPLICATION_INTERVAL_MINUTES, placeReplicas, describeReplicationInterval, findHostByAgentId } from '../../domain/migration';
 import { createHostNamer, formatNameWithNote } from '../../domain/displayNames';
@@ -142,13 +143,15 @@ export function BulkReplicationDialog({ ids, to }: { ids: readonly string[]; to?
               onValue={(value) => setIntervalMinutes(Number(value))}
               options={[...new Set([...REPLICATION_INTERVALS_MINUTES, intervalMinutes])].map((count) => ({ value: String(count), label: describeReplicationInterval(count, i18n) }))}
             />
-            <Checkbox
-              label={i18n.t('ha.protect.bulk')}
-              checked={isHaProtected && haAvailability === 'ready'}
-              onCheck={setHaProtected}
-              disabled={haAvailability !== 'ready'}
-              hint={i18n.t(HA_AVAILABILITY_HINTS[haAvailability])}
-            />
+            <IfSupported feature="optional_failover">
+              <Checkbox
+                label={i18n.t('ha.protect.bulk')}
+                checked={isHaProtected && haAvailability === 'ready'}
+                onCheck={setHaProtected}
+                disabled={haAvailability !== 'ready'}
+                hint={i18n.t(HA_AVAILABILITY_HINTS[haAvailability])}
+              />
+            </IfSupported>
             {haAvailability === 'begin' && (
               <Actions>
                 <Button onClick={() => session.view.getState().openDialog({ kind: 'enable_ha' })}>

@@ -4,21 +4,25 @@ import type { ReplicationEntry } from '../../domain/replicas';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { useSession } from '../../session';
+import { useRestrictions } from '../../session/usePractice';
 
 /** The HA page's action bar: enables or disables HA, and sets up replication. */
 export function HaActions({ pool, entries }: { pool: Pool; entries: readonly ReplicationEntry[] }) {
   const i18n = useI18n();
+  const restrictionOn = useRestrictions();
   const openDialog = useSession().view((state) => state.openDialog);
   const availability = checkHaAvailability(pool);
   return (
     <>
       {availability === 'ready' ? (
-        <Button onClick={() => openDialog({ kind: 'disable_ha' })}>{i18n.t('ha.disable')}</Button>
+        <Button disabledReason={restrictionOn('set_automation')} onClick={() => openDialog({ kind: 'disable_ha' })}>
+          {i18n.t('ha.disable')}
+        </Button>
       ) : (
         <Button
           kind={availability === 'begin' ? 'primary' : 'plain'}
           icon="shield"
-          disabledReason={availability === 'few' ? i18n.t('ha.protect.few') : undefined}
+          disabledReason={availability === 'few' ? i18n.t('ha.protect.few') : restrictionOn('set_automation')}
           onClick={() => openDialog({ kind: 'enable_ha' })}
         >
           {i18n.t('ha.enable')}
@@ -27,7 +31,7 @@ export function HaActions({ pool, entries }: { pool: Pool; entries: readonly Rep
       <Button
         kind={availability === 'begin' ? 'plain' : 'primary'}
         icon="copy"
-        disabledReason={entries.length === 0 ? i18n.t('ha.replication.empty') : undefined}
+        disabledReason={entries.length === 0 ? i18n.t('ha.replication.empty') : restrictionOn('set_replication')}
         onClick={() => openDialog({ kind: 'bulk_replication', ids: [...pool.places.keys()] })}
       >
         {i18n.t('replication.enable')}

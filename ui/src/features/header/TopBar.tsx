@@ -5,12 +5,14 @@ import { useI18n } from '../../i18n/useI18n';
 import { Button, IconButton } from '../../primitives/Button';
 import { Icon } from '../../primitives/Icon';
 import { useSession } from '../../session';
+import { useRestrictions } from '../../session/usePractice';
 import styles from './TopBar.module.css';
 
 /** The app's header: history, the command palette, the pool's `status` and "New instance". */
-export function TopBar({ status }: { status: ReactNode }) {
+export function TopBar({ actions, status }: { actions?: ReactNode; status: ReactNode }) {
   const session = useSession();
   const i18n = useI18n();
+  const restrictionOn = useRestrictions();
   const { openDialog } = session.view.getState();
   const isSimulating = session.simulation.store((state) => state.on);
   const isOnPoolPage = session.view(({ route }) => route.page === 'pool');
@@ -27,8 +29,9 @@ export function TopBar({ status }: { status: ReactNode }) {
       </button>
       {/* "Migrate" only simulates on every page, so the mode must be visible on every page. */}
       {isSimulating && !isOnPoolPage && <Link to={{ page: 'pool', panel: 'simulation' }}>{i18n.t('top.simulating')}</Link>}
+      {actions}
       {status}
-      <Button kind="primary" icon="plus" onClick={() => openDialog({ kind: 'new_instance', template: undefined })}>
+      <Button kind="primary" icon="plus" disabledReason={restrictionOn('create_instance')} onClick={() => openDialog({ kind: 'new_instance', template: undefined })}>
         {i18n.t('top.new_instance')}
       </Button>
     </header>

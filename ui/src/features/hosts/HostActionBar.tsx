@@ -1,6 +1,7 @@
 import type { ReactNode } from 'react';
 
 import type { PoolHost } from '../../api/generated/contract';
+import { IfSupported } from '../../components/IfSupported';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { MenuButton } from '../../primitives/MenuButton';
@@ -12,11 +13,15 @@ export function HostActionBar({ host, children }: { host: PoolHost; children?: R
   const { shell, power, more } = useHostActions(host);
   return (
     <>
-      <Button icon="terminal" disabledReason={shell.disabledReason} onClick={shell.run}>
-        {shell.label}
-      </Button>
+      <IfSupported feature="host_agents">
+        <Button icon="terminal" disabledReason={shell.disabledReason} onClick={shell.run}>
+          {shell.label}
+        </Button>
+      </IfSupported>
       {children}
-      <MenuButton icon="power" label={i18n.t('power.title')} actions={power} />
+      <IfSupported feature="host_agents">
+        <MenuButton icon="power" label={i18n.t('power.title')} actions={power} />
+      </IfSupported>
       <MenuButton label={i18n.t('host.more')} actions={more} />
     </>
   );

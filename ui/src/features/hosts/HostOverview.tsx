@@ -1,6 +1,7 @@
 import type { ReactNode } from 'react';
 
 import type { PoolHost } from '../../api/generated/contract';
+import { IfSupported } from '../../components/IfSupported';
 import { plannedDowntime } from '../../domain/health';
 import { Columns } from '../../primitives/Page';
 import { ConnectionCard } from './ConnectionCard';
@@ -30,7 +31,9 @@ export function HostOverview({ host, failback, maintenance, gateway, failureImpa
   return (
     <>
       {/* The cause and harmless remedies come first, then instance recovery. */}
-      {plannedDowntime(host) ? <PlannedDowntimeCard host={host} /> : <ConnectionCard host={host} />}
+      <IfSupported feature="host_agents">
+        {plannedDowntime(host) ? <PlannedDowntimeCard host={host} /> : <ConnectionCard host={host} />}
+      </IfSupported>
       <ManualFailoverCard host={host} />
       {failback}
       {!isGateway && maintenance}
@@ -44,8 +47,12 @@ export function HostOverview({ host, failback, maintenance, gateway, failureImpa
         }
         aside={
           <>
-            {failureImpact}
-            <HealthCard host={host} />
+            <IfSupported feature="recovery_report">
+              {failureImpact}
+            </IfSupported>
+            <IfSupported feature="host_agents">
+              <HealthCard host={host} />
+            </IfSupported>
           </>
         }
       />

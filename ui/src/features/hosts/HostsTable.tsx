@@ -8,6 +8,7 @@ import { createHostNamer, hostLanAddress } from '../../domain/displayNames';
 import { formatDuration, formatPartOfTotal, formatPercent } from '../../domain/format';
 import { listHostProblems, type HostProblem } from '../../domain/health';
 import { HOST_STATES, hostStateOf } from '../../domain/hostState';
+import type { Gated } from '../../domain/platformFeatures';
 import { NO_INSTANCES, type Pool } from '../../domain/pool';
 import { filterRows } from '../../domain/table';
 import { useI18n, type I18n } from '../../i18n/useI18n';
@@ -47,7 +48,7 @@ function toRow(pool: Pool, host: PoolHost, i18n: I18n): HostRow {
   };
 }
 
-function buildColumns(i18n: I18n): readonly Column<HostRow>[] {
+function buildColumns(i18n: I18n): readonly Gated<Column<HostRow>>[] {
   const memoryFraction = ({ allocatedMib, allocatableMib }: HostRow) => allocatedMib / Math.max(1, allocatableMib);
   return [
     {
@@ -62,7 +63,7 @@ function buildColumns(i18n: I18n): readonly Column<HostRow>[] {
     },
     { id: 'state', label: i18n.t('hosts.column.state'), width: 146, sortKey: ({ host }) => HOST_STATES.indexOf(hostStateOf(host)), cell: ({ host }) => <HostStateBadge host={host} /> },
     { id: 'health', label: i18n.t('host.health'), width: 116, descendingFirst: true, sortKey: ({ problems }) => problems.length, cell: (row) => <HealthCell {...row} /> },
-    { id: 'address', label: i18n.t('hosts.column.address'), width: 124, optional: true, sortKey: ({ address }) => address, cell: ({ address }) => <code data-tip={address}>{address}</code> },
+    { id: 'address', needs: 'networks', label: i18n.t('hosts.column.address'), width: 124, optional: true, sortKey: ({ address }) => address, cell: ({ address }) => <code data-tip={address}>{address}</code> },
     {
       id: 'cpu',
       label: i18n.t('host.cpu'),
@@ -95,7 +96,7 @@ function buildColumns(i18n: I18n): readonly Column<HostRow>[] {
       sortKey: ({ uptimeMs }) => uptimeMs ?? -1,
       cell: ({ uptimeMs }) => uptimeMs !== undefined && formatDuration(uptimeMs, i18n.locale),
     },
-    { id: 'actions', label: i18n.t('hosts.column.actions'), hideLabel: true, width: 54, cell: (row) => <RowMenu {...row} /> },
+    { id: 'actions', needs: 'host_agents', label: i18n.t('hosts.column.actions'), hideLabel: true, width: 54, cell: (row) => <RowMenu {...row} /> },
   ];
 }
 
@@ -103,7 +104,7 @@ function buildColumns(i18n: I18n): readonly Column<HostRow>[] {
 export function HostsTable({ pool, query }: { pool: Pool; query: string }) {
   const session = useSession();
   const i18n = useI18n();
-  const columns = useMemo(() => buildColumns(i18n), [i18n]);
+  const columns = useMemo(() => session.supported(buildColumns(i18n)), [session, i18n]);
   const rows = [...pool.hosts.values()].map((host) => toRow(pool, host, i18n));
   return (
     <DataTable

@@ -10,10 +10,12 @@ import { useSession } from '../../session';
 /** A host's CPU load and its allocated memory and disk space. */
 export function ResourceTiles({ host }: { host: PoolHost }) {
   const i18n = useI18n();
-  const allocatedMib = useSession().pool((state) => allocatedMemoryMib(host, state.pool.instances.get(host.id) ?? NO_INSTANCES));
+  const session = useSession();
+  const allocatedMib = session.pool((state) => allocatedMemoryMib(host, state.pool.instances.get(host.id) ?? NO_INSTANCES));
   const { host: info, usage, link } = host;
   if (!info || !usage) return null;
   const overheadMib = hypervisorOverheadMib(host);
+  const memoryNote = i18n.t(overheadMib > 0 ? 'host.memory.overhead' : 'host.memory.more', { total: formatMib(info.memory_total_mib, i18n.locale), overhead: overheadMib });
   const cpuFraction = usage.cpu_percent / 100;
   const cpuDetail = (
     <>
@@ -33,7 +35,7 @@ export function ResourceTiles({ host }: { host: PoolHost }) {
         label={i18n.t('host.memory.allocated')}
         partMib={allocatedMib}
         totalMib={info.memory_offered_mib}
-        note={i18n.t(overheadMib > 0 ? 'host.memory.overhead' : 'host.memory.more', { total: formatMib(info.memory_total_mib, i18n.locale), overhead: overheadMib })}
+        note={session.supports('host_agents') ? memoryNote : ''}
       />
       <CapacityTile
         label={i18n.t('host.disk.allocated')}

@@ -64,8 +64,8 @@ export function useHostActions(host: PoolHost) {
   const upgrade = action('host.upgrade', upgradeBlocker(host, session.version), () => openDialog({ kind: 'add_host', upgrade: id }));
   const power = [...POWER_ACTIONS.map((kind) => action(`power.${kind}`, powerBlocker(host), () => openDialog({ kind: 'power', host: id, action: kind }))), wake];
   const gatewayBlocker = host.host?.door ? 'host.blocked.gateway' : undefined;
-  const more: readonly MenuAction[] = [
-    action(host.link.state === 'connected' ? 'plan.failure.ask' : 'plan.recover.ask', gatewayBlocker, () => void session.plans.generate({ ask: 'failure', machine: id })),
+  const failure = action(host.link.state === 'connected' ? 'plan.failure.ask' : 'plan.recover.ask', gatewayBlocker, () => void session.plans.generate({ ask: 'failure', machine: id }));
+  const agentActions: readonly MenuAction[] = [
     action('storages.add', gatewayBlocker ?? connectionBlocker(host), () => openDialog({ kind: 'add_storage', host: id })),
     action('host.backups.open', undefined, () => navigate({ page: 'backups' })),
     action('audit.open', connectionBlocker(host) ?? (host.host?.pool ? undefined : 'host.blocked.old_agent'), () => navigate({ page: 'tasks', tab: 'audit', subject: id })),
@@ -74,5 +74,5 @@ export function useHostActions(host: PoolHost) {
     { ...action('host.remove', removalBlocker(host), () => openDialog({ kind: 'remove_host', host: id })), isDanger: true, separated: true },
     { ...action('uninstall.open', removalBlocker(host) ?? connectionBlocker(host), () => openDialog({ kind: 'uninstall', host: id })), isDanger: true },
   ];
-  return { shell, wake, upgrade, power, more };
+  return { shell, wake, upgrade, power, more: [failure, ...(session.supports('host_agents') ? agentActions : [])] };
 }

@@ -1,12 +1,16 @@
 import type { InstanceAction } from '../../api/generated/contract';
+import { IfSupported } from '../../components/IfSupported';
 import { actionDisabledReason, consoleDisabledReason } from '../../domain/actions';
 import type { Message } from '../../domain/message';
 import { migrationDisabledReason } from '../../domain/migration';
+import { INSTANCE_ACTION_FEATURES, type Gated, type PlatformFeature } from '../../domain/platformFeatures';
+import { SIMULATED_ACTIONS } from '../../domain/practiceRestrictions';
 import { saveImageDisabledReason, snapshotActionsDisabledReason, takeSnapshotDisabledReason } from '../../domain/snapshots';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { MenuButton, type MenuAction } from '../../primitives/MenuButton';
 import { useSession } from '../../session';
+import { useRestrictions } from '../../session/usePractice';
 import type { OpenDialog } from '../../session/view';
 import styles from './Instance.module.css';
 import type { InstanceProps } from './useInstance';
@@ -15,17 +19,26 @@ import type { InstanceProps } from './useInstance';
 export function ActionBar({ host, instance }: InstanceProps) {
   const session = useSession();
   const i18n = useI18n();
+  const restrictionOn = useRestrictions();
   const { navigate, openConsole, openDialog } = session.view.getState();
   const { id, spec } = instance;
+  const isSimulating = session.simulation.store((state) => state.on);
   const format = (reason: Message | undefined) => reason && i18n.format(reason);
+  const actionBlocker = (action: InstanceAction) => restrictionOn(SIMULATED_ACTIONS[action]) ?? format(actionDisabledReason(action, instance, host.link));
   const run = (action: InstanceAction) => void session.instances.runAction(host.id, instance, action);
-  const actionItem = (action: InstanceAction): MenuAction => ({
+  const actionItem = (action: InstanceAction): Gated<MenuAction> => ({
+    needs: INSTANCE_ACTION_FEATURES[action],
     label: i18n.t(`action.${action}`),
     note: i18n.t(`action.${action}.title`),
-    disabledReason: format(actionDisabledReason(action, instance, host.link)),
+    disabledReason: actionBlocker(action),
     run: () => run(action),
   });
-  const dialogItem = (label: string, dialog: OpenDialog, reason: Message | undefined): MenuAction => ({ label, disabledReason: format(reason), run: () => openDialog(dialog) });
+  const dialogItem = (label: string, dialog: OpenDialog, reason: Message | undefined, needs: PlatformFeature): Gated<MenuAction> => ({
+    label,
+    needs,
+    disabledReason: format(reason),
+    run: () => openDialog(dialog),
+  });
 
   const disconnected: Message | undefined = host.link.state === 'connected' ? undefined : { key: 'blocked.link' };
   const diskless: Message | undefined = spec.disks.length > 0 ? undefined : { key: 'instance.diskless' };
@@ -36,19 +49,21 @@ export function ActionBar({ host, instance }: InstanceProps) {
     return reason?.key === 'cluster_network.blocked.open' ? undefined : format(reason);
   });
   const powerAction = instance.state === 'stopped' || instance.state === 'failed' ? 'start' : 'stop';
-  const powerBlocker = format(actionDisabledReason(powerAction, instance, host.link));
+  const powerBlocker = actionBlocker(powerAction);
   // A guest with no output on its serial console probably uses its display.
   const prefersDisplay = instance.has_screen === true && instance.progress === 'powered_on';
 
   return (
     <>
-      <Button
-        icon="terminal"
-        disabledReason={format(consoleDisabledReason(instance, host.link))}
-        onClick={() => (prefersDisplay ? navigate({ page: 'instance', id, tab: 'display' }) : openConsole(id))}
-      >
-        {i18n.t('instance.open_console')}
-      </Button>
+      <IfSupported feature="consoles">
+        <Button
+          icon="terminal"
+          disabledReason={format(consoleDisabledReason(instance, host.link))}
+          onClick={() => (prefersDisplay ? navigate({ page: 'instance', id, tab: 'display' }) : openConsole(id))}
+        >
+          {i18n.t('instance.open_console')}
+        </Button>
+      </IfSupported>
       <span className={styles.split}>
         <Button
           icon={powerAction === 'start' ? 'play' : 'power'}
@@ -59,25 +74,29 @@ export function ActionBar({ host, instance }: InstanceProps) {
         >
           {i18n.t(powerAction === 'start' ? 'action.start' : 'instance.shut_down')}
         </Button>
-        <MenuButton compact icon="down" label={i18n.t('instance.power_menu')} actions={[actionItem('restart'), actionItem('force_stop'), ...(instance.state === 'unknown' ? [actionItem('start')] : [])]} />
+        <IfSupported feature="guests">
+          <MenuButton compact icon="down" label={i18n.t('instance.power_menu')} actions={[actionItem('restart'), actionItem('force_stop'), ...(instance.state === 'unknown' ? [actionItem('start')] : [])]} />
+        </IfSupported>
       </span>
-      <Button icon="migrate" disabledReason={migrationBlocker} onClick={() => openDialog({ kind: 'migrate', id, to: undefined })}>
+      <Button icon="migrate" disabledReason={(isSimulating ? undefined : restrictionOn('migrate_instance')) ?? migrationBlocker} onClick={() => openDialog({ kind: 'migrate', id, to: undefined })}>
         {i18n.t('migration.open')}
       </Button>
-      <Button icon="snapshot" disabledReason={format(snapshotBlocker)} onClick={() => openDialog({ kind: 'take_snapshot', id })}>
-        {i18n.t('instance.snapshot')}
-      </Button>
+      <IfSupported feature="snapshots">
+        <Button icon="snapshot" disabledReason={format(snapshotBlocker)} onClick={() => openDialog({ kind: 'take_snapshot', id })}>
+          {i18n.t('instance.snapshot')}
+        </Button>
+      </IfSupported>
       <MenuButton
         label={i18n.t('instance.more')}
-        actions={[
-          dialogItem(i18n.t('instance.rename'), { kind: 'edit_instance', id, subject: 'name' }, disconnected),
-          dialogItem(i18n.t('snapshots.clone'), { kind: 'clone', id, snapshot: undefined }, snapshotBlocker),
-          dialogItem(i18n.t('save.open'), { kind: 'save_image', id, snapshot: undefined }, diskless ?? saveImageDisabledReason(instance, host.link)),
-          dialogItem(i18n.t('export.open'), { kind: 'export', id, snapshot: undefined }, snapshotActionsDisabledReason(instance, host.link)),
-          dialogItem(i18n.t('services.open'), { kind: 'create_service', id }, disconnected ?? createServiceDisabledReason(instance)),
+        actions={session.supported<MenuAction>([
+          dialogItem(i18n.t('instance.rename'), { kind: 'edit_instance', id, subject: 'name' }, disconnected, 'hardware'),
+          dialogItem(i18n.t('snapshots.clone'), { kind: 'clone', id, snapshot: undefined }, snapshotBlocker, 'snapshots'),
+          dialogItem(i18n.t('save.open'), { kind: 'save_image', id, snapshot: undefined }, diskless ?? saveImageDisabledReason(instance, host.link), 'images'),
+          dialogItem(i18n.t('export.open'), { kind: 'export', id, snapshot: undefined }, snapshotActionsDisabledReason(instance, host.link), 'images'),
+          dialogItem(i18n.t('services.open'), { kind: 'create_service', id }, disconnected ?? createServiceDisabledReason(instance), 'images'),
           { ...actionItem('reset'), separated: true },
           { ...actionItem('delete'), isDanger: true },
-        ]}
+        ])}
       />
     </>
   );

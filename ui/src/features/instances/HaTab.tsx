@@ -1,3 +1,4 @@
+import { IfSupported } from '../../components/IfSupported';
 import { createHostNamer } from '../../domain/displayNames';
 import { checkHaAvailability, HA_AVAILABILITY_HINTS } from '../../domain/highAvailability';
 import { findHostByAgentId, replicationDisabledReason } from '../../domain/migration';
@@ -46,9 +47,11 @@ function HaCard({ host, instance }: InstanceProps) {
       {replication?.is_guarded && sharedStorage !== undefined && <p>{i18n.t('ha.shared', { storage: sharedStorage, host: nameOf(replication.machine) })}</p>}
       <p>{availabilityHint}</p>
       <Actions>
-        <Button icon="shield" disabledReason={blocker ? i18n.format(blocker) : isRequested || availability === 'ready' ? undefined : availabilityHint} onClick={toggle}>
-          {i18n.t(isRequested ? 'protection.ha.disable' : 'protection.ha.enable')}
-        </Button>
+        <IfSupported feature="optional_failover">
+          <Button icon="shield" disabledReason={blocker ? i18n.format(blocker) : isRequested || availability === 'ready' ? undefined : availabilityHint} onClick={toggle}>
+            {i18n.t(isRequested ? 'protection.ha.disable' : 'protection.ha.enable')}
+          </Button>
+        </IfSupported>
         {availability === 'begin' && <Button onClick={() => openDialog({ kind: 'enable_ha' })}>{i18n.t('protection.ha.enable_pool')}</Button>}
       </Actions>
     </Card>

@@ -2,6 +2,7 @@
 
 import { useEffect, type ReactNode } from 'react';
 
+import { IfSupported } from '../../components/IfSupported';
 import { Link } from '../../components/Link';
 import { createHostNamer } from '../../domain/displayNames';
 import { osHintOf } from '../../domain/hardware';
@@ -70,20 +71,23 @@ export function InstanceFrame({ id, tab, tabs, renderTab }: InstanceFrameProps) 
 
 function InstanceNotFound() {
   const i18n = useI18n();
-  const { navigate, openDialog } = useSession().view.getState();
+  const session = useSession();
+  const { navigate, openDialog } = session.view.getState();
   const actions = (
     <>
       <Button onClick={() => navigate({ page: 'instances' }, { replace: true })}>{i18n.t('instance.gone.list')}</Button>
-      <Button icon="rewind" onClick={() => openDialog({ kind: 'recycle_bin' })}>
-        {i18n.t('recycle_bin.title')}
-      </Button>
+      <IfSupported feature="recycle_bin">
+        <Button icon="rewind" onClick={() => openDialog({ kind: 'recycle_bin' })}>
+          {i18n.t('recycle_bin.title')}
+        </Button>
+      </IfSupported>
     </>
   );
   return (
     <Page title={i18n.t('instance.region')}>
       <Card>
         <EmptyState icon="instance" title={i18n.t('instance.gone')} actions={actions}>
-          {i18n.t('instance.gone.kept')}
+          {session.supports('recycle_bin') ? i18n.t('instance.gone.kept') : undefined}
         </EmptyState>
       </Card>
     </Page>

@@ -4,18 +4,20 @@ import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Card } from '../../primitives/Page';
 import { Progress } from '../../primitives/Progress';
+import { useSession } from '../../session';
 import type { InstanceProps } from './useInstance';
 import { useMigrationActions } from './useMigrationActions';
 
 /** Shows the progress of a migration, or why it failed. */
 export function MigrationCard(props: InstanceProps) {
+  const { supports } = useSession();
   const i18n = useI18n();
   const { act, nameOf } = useMigrationActions(props);
   const { moving: migration, state } = props.instance;
   if (!migration) return null;
   const { step, percent, problem } = migration;
   const errorText = problem && describeError(problem, i18n);
-  const cancelButton = step !== 'handing_over' && (
+  const cancelButton = step !== 'handing_over' && supports('migration_control') && (
     <Button small onClick={() => act({ kind: 'stay' })}>
       {i18n.t(isMigrating(migration) ? 'migration.cancel' : 'migration.dismiss')}
     </Button>

@@ -1,3 +1,6 @@
+import type { ReactNode } from 'react';
+
+import { IfSupported } from '../../components/IfSupported';
 import { formatElapsed, formatMib, formatPercent, formatTimestamp } from '../../domain/format';
 import { hasPoolNic } from '../../domain/hardware';
 import { totalDiskMib } from '../../domain/limits';
@@ -6,6 +9,7 @@ import { useI18n } from '../../i18n/useI18n';
 import { Card, Columns, Meter, Tile, Tiles } from '../../primitives/Page';
 import { Fact, Facts } from '../../primitives/Panel';
 import { useNow } from '../../primitives/useNow';
+import { useSession } from '../../session';
 import { AddressFacts } from './AddressFacts';
 import { FailoverCard } from './FailoverCard';
 import { FirstBootCard } from './FirstBootCard';
@@ -18,7 +22,8 @@ import { StateNotices } from './StateNotices';
 import type { InstanceProps } from './useInstance';
 
 /** What needs attention, then the instance's usage, login, details and protection. */
-export function OverviewTab(props: InstanceProps) {
+export function OverviewTab({ simulation, ...props }: InstanceProps & { simulation?: ReactNode }) {
+  const { supports } = useSession();
   const { host, instance } = props;
   const isConnected = host.link.state === 'connected';
   return (
@@ -28,18 +33,19 @@ export function OverviewTab(props: InstanceProps) {
       <Columns
         main={
           <>
+            {simulation}
             <FailoverCard {...props} />
             {isConnected && <StartupCard instance={instance} />}
             <ImageDownloadCard {...props} />
             <FirstBootCard instance={instance} />
-            {isConnected && <LoginCard {...props} />}
+            {isConnected && supports('guests') && <LoginCard {...props} />}
             <DetailsCard {...props} />
           </>
         }
         aside={
           <>
             <ProtectionCard {...props} />
-            {((accessModeOf(instance.spec) !== 'lan' && hasPoolNic(instance.spec)) || instance.spec.ports.length > 0) && <PortForwardSummary {...props} />}
+            {supports('networks') && ((accessModeOf(instance.spec) !== 'lan' && hasPoolNic(instance.spec)) || instance.spec.ports.length > 0) && <PortForwardSummary {...props} />}
           </>
         }
       />
@@ -49,6 +55,7 @@ export function OverviewTab(props: InstanceProps) {
 
 function UsageTiles({ host, instance }: InstanceProps) {
   const i18n = useI18n();
+  const { supports } = useSession();
   const now = useNow(10_000);
   const { spec } = instance;
   // The last known values of a disconnected host may be stale.
@@ -61,7 +68,7 @@ function UsageTiles({ host, instance }: InstanceProps) {
         {cpuShare === null ? i18n.t('instance.vcpu_count', { count: spec.vcpus }) : i18n.t('instance.cpu.of', { share: formatPercent(cpuShare, i18n.locale), count: spec.vcpus })}
       </Tile>
       {/* The usage is that of the entire process: guest memory plus hypervisor overhead. */}
-      <Tile label={i18n.t('instance.memory')} detail={usage && i18n.t('instance.memory.process', { used: usage.memory_mib })}>
+      <Tile label={i18n.t('instance.memory')} detail={usage && supports('guests') && i18n.t('instance.memory.process', { used: usage.memory_mib })}>
         {formatMib(spec.memory_mib, i18n.locale)}
       </Tile>
       <Tile label={i18n.t('instance.disk')} detail={spec.disks.length > 0 && i18n.t('instance.disk_count', { count: spec.disks.length })}>
@@ -87,8 +94,12 @@ function DetailsCard({ host, instance }: InstanceProps) {
             <bdi>{guestStatus}</bdi>
           </Fact>
         )}
-        <Fact name={i18n.t('instance.image')}>{spec.image || i18n.t('instance.none')}</Fact>
-        <AddressFacts host={host} instance={instance} />
+        <IfSupported feature="images">
+          <Fact name={i18n.t('instance.image')}>{spec.image || i18n.t('instance.none')}</Fact>
+        </IfSupported>
+        <IfSupported feature="networks">
+          <AddressFacts host={host} instance={instance} />
+        </IfSupported>
         {spec.placement?.group != null && <Fact name={i18n.t('instance.group')}>{spec.placement.group}</Fact>}
         {spec.placement?.service !== undefined && (
           <Fact name={i18n.t('instance.service')}>{i18n.t(spec.placement.keeps_data === true ? 'stacks.stateful' : 'services.member')}</Fact>

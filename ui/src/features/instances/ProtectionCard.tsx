@@ -1,3 +1,4 @@
+import { IfSupported } from '../../components/IfSupported';
 import { Link } from '../../components/Link';
 import { backupCoverageOf } from '../../domain/backupCoverage';
 import { createHostNamer } from '../../domain/displayNames';
@@ -61,8 +62,12 @@ export function ProtectionCard({ host, instance }: InstanceProps) {
             />
           </>
         )}
-        <Item {...itemProps('backup', i18n.t('instance.tab.backups'), 'backups', summarizeBackup(backupCoverageOf(host, instance, reports), isOnHostDisk, now, i18n))} />
-        <Item {...itemProps('snapshot', i18n.t('instance.tab.snapshots'), 'snapshots', summarizeSnapshots(instance, i18n))} />
+        <IfSupported feature="backups">
+          <Item {...itemProps('backup', i18n.t('instance.tab.backups'), 'backups', summarizeBackup(backupCoverageOf(host, instance, reports), isOnHostDisk, now, i18n))} />
+        </IfSupported>
+        <IfSupported feature="snapshots">
+          <Item {...itemProps('snapshot', i18n.t('instance.tab.snapshots'), 'snapshots', summarizeSnapshots(instance, i18n))} />
+        </IfSupported>
       </Items>
     </Card>
   );

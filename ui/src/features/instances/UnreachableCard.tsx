@@ -1,4 +1,5 @@
 import type { Instance, PoolHost } from '../../api/generated/contract';
+import { IfSupported } from '../../components/IfSupported';
 import { formatAge, formatTimestamp } from '../../domain/format';
 import { plannedDowntime } from '../../domain/health';
 import { phaseOf } from '../../domain/lifecycle';
@@ -51,9 +52,11 @@ export function UnreachableCard({ host, instance }: { host: PoolHost; instance: 
               {i18n.t('instance.failover.open')}
             </Button>
           )}
-          <Button icon="backup" onClick={() => navigate({ page: 'instance', id: instance.id, tab: 'backups' })}>
-            {i18n.t('instance.view_backups')}
-          </Button>
+          <IfSupported feature="backups">
+            <Button icon="backup" onClick={() => navigate({ page: 'instance', id: instance.id, tab: 'backups' })}>
+              {i18n.t('instance.view_backups')}
+            </Button>
+          </IfSupported>
         </Actions>
       )}
     </Card>

@@ -2,14 +2,16 @@ import { useMemo, useRef, useState, type KeyboardEvent } from 'react';
 
 import type { InstanceAction } from '../../api/generated/contract';
 import { DataTable } from '../../components/DataTable';
+import { IfSupported } from '../../components/IfSupported';
 import { createHostNamer } from '../../domain/displayNames';
 import { buildRows, matchesState, searchableText, type InstanceRowData, type StateFilter } from '../../domain/instanceTable';
+import { INSTANCE_ACTION_FEATURES } from '../../domain/platformFeatures';
 import { EMPTY_SELECTION, pruneSelection } from '../../domain/selection';
 import { filterRows, sortRows, type SortOrder } from '../../domain/table';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { FilterField, SegmentedControl } from '../../primitives/Filters';
-import { MenuButton } from '../../primitives/MenuButton';
+import { MenuButton, type MenuAction } from '../../primitives/MenuButton';
 import { Card, Toolbar } from '../../primitives/Page';
 import { useSession } from '../../session';
 import { useSampledPool } from '../../session/useSampledPool';
@@ -68,9 +70,11 @@ export function InstanceTable({ hostId }: { hostId?: string }) {
                 onReplicate={pool.order.length > 1 ? () => session.view.getState().openDialog({ kind: 'bulk_replication', ids: selectedIds() }) : undefined}
               />
             )}
-            <Button icon="print" disabledReason={rows.length === 0 ? i18n.t('list.empty') : undefined} onClick={() => setRowsToPrint(inTableOrder(selectedRows.length > 0 ? selectedRows : rows))}>
-              {i18n.t('list.print')}
-            </Button>
+            <IfSupported feature="networks">
+              <Button icon="print" disabledReason={rows.length === 0 ? i18n.t('list.empty') : undefined} onClick={() => setRowsToPrint(inTableOrder(selectedRows.length > 0 ? selectedRows : rows))}>
+                {i18n.t('list.print')}
+              </Button>
+            </IfSupported>
           </>
         }
       >
@@ -118,6 +122,7 @@ interface BulkActionsProps {
 }
 
 function BulkActions({ onAction, onReplicate }: BulkActionsProps) {
+  const session = useSession();
   const i18n = useI18n();
   return (
     <div className={styles.actions} role="toolbar" aria-label={i18n.t('action.menu')}>
@@ -129,12 +134,12 @@ function BulkActions({ onAction, onReplicate }: BulkActionsProps) {
       </Button>
       <MenuButton
         label={i18n.t('list.more')}
-        actions={[
-          { label: i18n.t('action.restart'), run: () => onAction('restart') },
+        actions={session.supported<MenuAction>([
+          { label: i18n.t('action.restart'), needs: INSTANCE_ACTION_FEATURES.restart, run: () => onAction('restart') },
           ...(onReplicate ? [{ label: i18n.t('replication.bulk.open'), run: onReplicate }] : []),
-          { label: i18n.t('action.reset'), run: () => onAction('reset'), isDanger: true, separated: true },
+          { label: i18n.t('action.reset'), needs: INSTANCE_ACTION_FEATURES.reset, run: () => onAction('reset'), isDanger: true, separated: true },
           { label: i18n.t('action.delete'), run: () => onAction('delete'), isDanger: true },
-        ]}
+        ])}
       />
     </div>
   );

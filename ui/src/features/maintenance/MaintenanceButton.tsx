@@ -4,17 +4,19 @@ import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
+import { useRestrictions } from '../../session/usePractice';
 
 /** Opens the maintenance form or, for a host in maintenance mode, exits the mode. */
 export function MaintenanceButton({ host }: { host: PoolHost }) {
   const session = useSession();
   const i18n = useI18n();
-  const disconnectedReason = host.link.state === 'connected' ? undefined : i18n.t('blocked.link');
+  const restrictionOn = useRestrictions();
+  const blocker = restrictionOn('set_draining') ?? (host.link.state === 'connected' ? undefined : i18n.t('blocked.link'));
   // An ingress gateway is permanently closed to instances.
   const gatewayReason = host.host?.door && i18n.t('host.blocked.gateway');
   if (!host.draining || gatewayReason) {
     return (
-      <Button icon="migrate" disabledReason={gatewayReason ?? disconnectedReason} onClick={() => session.view.getState().openDialog({ kind: 'enter_maintenance', host: host.id })}>
+      <Button icon="migrate" disabledReason={gatewayReason ?? blocker} onClick={() => session.view.getState().openDialog({ kind: 'enter_maintenance', host: host.id })}>
         {i18n.t('maintenance.open')}
       </Button>
     );
@@ -29,7 +31,7 @@ export function MaintenanceButton({ host }: { host: PoolHost }) {
   };
   // With an older agent, only this app knows of the mode, so it can end without a connection.
   return (
-    <Button icon="play" disabledReason={host.host?.draining == null ? undefined : disconnectedReason} onClick={() => void exit()}>
+    <Button icon="play" disabledReason={host.host?.draining == null ? undefined : blocker} onClick={() => void exit()}>
       {i18n.t('maintenance.exit')}
     </Button>
   );

@@ -9,14 +9,17 @@ import { holdsMemory, isTransitional, cpuLoadLevel, phaseOf } from '../../domain
 import { totalDiskMib } from '../../domain/limits';
 import { isMigrating } from '../../domain/migration';
 import { formatNameWithNote } from '../../domain/displayNames';
+import { INSTANCE_ACTION_FEATURES } from '../../domain/platformFeatures';
 import { findInstance, largestInstanceCount, listDuplicateNotes } from '../../domain/pool';
 import { layoutBlocks, layoutGhosts, maxBlockWidthFor, type BlockSpec, type PlacedBlock, type MapScale } from '../../domain/mapLayout';
+import { SIMULATED_ACTIONS } from '../../domain/practiceRestrictions';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Icon } from '../../primitives/Icon';
 import { Menu } from '../../primitives/Menu';
 import { TruncatedName } from '../../primitives/TruncatedName';
 import { tooltipProps } from '../../primitives/Tooltip';
 import { useSession } from '../../session';
+import { useRestrictions } from '../../session/usePractice';
 import styles from './InstanceBlocks.module.css';
 import { trackInstanceDrag } from './instanceDrag';
 import { sortByLabel, buildBlockLabel, type BlockLabel } from './label';
@@ -281,6 +284,7 @@ function InstanceContextMenu(props: {
   const session = useSession();
   const i18n = useI18n();
   const { hostId, instance, at, onClose } = props;
+  const restrictionOn = useRestrictions();
   const connection = session.pool((state) => state.pool.hosts.get(hostId)?.link);
   const isSimulating = session.simulation.store((state) => state.on);
   if (!connection) return null;
@@ -291,14 +295,15 @@ function InstanceContextMenu(props: {
       position={at}
       onClose={onClose}
       items={[
-        { id: 'console', label: i18n.t('instance.open_console') },
+        ...(session.supports('consoles') ? [{ id: 'console', label: i18n.t('instance.open_console') }] : []),
         ...(totalDiskMib(instance.spec) > 0 || isSimulating ? [{ id: 'move', label: i18n.t('migration.open') }] : []),
-        ...INSTANCE_ACTIONS.map((action) => {
-          const disabledReason = actionDisabledReason(action, instance, connection);
+        ...INSTANCE_ACTIONS.filter((action) => session.supports(INSTANCE_ACTION_FEATURES[action])).map((action) => {
+          const blocker = actionDisabledReason(action, instance, connection);
+          const disabledReason = restrictionOn(SIMULATED_ACTIONS[action]) ?? (blocker && i18n.format(blocker));
           return {
             id: action,
             label: i18n.t(`action.${action}`),
-            note: disabledReason ? i18n.format(disabledReason) : i18n.t(`action.${action}.title`),
+            note: disabledReason ?? i18n.t(`action.${action}.title`),
             blocked: disabledReason !== undefined,
             separated: action === 'start' || action === 'delete',
           };

@@ -1,5 +1,6 @@
 import { Link } from '../../components/Link';
 import { SECTION_ICONS } from '../../components/sections';
+import { SECTION_FEATURES } from '../../domain/platformFeatures';
 import { sectionOf, type Section } from '../../domain/route';
 import { useI18n } from '../../i18n/useI18n';
 import { Icon } from '../../primitives/Icon';
@@ -20,9 +21,12 @@ export function Sidebar() {
   const current = session.view(({ route }) => sectionOf(route));
   const hostCount = session.pool(({ pool }) => pool.order.length);
   const instanceCount = session.pool(({ pool }) => pool.places.size);
-  const { signOut } = session.platform;
+  const { signOut, practice } = session.platform;
+  const isSupported = (section: Section) => session.supports(SECTION_FEATURES[section]);
+  const groups = GROUPS.filter(([, sections]) => sections.some(isSupported));
   const counts: Partial<Record<Section, number>> = { instances: instanceCount, hosts: hostCount };
   const renderLink = (section: Section) => {
+    if (!isSupported(section)) return null;
     // A single host has nowhere to fail over to.
     if (section === 'ha' && hostCount < 2 && current !== 'ha') return null;
     const label = i18n.t(`nav.${section}`);
@@ -47,13 +51,21 @@ export function Sidebar() {
         <span className={styles.label}>{i18n.t('app.name')}</span>
       </div>
       {renderLink('pool')}
-      {GROUPS.map(([group, sections]) => (
+      {groups.map(([group, sections]) => (
         <div key={group} className={styles.group} role="group" aria-label={i18n.t(`nav.group.${group}`)}>
           <p aria-hidden="true">{i18n.t(`nav.group.${group}`)}</p>
           {sections.map(renderLink)}
         </div>
       ))}
       <div className={styles.footer}>
+        {!practice && (
+          <button type="button" className={styles.link} aria-label={i18n.t('practice.open')} onClick={() => session.view.getState().showPractice(true)}>
+            <span data-tip={i18n.t('practice.open')}>
+              <Icon name="flask" />
+            </span>
+            <span className={styles.label}>{i18n.t('practice.open')}</span>
+          </button>
+        )}
         {renderLink('tasks')}
         {renderLink('settings')}
         {signOut && (

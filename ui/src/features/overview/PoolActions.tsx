@@ -6,6 +6,7 @@ import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { MenuButton, type MenuAction } from '../../primitives/MenuButton';
 import { useSession } from '../../session';
+import { useRestrictions } from '../../session/usePractice';
 
 /** In a larger pool, a failure is simulated from the host's page or the command palette. */
 const MAX_HOSTS_IN_MENU = 8;
@@ -14,6 +15,7 @@ const MAX_HOSTS_IN_MENU = 8;
 export function PoolActions() {
   const session = useSession();
   const i18n = useI18n();
+  const restrictionOn = useRestrictions();
   const { openDialog } = session.view.getState();
   const hostIds = session.pool(({ pool }) => pool.order);
   const menuHostNames = session.pool(useShallow(({ pool }) => (pool.hosts.size > MAX_HOSTS_IN_MENU ? [] : [...pool.hosts.values()].map(createHostNamer(i18n).within))));
@@ -36,7 +38,7 @@ export function PoolActions() {
       {hostIds.length > 1 && <MenuButton label={i18n.t('overview.simulate')} icon="shield" actions={simulations} />}
       {hostIds.length > 1 && <MenuButton label={i18n.t('overview.rebalance')} icon="migrate" actions={rebalancing} />}
       <ImportVmsButton />
-      <Button icon="plus" title={i18n.t('map.add.line')} onClick={() => openDialog({ kind: 'add_host' })}>
+      <Button icon="plus" title={session.supports('host_agents') ? i18n.t('map.add.line') : undefined} disabledReason={restrictionOn('add_host')} onClick={() => openDialog({ kind: 'add_host' })}>
         {i18n.t('map.add')}
       </Button>
     </>

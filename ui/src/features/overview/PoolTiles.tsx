@@ -1,5 +1,6 @@
 // The summary tiles of the Pool page.
 
+import { IfSupported } from '../../components/IfSupported';
 import { Link } from '../../components/Link';
 import { trustedFailureReport } from '../../domain/attention';
 import { listBackupCoverage, summarizeBackups } from '../../domain/backupCoverage';
@@ -36,7 +37,9 @@ export function PoolTiles() {
         totalMib={totals.diskAllocatable}
       />
       {pool.order.length > 1 && <HaTile pool={pool} />}
-      <BackupsTile pool={pool} />
+      <IfSupported feature="backups">
+        <BackupsTile pool={pool} />
+      </IfSupported>
     </Tiles>
   );
 }

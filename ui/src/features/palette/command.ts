@@ -1,3 +1,4 @@
+import type { PlatformFeature } from '../../domain/platformFeatures';
 import type { SearchText } from '../../domain/search';
 import { inEveryLanguage } from '../../i18n';
 import type { MessageKey } from '../../i18n/en';
@@ -9,6 +10,8 @@ export interface Command extends SearchText {
   readonly icon: IconName;
   /** Tells entries with the same title apart, such as an instance's host. */
   readonly detail?: string | undefined;
+  /** The entry exists only on a platform with this feature. */
+  readonly needs?: PlatformFeature | undefined;
   readonly run: () => void;
 }
 

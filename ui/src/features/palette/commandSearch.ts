@@ -21,7 +21,7 @@ const MAX_RESULTS_PER_GROUP = 6;
 
 /** Returns a search over the pool as it is now: pages first, then objects, then actions. An empty query lists the pages. */
 export function createCommandSearch(session: Session, i18n: I18n): (query: string) => readonly ResultGroup[] {
-  const pages: ResultGroup = { kind: 'pages', commands: listPages(session, i18n) };
+  const pages: ResultGroup = { kind: 'pages', commands: session.supported(listPages(session, i18n)) };
   let groups: readonly ResultGroup[] | undefined;
   return (query) => {
     if (query.trim() === '') return [pages];
@@ -29,7 +29,7 @@ export function createCommandSearch(session: Session, i18n: I18n): (query: strin
     groups ??= [
       pages,
       { kind: 'objects', commands: listObjects(session, i18n) },
-      { kind: 'actions', commands: [listPoolActions, listInstanceActions, listHostActions, listAppActions].flatMap((list) => list(session, i18n)) },
+      { kind: 'actions', commands: [listPoolActions, listInstanceActions, listHostActions, listAppActions].flatMap((list) => session.supported(list(session, i18n))) },
     ];
     return groups
       .map(({ kind, commands }) => ({ kind, commands: searchItems(query, commands).slice(0, MAX_RESULTS_PER_GROUP) }))

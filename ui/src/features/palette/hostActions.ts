@@ -19,13 +19,14 @@ function actionsOf({ view, plans }: Session, i18n: I18n, host: PoolHost): Comman
   const powerActions = canControlPower(host) ? (['restart', 'sleep', 'off'] as const) : [];
   return [
     { ...titled(i18n, 'palette.drain', 'palette.also.drain', values), icon: 'migrate', run: () => openDialog({ kind: 'enter_maintenance', host: id }) },
-    { ...titled(i18n, 'palette.host.logs', 'palette.also.host.logs', values), icon: 'list', run: () => navigate({ page: 'host', id, tab: 'logs' }) },
-    { ...titled(i18n, 'palette.host.shell', 'palette.also.host.shell', values), icon: 'terminal', run: () => navigate({ page: 'host', id, tab: 'shell' }) },
-    { ...titled(i18n, 'palette.add_storage', 'palette.also.add_storage', values), icon: 'disk', run: () => openDialog({ kind: 'add_storage', host: id }) },
+    { ...titled(i18n, 'palette.host.logs', 'palette.also.host.logs', values), icon: 'list', needs: 'host_agents', run: () => navigate({ page: 'host', id, tab: 'logs' }) },
+    { ...titled(i18n, 'palette.host.shell', 'palette.also.host.shell', values), icon: 'terminal', needs: 'host_agents', run: () => navigate({ page: 'host', id, tab: 'shell' }) },
+    { ...titled(i18n, 'palette.add_storage', 'palette.also.add_storage', values), icon: 'disk', needs: 'storage', run: () => openDialog({ kind: 'add_storage', host: id }) },
     failure,
     ...powerActions.map((action): Command => ({
       ...titled(i18n, `palette.power.${action}`, `palette.also.${action}`, values),
       icon: 'power',
+      needs: 'host_agents',
       run: () => openDialog({ kind: 'power', host: id, action }),
     })),
   ];

@@ -3,6 +3,7 @@ import { INSTANCE_ACTIONS, actionDisabledReason, consoleDisabledReason } from '.
 import { createHostNamer, formatNameWithNote } from '../../domain/displayNames';
 import { totalDiskMib } from '../../domain/limits';
 import { migrationDisabledReason } from '../../domain/migration';
+import { INSTANCE_ACTION_FEATURES, INSTANCE_TAB_FEATURES } from '../../domain/platformFeatures';
 import { NO_INSTANCES } from '../../domain/pool';
 import { snapshotActionsDisabledReason } from '../../domain/snapshots';
 import type { I18n } from '../../i18n/useI18n';
@@ -38,7 +39,7 @@ function actionsOf(session: Session, i18n: I18n, host: PoolHost, instance: Insta
   const isStandalone = spec.placement?.service === undefined;
   const actions: Command[] = [];
   if (!consoleDisabledReason(instance, host.link)) {
-    actions.push({ ...titled(i18n, 'palette.console', 'palette.also.console', values), icon: 'terminal', run: () => openConsole(id) });
+    actions.push({ ...titled(i18n, 'palette.console', 'palette.also.console', values), icon: 'terminal', needs: 'consoles', run: () => openConsole(id) });
   }
   if (pool.order.length > 1 && (hasDisk || session.simulation.store.getState().on)) {
     actions.push({ ...titled(i18n, 'palette.migrate', 'palette.also.migrate', values), icon: 'migrate', run: () => openDialog({ kind: 'migrate', id, to: undefined }) });
@@ -47,19 +48,20 @@ function actionsOf(session: Session, i18n: I18n, host: PoolHost, instance: Insta
     actions.push({ ...titled(i18n, 'palette.replication', 'palette.also.replication', values), icon: 'copy', run: () => openDialog({ kind: 'replication', id }) });
   }
   if (host.link.state === 'connected' && isStandalone && instance.left_of === undefined) {
-    actions.push({ ...titled(i18n, 'palette.service', 'palette.also.service', values), icon: 'service', run: () => openDialog({ kind: 'create_service', id }) });
+    actions.push({ ...titled(i18n, 'palette.service', 'palette.also.service', values), icon: 'service', needs: 'images', run: () => openDialog({ kind: 'create_service', id }) });
   }
   for (const [tab, icon] of TABS) {
-    actions.push({ ...titled(i18n, `palette.instance.${tab}`, `palette.also.instance.${tab}`, values), icon, run: () => navigate({ page: 'instance', id, tab }) });
+    actions.push({ ...titled(i18n, `palette.instance.${tab}`, `palette.also.instance.${tab}`, values), icon, needs: INSTANCE_TAB_FEATURES[tab], run: () => navigate({ page: 'instance', id, tab }) });
   }
   // After the tabs, so that a search for "snapshot" finds the Snapshots tab first.
   if (hasDisk && !snapshotActionsDisabledReason(instance, host.link)) {
-    actions.push({ ...titled(i18n, 'palette.snapshot_schedule', 'palette.also.snapshot_schedule', values), icon: 'snapshot', run: () => openDialog({ kind: 'snapshot_schedule', id }) });
+    actions.push({ ...titled(i18n, 'palette.snapshot_schedule', 'palette.also.snapshot_schedule', values), icon: 'snapshot', needs: 'snapshots', run: () => openDialog({ kind: 'snapshot_schedule', id }) });
   }
   for (const action of INSTANCE_ACTIONS.filter((candidate) => !actionDisabledReason(candidate, instance, host.link))) {
     actions.push({
       ...titled(i18n, 'palette.act', `palette.also.action.${action}`, { ...values, action: i18n.t(`action.${action}`) }),
       icon: action === 'delete' ? 'bin' : 'power',
+      needs: INSTANCE_ACTION_FEATURES[action],
       run: () => void session.instances.runAction(host.id, instance, action),
     });
   }

@@ -1,4 +1,5 @@
 import { SECTION_ICONS } from '../../components/sections';
+import { SECTION_FEATURES } from '../../domain/platformFeatures';
 import { SECTIONS } from '../../domain/route';
 import type { I18n } from '../../i18n/useI18n';
 import type { Session } from '../../session';
@@ -9,6 +10,7 @@ export function listPages({ view }: Session, i18n: I18n): Command[] {
   return SECTIONS.map((page) => ({
     ...titled(i18n, `nav.${page}`, `palette.also.page.${page}`),
     icon: SECTION_ICONS[page],
+    needs: SECTION_FEATURES[page],
     detail: i18n.t(`palette.page.${page}`),
     run: () => view.getState().navigate({ page }),
   }));

@@ -29,9 +29,9 @@ function startActions({ templates, stacks, instances, imports, view }: Session, 
       const description = i18n.find(`stacks.template.${template.name}.line`);
       return { title, keywords: [keywords, description].join(' '), detail: description, icon: 'play', run: () => openDialog({ kind: 'start_stack', template }) };
     }),
-    { ...titled(i18n, 'import.open.palette', 'palette.also.import'), icon: 'import', run: imports.open },
-    { ...titled(i18n, 'templates.import'), icon: 'down', run: () => openDialog({ kind: 'template_file' }) },
-    { ...titled(i18n, 'recycle_bin.title', 'palette.also.deleted'), icon: 'bin', run: () => openDialog({ kind: 'recycle_bin' }) },
+    { ...titled(i18n, 'import.open.palette', 'palette.also.import'), icon: 'import', needs: 'import', run: imports.open },
+    { ...titled(i18n, 'templates.import'), icon: 'down', needs: 'images', run: () => openDialog({ kind: 'template_file' }) },
+    { ...titled(i18n, 'recycle_bin.title', 'palette.also.deleted'), icon: 'bin', needs: 'recycle_bin', run: () => openDialog({ kind: 'recycle_bin' }) },
   ];
 }
 
@@ -75,7 +75,7 @@ function planActions(session: Session, i18n: I18n): Command[] {
     { ...titled(i18n, 'plan.consolidate.ask'), icon: 'moon', run: () => void session.plans.generate({ ask: 'consolidate' }) },
     { ...titled(i18n, 'plan.automation.open', 'palette.also.balance'), icon: 'settings', run: () => openDialog({ kind: 'automation' }) },
     { ...titled(i18n, 'plan.what_if.ask'), icon: 'arrow', run: () => openDialog({ kind: 'what_if' }) },
-    { ...titled(i18n, 'palette.export'), icon: 'down', run: () => void exportInventory(session) },
+    { ...titled(i18n, 'palette.export'), icon: 'down', needs: 'administration', run: () => void exportInventory(session) },
   ];
 }
 

@@ -36,6 +36,7 @@ export function PlanExecutionSection({ execution }: { execution: HostPlanExecuti
     for (const { instance, to } of remainingMigrations(session.pool.getState().pool, plan)) session.simulation.setDestination(instance, to);
   };
   const isActive = isPlanActive(plan);
+  const canInterrupt = session.supports('migration_control');
   const canRevert = !isActive && done > 0 && plan.purpose !== 'undo';
   const revertDisabledReason = drainedHost && drainedHost.link.state !== 'connected' ? i18n.t('execution.back.not_yet', { host: createHostNamer(i18n).within(drainedHost) }) : undefined;
   return (
@@ -53,7 +54,7 @@ export function PlanExecutionSection({ execution }: { execution: HostPlanExecuti
         )}
         {canRevert && restartWarning !== undefined && <p>{restartWarning}</p>}
         <Actions>
-          {plan.progress === 'running' && <Button onClick={() => control('pause')}>{i18n.t('execution.pause')}</Button>}
+          {plan.progress === 'running' && canInterrupt && <Button onClick={() => control('pause')}>{i18n.t('execution.pause')}</Button>}
           {plan.progress === 'paused' && (
             <Button icon="play" onClick={() => control('resume')}>
               {i18n.t('execution.resume')}
@@ -71,7 +72,7 @@ export function PlanExecutionSection({ execution }: { execution: HostPlanExecuti
             </Button>
           )}
           {/* No "Close" while the drained host is in maintenance mode: one click would discard the option to migrate back. */}
-          {(isActive || !drainedHost?.draining) && (
+          {(isActive ? canInterrupt : !drainedHost?.draining) && (
             <Button icon="close" onClick={() => control('end')}>
               {i18n.t(isActive ? 'execution.cancel' : 'execution.forget')}
             </Button>

@@ -35,6 +35,7 @@ import { Actions, Disclosure, Notice, Panel, Section, Stack } from '../../primit
 import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
+import { useRestrictions } from '../../session/usePractice';
 import { PlanExecutionSection } from './PlanExecutionSection';
 import { MetricsTable } from './MetricsTable';
 import styles from './PlanPanel.module.css';
@@ -149,6 +150,7 @@ function PlanDetails({ request, generated: { id, report, added: hypotheticalHost
 /** Button that executes the plan or, for a host failure, opens the manual failover dialog. */
 function ExecutePlanButton({ request, planId }: { request: PlanRequest; planId: string }) {
   const session = useSession();
+  const restrictionOn = useRestrictions();
   const i18n = useI18n();
   const pool = session.pool((state) => state.pool);
   const blocker = executeDisabledReason(pool, request);
@@ -163,7 +165,7 @@ function ExecutePlanButton({ request, planId }: { request: PlanRequest; planId: 
       </div>
     );
   }
-  const disabledReason = blocker ? i18n.format(blocker) : stale ? i18n.t('plan.stale') : undefined;
+  const disabledReason = restrictionOn('execute_plan') ?? (blocker ? i18n.format(blocker) : stale ? i18n.t('plan.stale') : undefined);
   const execute = async () => {
     try {
       if (request.ask === 'drain') await session.platform.call('maintenance_enter', { host: request.machine, plan: planId });

@@ -1,5 +1,6 @@
 import { useState } from 'react';
 
+import { IfSupported } from '../../components/IfSupported';
 import { REPLICATION_INTERVALS_MINUTES, DEFAULT_REPLICATION_INTERVAL_MINUTES, describeReplicationInterval, findHostByAgentId, migrationDisabledReason, listDestinations } from '../../domain/migration';
 import { HA_AVAILABILITY_HINTS, checkHaAvailability } from '../../domain/highAvailability';
 import { formatList } from '../../domain/format';
@@ -76,13 +77,15 @@ export function ReplicationDialog({ id }: { id: string }) {
           .map((count) => ({ value: String(count), label: describeReplicationInterval(count, i18n) }))}
         onValue={(value) => setIntervalMinutes(Number(value))}
       />
-      <Checkbox
-        label={i18n.t('ha.protect')}
-        checked={isHaProtected && haAvailability === 'ready'}
-        onCheck={setHaProtected}
-        disabled={haAvailability !== 'ready'}
-        hint={i18n.t(HA_AVAILABILITY_HINTS[haAvailability])}
-      />
+      <IfSupported feature="optional_failover">
+        <Checkbox
+          label={i18n.t('ha.protect')}
+          checked={isHaProtected && haAvailability === 'ready'}
+          onCheck={setHaProtected}
+          disabled={haAvailability !== 'ready'}
+          hint={i18n.t(HA_AVAILABILITY_HINTS[haAvailability])}
+        />
+      </IfSupported>
       {haAvailability === 'begin' && (
         <Actions>
           <Button onClick={() => session.view.getState().openDialog({ kind: 'enable_ha' })}>

@@ -85,7 +85,7 @@ function ScalingForm({ reported: { service, host } }: { reported: ReportedServic
         label={i18n.t('services.scale.by')}
         value={mode}
         onValue={setMode}
-        options={SCALING_MODES.map((option) => ({ value: option, label: i18n.t(`services.scale.by.${option}`) }))}
+        options={SCALING_MODES.filter((option) => option !== 'requests' || session.supports('load_balancers')).map((option) => ({ value: option, label: i18n.t(`services.scale.by.${option}`) }))}
       />
       {mode === 'requests' && (
         <Field label={i18n.t('services.requests')} value={requestsInput} onValue={setRequestsInput} inputMode="numeric" problem={rangeError(requestsPerMember, SERVICE_REQUEST_RATE_LIMITS)} />

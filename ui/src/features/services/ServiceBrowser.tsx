@@ -2,6 +2,7 @@ import type { ReactNode } from 'react';
 
 import { DataTable, type Column } from '../../components/DataTable';
 import { formatRate } from '../../domain/format';
+import type { Gated } from '../../domain/platformFeatures';
 import { degradedServices, hasUnhealthyMember } from '../../domain/serviceMembers';
 import { configuredMemberCount, isAutoscaled, serviceLoad } from '../../domain/services';
 import { useI18n, type I18n } from '../../i18n/useI18n';
@@ -42,7 +43,7 @@ export function ServiceBrowser({ selectedId, renderIngress }: ServiceBrowserProp
   const select = ({ id }: ServiceRow) => session.view.getState().navigate({ page: 'services', id }, { replace: true });
   const degradedIds = new Set(degradedServices(pool, now).map(({ id }) => id));
   const rateOf = ({ services }: ServiceRow) => services.reduce((sum, { id }) => sum + (serviceLoad(pool, id)?.perSecond ?? 0), 0);
-  const columns: readonly Column<ServiceRow>[] = [
+  const columns: readonly Gated<Column<ServiceRow>>[] = [
     {
       id: 'name',
       label: i18n.t('services.name'),
@@ -67,15 +68,15 @@ export function ServiceBrowser({ selectedId, renderIngress }: ServiceBrowserProp
       },
     },
     { id: 'members', label: i18n.t('services.column.healthy'), width: 132, cell: ({ services }) => (countMembers(services).count > 0 ? i18n.t('services.ratio', countMembers(services)) : '–') },
-    { id: 'ports', label: i18n.t('services.balancing'), cell: (row) => describeListeners(row) || '–' },
+    { id: 'ports', needs: 'load_balancers', label: i18n.t('services.balancing'), cell: (row) => describeListeners(row) || '–' },
     { id: 'scaling', label: i18n.t('services.scaling'), optional: true, cell: (row) => describeScalingBriefly(row, i18n) },
-    { id: 'rate', label: i18n.t('services.column.rate'), width: 110, align: 'end', descendingFirst: true, sortKey: rateOf, cell: (row) => (rateOf(row) > 0 ? formatRate(rateOf(row), i18n.locale) : '–') },
+    { id: 'rate', needs: 'load_balancers', label: i18n.t('services.column.rate'), width: 110, align: 'end', descendingFirst: true, sortKey: rateOf, cell: (row) => (rateOf(row) > 0 ? formatRate(rateOf(row), i18n.locale) : '–') },
   ];
   return (
     <>
       <Card>
         <div className={styles.list}>
-          <DataTable label={i18n.t('services.title')} rows={rows} rowId={({ id }) => id} columns={columns} currentId={selected?.id} onOpen={select} empty={null} />
+          <DataTable label={i18n.t('services.title')} rows={rows} rowId={({ id }) => id} columns={session.supported(columns)} currentId={selected?.id} onOpen={select} empty={null} />
         </div>
       </Card>
       {selected?.kind === 'service' && <ServiceDetails key={selected.id} reported={selected.reported} ingress={renderIngress(selected.id)} />}

@@ -1,6 +1,7 @@
 import type { ReactNode } from 'react';
 
 import type { ServiceState } from '../../api/generated/contract';
+import { IfSupported } from '../../components/IfSupported';
 import { formatDuration, formatRate, formatTime } from '../../domain/format';
 import { canScaleToZero } from '../../domain/serviceMembers';
 import { describeScalingEvent, idleTimeoutSeconds, isAutoscaled, isScaledToZero, recentScalingEvents, serviceLoad, type ReportedService } from '../../domain/services';
@@ -11,6 +12,7 @@ import { Card } from '../../primitives/Page';
 import { Actions, Fact, Facts } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
+import { useRestrictions } from '../../session/usePractice';
 import { MemberCountSlider } from './MemberCountSlider';
 import { CloudBurstingSummary, MemberCountButtons, MemberList, ServiceEndpoints, ServiceWarnings, updateScaling, useCloudBurstingAction } from './ServiceCardParts';
 import { countMembers } from './serviceRows';
@@ -94,12 +96,13 @@ function ServiceActions({ reported }: { reported: ReportedService }) {
   const i18n = useI18n();
   const { service, host } = reported;
   const { id, port, members, scale } = service;
+  const restrictionOn = useRestrictions();
   const { openDialog } = session.view.getState();
   const statefulReason = service.keeps_data ? i18n.t('services.stateless_only') : undefined;
   const portlessReason = port === undefined ? i18n.t('services.no_port') : undefined;
   const scalesToZero = scale.members_min === 0;
   const minWithoutScaleToZero = isAutoscaled(scale) ? Math.min(2, scale.members_max) : scale.members_max;
-  const moreActions: readonly MenuAction[] = [
+  const loadBalancerActions: readonly MenuAction[] = [
     { label: i18n.t('services.schedule'), disabledReason: statefulReason, run: () => openDialog({ kind: 'scheduled_scaling', id }) },
     {
       label: i18n.t(scalesToZero ? 'services.scale_to_zero.disable' : 'services.scale_to_zero.enable'),
@@ -113,16 +116,21 @@ function ServiceActions({ reported }: { reported: ReportedService }) {
       disabledReason: statefulReason ?? (service.has_before ? undefined : i18n.t('services.rollback.none')),
       run: () => void session.platform.call('service_roll_back', { machine: host.id, service: id }).catch((thrown: unknown) => showCommandError(session.toasts, thrown)),
     },
-    { label: i18n.t('services.delete'), isDanger: true, separated: true, run: () => openDialog({ kind: 'delete_service', id }) },
+  ];
+  const moreActions: readonly MenuAction[] = [
+    ...(session.supports('load_balancers') ? loadBalancerActions : []),
+    { label: i18n.t('services.delete'), disabledReason: restrictionOn('delete_service'), isDanger: true, separated: true, run: () => openDialog({ kind: 'delete_service', id }) },
   ];
   return (
     <>
-      <Button disabledReason={statefulReason} onClick={() => openDialog({ kind: 'scale_service', id })}>
+      <Button disabledReason={statefulReason ?? restrictionOn('set_service')} onClick={() => openDialog({ kind: 'scale_service', id })}>
         {i18n.t('services.scale.open')}
       </Button>
-      <Button disabledReason={statefulReason ?? (members.length === 0 ? i18n.t('services.none') : undefined)} onClick={() => openDialog({ kind: 'rolling_update', id })}>
-        {i18n.t('services.roll')}
-      </Button>
+      <IfSupported feature="load_balancers">
+        <Button disabledReason={statefulReason ?? (members.length === 0 ? i18n.t('services.none') : undefined)} onClick={() => openDialog({ kind: 'rolling_update', id })}>
+          {i18n.t('services.roll')}
+        </Button>
+      </IfSupported>
       <MenuButton label={i18n.t('services.actions')} actions={moreActions} />
     </>
   );

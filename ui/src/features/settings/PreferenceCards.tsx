@@ -3,6 +3,7 @@
 import { useId } from 'react';
 
 import type { PolicyName, Settings, ThemeChoice } from '../../api/generated/contract';
+import { IfSupported } from '../../components/IfSupported';
 import { formatPercent } from '../../domain/format';
 import { LANGUAGES } from '../../i18n';
 import { useI18n } from '../../i18n/useI18n';
@@ -45,12 +46,15 @@ export function AppearanceCard() {
 }
 
 export function AccessibilityCard() {
-  const { layout, platform } = useSession();
+  const { layout, platform, supports } = useSession();
   const i18n = useI18n();
   const [{ screen_reader: screenReader, zoom_percent: zoomPercent }, update] = usePreferences();
+  if (!supports('consoles') && !platform.zoom) return null;
   return (
     <Card padded title={i18n.t('settings.accessibility')}>
-      <Checkbox label={i18n.t('settings.screen_reader')} hint={i18n.t('settings.screen_reader.hint')} checked={screenReader} onCheck={(checked) => update({ screen_reader: checked })} />
+      <IfSupported feature="consoles">
+        <Checkbox label={i18n.t('settings.screen_reader')} hint={i18n.t('settings.screen_reader.hint')} checked={screenReader} onCheck={(checked) => update({ screen_reader: checked })} />
+      </IfSupported>
       {/* A web browser has its own zoom. */}
       {platform.zoom && (
         <div className={styles.row}>

@@ -25,6 +25,7 @@ import { network } from './network';
 import { palette } from './palette';
 import { placement } from './placement';
 import { plans } from './plans';
+import { practice } from './practice';
 import { recoveryReport } from './recoveryReport';
 import { replication } from './replication';
 import { schedule } from './schedule';
@@ -80,6 +81,7 @@ export const en = {
   ...activity,
   ...tasks,
   ...vmImport,
+  ...practice,
   ...palette,
   ...errors,
 } as const;

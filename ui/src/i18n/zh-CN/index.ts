@@ -26,6 +26,7 @@ import { network } from './network';
 import { palette } from './palette';
 import { placement } from './placement';
 import { plans } from './plans';
+import { practice } from './practice';
 import { recoveryReport } from './recoveryReport';
 import { replication } from './replication';
 import { schedule } from './schedule';
@@ -78,6 +79,7 @@ export const zhCN: Catalogue = {
   ...activity,
   ...tasks,
   ...vmImport,
+  ...practice,
   ...palette,
   ...errors,
 };

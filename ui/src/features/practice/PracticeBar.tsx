@@ -1,0 +1,48 @@
+import { useId, useState } from 'react';
+
+import { useI18n } from '../../i18n/useI18n';
+import { Button } from '../../primitives/Button';
+import { Icon } from '../../primitives/Icon';
+import { useSession } from '../../session';
+import { Charts } from './Charts';
+import { EventList, LatestEvent } from './Events';
+import styles from './PracticeBar.module.css';
+import { PracticeMenu } from './PracticeMenu';
+import { TimeControls } from './TimeControls';
+
+const DRAWERS = ['events', 'charts'] as const;
+
+/** The bar at the bottom of every page: the clock, the faults, and a drawer with the events or the charts. */
+export function PracticeBar() {
+  const i18n = useI18n();
+  const { openDialog } = useSession().view.getState();
+  const drawerId = useId();
+  const [drawer, setDrawer] = useState<(typeof DRAWERS)[number]>();
+  return (
+    <footer className={styles.footer} aria-label={i18n.t('practice.controls')}>
+      <div className={styles.controls}>
+        <TimeControls />
+        <Button small icon="bolt" onClick={() => openDialog({ kind: 'practice_faults' })}>
+          {i18n.t('practice.faults.open')}
+        </Button>
+        <PracticeMenu />
+      </div>
+      <div className={styles.summary}>
+        {DRAWERS.map((name) => (
+          <button key={name} type="button" aria-expanded={drawer === name} aria-controls={drawer === name ? drawerId : undefined} onClick={() => setDrawer(drawer === name ? undefined : name)}>
+            {i18n.t(`practice.${name}`)}
+            <Icon name={drawer === name ? 'down' : 'up'} size={12} />
+          </button>
+        ))}
+        {drawer !== 'events' && <LatestEvent />}
+      </div>
+      {drawer && (
+        // A scrollable region must be focusable for keyboard users.
+        // eslint-disable-next-line jsx-a11y/no-noninteractive-tabindex
+        <div id={drawerId} className={styles.drawer} role="region" tabIndex={0} aria-label={i18n.t(`practice.${drawer}`)}>
+          {drawer === 'events' ? <EventList /> : <Charts />}
+        </div>
+      )}
+    </footer>
+  );
+}
