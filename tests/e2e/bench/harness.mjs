@@ -14,10 +14,7 @@ const TYPES = { '.html': 'text/html', '.js': 'text/javascript', '.css': 'text/cs
 /** Builds and serves the test page, and calls each benchmark in turn with a browser page of its own. */
 export async function runBenchmarks(benchmarks) {
   execFileSync('npx', ['vite', 'build', '--mode', 'testing', '--logLevel', 'error'], { cwd: UI, stdio: 'inherit' });
-  const browser = await chromium.launch({
-    executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
-    args: ['--no-sandbox', '--disable-dev-shm-usage'],
-  });
+  const browser = await launchChromium();
   const server = createServer(serveFile);
   try {
     await new Promise((resolve) => server.listen(0, '127.0.0.1', resolve));
@@ -30,6 +27,14 @@ export async function runBenchmarks(benchmarks) {
     await browser.close();
     server.close();
   }
+}
+
+/** Starts headless Chromium. */
+export function launchChromium() {
+  return chromium.launch({
+    executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
+    args: ['--no-sandbox', '--disable-dev-shm-usage'],
+  });
 }
 
 function serveFile(request, response) {
