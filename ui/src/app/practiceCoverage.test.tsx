@@ -16,8 +16,11 @@ import { openPractice } from '../testing/openPractice';
 import { SMALL_POOL } from '../testing/practiceSetups';
 
 const CONTROLS = 'button:not([aria-disabled="true"]), a[href], input[type="checkbox"]';
+const UNMODELLED_TERMS = /.{0,40}(?:backup|snapshot|console|SSH|IP address|recycle bin|host-runner).{0,30}/i;
 
 const labelOf = (control: Element) => control.getAttribute('aria-label') ?? control.closest('label, a, button')?.textContent ?? '';
+/** Controls that differ only in their subject behave alike, so one of them is enough. */
+const withoutSubject = (label: string) => label.replace(/atlas|borea|cygnus|\b(db|app|lost|web-\d+)\b|\d+/g, '');
 const findControls = (scope: string) => [...document.querySelectorAll(`${scope} :is(${CONTROLS})`)];
 
 /** Opens a pool in which cygnus has failed, so that the controls for an unreachable host appear too. */
@@ -30,7 +33,7 @@ async function openExplorer() {
     practice.apply({ kind: 'power_off_host', host: 'cygnus' });
   });
   const recording = practice.recording();
-  const violations: string[] = [];
+  const violations = new Set<string>();
   const commands = new Set<string>();
   let trail = '';
 
@@ -38,17 +41,19 @@ async function openExplorer() {
   platform.call = (name, args) => {
     commands.add(name);
     return call(name, args).catch((thrown: unknown) => {
-      if (!(thrown instanceof CommandRefused) || thrown.error.code === 'no_such_endpoint') violations.push(`${trail}: ${String(thrown)}`);
+      if (!(thrown instanceof CommandRefused) || thrown.error.code === 'no_such_endpoint') violations.add(`${trail}: ${String(thrown)}`);
       throw thrown;
     });
   };
   session.view.subscribe(({ route }) => {
-    if (!session.supports(featureOfRoute(route))) violations.push(`${trail}: opens ${JSON.stringify(route)}`);
+    if (!session.supports(featureOfRoute(route))) violations.add(`${trail}: opens ${JSON.stringify(route)}`);
   });
 
   const perform = async (step: () => void) => {
     act(step);
     await act(vi.dynamicImportSettled);
+    const mention = UNMODELLED_TERMS.exec(document.body.textContent);
+    if (mention) violations.add(`mentions “${mention[0]}”`);
   };
   const restore = (route: Route) =>
     perform(() => {
@@ -85,8 +90,7 @@ it('no page, tab, button, menu or form uses what is not modelled', async () => {
     await restore(route);
     const scope = route.page === 'pool' ? ':is(main, nav, header)' : 'main';
     for (const label of findControls(scope).map(labelOf)) {
-      // Controls that differ only in their subject behave alike.
-      const kind = `${route.page} ${label.replace(/atlas|borea|cygnus|\b(db|app|lost|web-\d+)\b|\d+/g, '')}`;
+      const kind = `${route.page} ${withoutSubject(label)}`;
       if (seen.has(kind) || /^(Back|Forward)$|简体中文/.test(label)) continue;
       seen.add(kind);
       const click = (within: string, text: string) => () => fireEvent.click(findControls(within).find((control) => labelOf(control) === text) ?? document.body);
@@ -94,15 +98,15 @@ it('no page, tab, button, menu or form uses what is not modelled', async () => {
       for (const item of findControls('[role="menu"]').map(labelOf)) await explore(`${route.page} > ${label} > ${item}`, route, click(scope, label), click('[role="menu"]', item));
     }
   }
-  expect(violations).toEqual([]);
+  expect([...violations]).toEqual([]);
   expect([...commands]).toEqual(expect.arrayContaining(['instance_act', 'instance_travel', 'copy_start', 'plan_make', 'service_scale', 'service_end', 'failover_end']));
 });
 
 it('no palette entry uses what is not modelled', async () => {
   const { session, violations, commands, explore } = await openExplorer();
   const entries = [listPages, listPoolActions, listInstanceActions, listHostActions].flatMap((list) => session.supported(list(session, currentI18n())));
-  for (const { title, run } of entries) await explore(title, { page: 'settings' }, run);
-  expect(violations).toEqual([]);
+  for (const { title, run } of new Map(entries.map((entry) => [withoutSubject(entry.title), entry])).values()) await explore(title, { page: 'settings' }, run);
+  expect([...violations]).toEqual([]);
   expect([...commands]).toEqual(expect.arrayContaining(['instance_create', 'plan_make']));
   expect(createCommandSearch(session, currentI18n())('snapshot')).toEqual([]);
 });

@@ -19,7 +19,7 @@ export function Link({ to, kind = 'text', className = styles.link, children, ...
     // In a table, a click with a modifier key extends the selection.
     if (!event.ctrlKey && !event.metaKey && !event.shiftKey) session.view.getState().navigate(to);
   };
-  if (!session.supports(featureOfRoute(to))) return children;
+  if (!session.supports(featureOfRoute(to))) return kind === 'name' ? <b className={styles.name}>{children}</b> : children;
   return (
     <a {...rest} href={formatRoute(to)} className={className} data-kind={kind} draggable={false} onClick={onClick}>
       {children}

@@ -66,7 +66,7 @@ export function ReplicationTable({ pool, entries }: { pool: Pool; entries: reado
         id: 'action',
         label: i18n.t('ha.column.action'),
         hideLabel: true,
-        width: 170,
+        width: 180,
         align: 'end',
         cell: ({ instance }) => (
           <Button small kind={instance.copy ? 'quiet' : 'plain'} onClick={() => openDialog({ kind: 'replication', id: instance.id })}>

@@ -5,6 +5,7 @@ import { DataTable, type Column } from '../../components/DataTable';
 import { Link } from '../../components/Link';
 import { formatMib, formatPercent } from '../../domain/format';
 import { isTransitional, phaseOf, type Phase } from '../../domain/lifecycle';
+import type { Gated } from '../../domain/platformFeatures';
 import { NO_INSTANCES } from '../../domain/pool';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Badge } from '../../primitives/Badge';
@@ -18,7 +19,7 @@ const PHASE_TONES: Partial<Record<Phase, Tone>> = { ready: 'ok', paused: 'warn',
 const addressOf = ({ address, lan_address: lanAddress }: Instance) => lanAddress ?? address ?? '';
 const cpuFractionOf = ({ usage, spec }: Instance) => (usage?.cpu_percent ?? 0) / (100 * spec.vcpus);
 
-function buildColumns(isConnected: boolean, i18n: I18n): readonly Column<Instance>[] {
+function buildColumns(isConnected: boolean, i18n: I18n): readonly Gated<Column<Instance>>[] {
   const stateOf = (instance: Instance) => i18n.t(isConnected ? `phase.${phaseOf(instance)}` : 'instance.unreached');
   const toneOf = (phase: Phase) => (!isConnected ? 'plain' : isTransitional(phase) ? 'accent' : (PHASE_TONES[phase] ?? 'plain'));
   return [
@@ -46,7 +47,7 @@ function buildColumns(isConnected: boolean, i18n: I18n): readonly Column<Instanc
         </Badge>
       ),
     },
-    { id: 'address', label: i18n.t('host.instances.address'), width: 130, sortKey: addressOf, cell: (instance) => <code>{addressOf(instance)}</code> },
+    { id: 'address', needs: 'networks', label: i18n.t('host.instances.address'), width: 130, sortKey: addressOf, cell: (instance) => <code>{addressOf(instance)}</code> },
     {
       id: 'cpu',
       label: i18n.t('host.cpu'),
@@ -66,7 +67,7 @@ export function InstancesCard({ host }: { host: PoolHost }) {
   const i18n = useI18n();
   const instances = useSampledPool().instances.get(host.id) ?? NO_INSTANCES;
   const isConnected = host.link.state === 'connected';
-  const columns = useMemo(() => buildColumns(isConnected, i18n), [isConnected, i18n]);
+  const columns = useMemo(() => session.supported(buildColumns(isConnected, i18n)), [session, isConnected, i18n]);
   return (
     <Card title={i18n.t('host.instances')}>
       <DataTable

@@ -8,11 +8,13 @@ import { Button } from '../../primitives/Button';
 import { Card } from '../../primitives/Page';
 import { Actions } from '../../primitives/Panel';
 import { useSession } from '../../session';
+import { useRestrictions } from '../../session/usePractice';
 
 /** Offers to fail an unreachable host's instances over to their replicas. */
 export function ManualFailoverCard({ host }: { host: PoolHost }) {
   const session = useSession();
   const i18n = useI18n();
+  const restrictionOn = useRestrictions();
   const pool = session.pool((state) => state.pool);
   const { recoverable } = partitionByRecoverability(pool, host.id);
   const standalone = (pool.instances.get(host.id) ?? []).filter(({ spec }) => spec.placement?.service === undefined);
@@ -23,7 +25,7 @@ export function ManualFailoverCard({ host }: { host: PoolHost }) {
       : i18n.t('manual_failover.no_replicas', { count: standalone.length });
     return (
       <Card padded title={i18n.t('manual_failover.title')}>
-        <p>{i18n.join(reason, i18n.t('manual_failover.backups'))}</p>
+        <p>{i18n.join(reason, session.supports('backups') ? i18n.t('manual_failover.backups') : undefined)}</p>
       </Card>
     );
   }
@@ -36,7 +38,7 @@ export function ManualFailoverCard({ host }: { host: PoolHost }) {
       {manualCount > 0 && <p>{i18n.t('manual_failover.line', { count: manualCount })}</p>}
       <Actions>
         {/* De-emphasize the button if HA is about to fail over all of the instances. */}
-        <Button kind={manualCount > 0 ? 'primary' : 'quiet'} icon="play" onClick={() => session.view.getState().openDialog({ kind: 'manual_failover', host: host.id })}>
+        <Button kind={manualCount > 0 ? 'primary' : 'quiet'} icon="play" disabledReason={restrictionOn('promote_replica')} onClick={() => session.view.getState().openDialog({ kind: 'manual_failover', host: host.id })}>
           {i18n.t('manual_failover.open')}
         </Button>
       </Actions>

@@ -25,6 +25,7 @@ export function ReplicationCard({ host, instance }: InstanceProps) {
   const blocker = replicationDisabledReason(pool, host, instance);
   const disabledReason = blocker && i18n.format(blocker);
   const { openDialog } = session.view.getState();
+  const unreplicatedKey = session.supports('backups') ? 'replication.disabled' : 'practice.unreplicated';
   const otherHosts = [...pool.hosts.values()].filter(({ id }) => id !== host.id);
   const sharedStorage = otherHosts.map((otherHost) => findSharedStorage(instance, host, otherHost)).find((name) => name !== undefined);
   const replicaHost = replication && findHostByAgentId(pool, replication.machine);
@@ -34,7 +35,7 @@ export function ReplicationCard({ host, instance }: InstanceProps) {
         <ReplicaStatus replication={replication} nameOf={nameOf} />
       ) : (
         instance.spec.disks.length > 0 && (
-          <p>{i18n.t(sharedStorage === undefined ? 'replication.disabled' : 'replication.disabled.shared', { host: createHostNamer(i18n).within(host), storage: sharedStorage ?? '' })}</p>
+          <p>{i18n.t(sharedStorage === undefined ? unreplicatedKey : 'replication.disabled.shared', { host: createHostNamer(i18n).within(host), storage: sharedStorage ?? '' })}</p>
         )
       )}
       {/* Show why the buttons are disabled without requiring a hover. */}

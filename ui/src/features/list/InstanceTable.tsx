@@ -14,6 +14,7 @@ import { FilterField, SegmentedControl } from '../../primitives/Filters';
 import { MenuButton, type MenuAction } from '../../primitives/MenuButton';
 import { Card, Toolbar } from '../../primitives/Page';
 import { useSession } from '../../session';
+import { useRestrictions } from '../../session/usePractice';
 import { useSampledPool } from '../../session/useSampledPool';
 import { InstanceHandout } from './InstanceHandout';
 import styles from './InstanceTable.module.css';
@@ -123,22 +124,23 @@ interface BulkActionsProps {
 
 function BulkActions({ onAction, onReplicate }: BulkActionsProps) {
   const session = useSession();
+  const restrictionOn = useRestrictions();
   const i18n = useI18n();
   return (
     <div className={styles.actions} role="toolbar" aria-label={i18n.t('action.menu')}>
-      <Button icon="play" onClick={() => onAction('start')}>
+      <Button icon="play" disabledReason={restrictionOn('start_instance')} onClick={() => onAction('start')}>
         {i18n.t('action.start')}
       </Button>
-      <Button icon="power" onClick={() => onAction('stop')}>
+      <Button icon="power" disabledReason={restrictionOn('stop_instance')} onClick={() => onAction('stop')}>
         {i18n.t('action.stop')}
       </Button>
       <MenuButton
         label={i18n.t('list.more')}
         actions={session.supported<MenuAction>([
           { label: i18n.t('action.restart'), needs: INSTANCE_ACTION_FEATURES.restart, run: () => onAction('restart') },
-          ...(onReplicate ? [{ label: i18n.t('replication.bulk.open'), run: onReplicate }] : []),
+          ...(onReplicate ? [{ label: i18n.t('replication.bulk.open'), disabledReason: restrictionOn('set_replication'), run: onReplicate }] : []),
           { label: i18n.t('action.reset'), needs: INSTANCE_ACTION_FEATURES.reset, run: () => onAction('reset'), isDanger: true, separated: true },
-          { label: i18n.t('action.delete'), run: () => onAction('delete'), isDanger: true },
+          { label: i18n.t('action.delete'), disabledReason: restrictionOn('delete_instance'), run: () => onAction('delete'), isDanger: true },
         ])}
       />
     </div>

@@ -20,7 +20,8 @@ export function MapCard({ dock }: { dock: ReactNode }) {
   const isPreviewingPlan = usePreviewedPlan() !== undefined;
   const controls = (
     <>
-      {hasMultipleHosts && !isPreviewingPlan && <SimulationSwitch />}
+      {/* In the practice pool, “Simulation: off” would suggest that the hosts are real. The Simulate menu remains. */}
+      {hasMultipleHosts && !isPreviewingPlan && (isSimulating || !session.platform.practice) && <SimulationSwitch />}
       <LayoutToggles />
     </>
   );

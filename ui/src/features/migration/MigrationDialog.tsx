@@ -85,7 +85,7 @@ export function MigrationDialog({ id, to }: { id: string; to: string | undefined
         <p>{i18n.t('migration.storage', { storage: formatList(storages, i18n.locale), host: namer.within(target) })}</p>
       )}
       {addressList !== '' && <p>{i18n.join(i18n.t('migration.reached', { addresses: addressList }), i18n.t('virtual_ip.tip'))}</p>}
-      {target && <BackupWarning key={target.id} id={id} group={instance.spec.placement?.group ?? undefined} from={host.id} to={target} />}
+      {target && session.supports('backups') && <BackupWarning key={target.id} id={id} group={instance.spec.placement?.group ?? undefined} from={host.id} to={target} />}
       {restartCause && <Notice tone="warn">{i18n.format(restartCause)}</Notice>}
       {disabledReason !== undefined && <Notice tone="warn">{disabledReason}</Notice>}
       {blocker?.key === 'cluster_network.blocked.open' && (

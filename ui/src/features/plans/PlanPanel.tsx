@@ -233,6 +233,7 @@ function DataLossSection({ hosts, nameOf }: { hosts: readonly HostDisks[]; nameO
 
 /** Groups a failed host's instances by how they would recover. Free capacity alone does not recover an instance. */
 function FailoverOutcomeSection({ hostId, nameOf }: { hostId: string; nameOf: NameLookup }) {
+  const { supports } = useSession();
   const i18n = useI18n();
   const now = useNow(10_000);
   const session = useSession();
@@ -274,7 +275,7 @@ function FailoverOutcomeSection({ hostId, nameOf }: { hostId: string; nameOf: Na
           </Stack>
         )}
         {kind === 'awaited' && <p className={styles.quiet}>{i18n.t('plan.fate.awaited.line', { host: nameOf(hostId) })}</p>}
-        {kind === 'not' && <p className={styles.quiet}>{i18n.t(isHostDisconnected(pool, hostId) ? 'plan.fate.not.lost' : 'plan.fate.not.line', { host: nameOf(hostId) })}</p>}
+        {kind === 'not' && <p className={styles.quiet}>{i18n.t(isHostDisconnected(pool, hostId) ? 'plan.fate.not.lost' : supports('backups') ? 'plan.fate.not.line' : 'practice.unreplicated.several', { host: nameOf(hostId) })}</p>}
       </Section>
     );
   });

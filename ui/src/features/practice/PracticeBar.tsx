@@ -1,9 +1,11 @@
 import { useId, useState } from 'react';
 
 import { useI18n } from '../../i18n/useI18n';
+import { Badge } from '../../primitives/Badge';
 import { Button } from '../../primitives/Button';
 import { Icon } from '../../primitives/Icon';
 import { useSession } from '../../session';
+import { usePractice } from '../../session/usePractice';
 import { Charts } from './Charts';
 import { EventList, LatestEvent } from './Events';
 import styles from './PracticeBar.module.css';
@@ -11,15 +13,18 @@ import { PracticeMenu } from './PracticeMenu';
 import { TimeControls } from './TimeControls';
 
 const DRAWERS = ['events', 'charts'] as const;
+/** With more hosts, the map needs a second row on a laptop's screen. */
+const HOSTS_IN_ONE_ROW = 6;
 
 /** The bar at the bottom of every page: the clock, the faults, and a drawer with the events or the charts. */
 export function PracticeBar() {
   const i18n = useI18n();
   const { openDialog } = useSession().view.getState();
+  const hasManyHosts = usePractice().store(({ snapshot }) => snapshot.hosts.length > HOSTS_IN_ONE_ROW);
   const drawerId = useId();
   const [drawer, setDrawer] = useState<(typeof DRAWERS)[number]>();
   return (
-    <footer className={styles.footer} aria-label={i18n.t('practice.controls')}>
+    <footer className={styles.footer} aria-label={i18n.t('practice.controls')} data-needs-height={hasManyHosts || drawer !== undefined}>
       <div className={styles.controls}>
         <TimeControls />
         <Button small icon="bolt" onClick={() => openDialog({ kind: 'practice_faults' })}>
@@ -34,6 +39,7 @@ export function PracticeBar() {
             <Icon name={drawer === name ? 'down' : 'up'} size={12} />
           </button>
         ))}
+        <PausedHint />
         {drawer !== 'events' && <LatestEvent />}
       </div>
       {drawer && (
@@ -45,4 +51,14 @@ export function PracticeBar() {
       )}
     </footer>
   );
+}
+
+/** Explains why a boot or migration makes no progress. */
+function PausedHint() {
+  const i18n = useI18n();
+  const isWaiting = usePractice().store(
+    ({ isRunning, snapshot: { hosts, instances } }) =>
+      !isRunning && (hosts.some(({ power }) => power === 'booting') || instances.some(({ state, migration }) => state === 'booting' || migration !== null)),
+  );
+  return isWaiting && <Badge tone="warn">{i18n.t('practice.time.waiting')}</Badge>;
 }

@@ -15,11 +15,13 @@ import { Actions, Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
 import { useCloseDialog } from '../../session/useCloseDialog';
+import { useRestrictions } from '../../session/usePractice';
 
 /** Dialog that enables or reconfigures replication for an instance: target host, interval and HA protection. */
 export function ReplicationDialog({ id }: { id: string }) {
   const session = useSession();
   const i18n = useI18n();
+  const restrictionOn = useRestrictions();
   const close = useCloseDialog();
   const pool = session.pool((state) => state.pool);
   const found = findInstance(pool, id);
@@ -35,7 +37,7 @@ export function ReplicationDialog({ id }: { id: string }) {
   const target = candidates.find((candidate) => candidate.id === selectedId) ?? candidates[0];
   const addresses = target ? endpointsOnHost(pool, instance, target, i18n) : [];
   const blocker = migrationDisabledReason(pool, host, instance);
-  const disabledReason = blocker && i18n.format(blocker);
+  const disabledReason = restrictionOn('set_replication') ?? (blocker && i18n.format(blocker));
   const { name } = instance.spec;
   const enableReplication = async (targetId: string) => {
     close();
