@@ -75,6 +75,8 @@ function describeProblem(problem: Problem, locale: string): HostProblem {
     }
     case 'disk_almost_full': {
       const { folder, free_gib: free } = problem;
+      // Only a simulated disk has no folder.
+      if (folder === '') return createProblem(kind, { key: 'practice.host.disk_full' }, { key: 'practice.host.disk_full.line' });
       const freeLabel = free === 0 ? '<1' : free;
       return createProblem(
         `${kind} ${folder}`,

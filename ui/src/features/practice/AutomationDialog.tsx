@@ -16,7 +16,7 @@ export function AutomationDialog() {
   const restriction = useRestrictions()('set_automation');
   const { apply } = usePracticeActions();
   return (
-    <Dialog sheet title={i18n.t('plan.automation')} subtitle={i18n.t('practice.automation.line')} closeLabel={i18n.t('dialog.close')} onClose={close}>
+    <Dialog sheet title={i18n.t('practice.automation')} subtitle={i18n.t('practice.automation.line')} closeLabel={i18n.t('dialog.close')} onClose={close}>
       <Stack>
         {restriction !== undefined && <Notice tone="warn">{restriction}</Notice>}
         {SWITCHES.map((name) => (

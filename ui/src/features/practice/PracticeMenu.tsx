@@ -46,10 +46,11 @@ export function PracticeMenu() {
       disabledReason: restrictionOn('set_traffic') ?? (hasGroups ? undefined : i18n.t('practice.traffic.none')),
       run: () => openDialog({ kind: 'practice_traffic' }),
     },
-    { label: i18n.t('plan.automation.open'), disabledReason: restrictionOn('set_automation'), run: () => openDialog({ kind: 'automation' }) },
+    { label: i18n.t('practice.automation.open'), disabledReason: restrictionOn('set_automation'), run: () => openDialog({ kind: 'automation' }) },
+    // Not last: the menu opens upwards, and its last entry lies under a double click.
+    { label: i18n.t('practice.reset'), note: i18n.t('practice.reset.line'), disabledReason: lockedReason, isDanger: true, separated: true, run: practice.reset },
     { label: i18n.t('practice.recording.save'), separated: true, run: () => saveTextFile(RECORDING_FILE_NAME, JSON.stringify(practice.recording(), null, 2)) },
     { label: i18n.t('practice.recording.open'), disabledReason: lockedReason ?? (allowedActions && i18n.t('practice.forbidden')), run: () => fileInput.current?.click() },
-    { label: i18n.t('practice.reset'), note: i18n.t('practice.reset.line'), disabledReason: lockedReason, isDanger: true, separated: true, run: practice.reset },
   ];
   return (
     <>

@@ -118,7 +118,7 @@ function toHostInfo(host: HostStatus, snapshot: Snapshot, services: ServiceState
     links: { address: '', port: 0, machines: [] },
     ...(hasHa && { failover: toHaStatus(host, snapshot) }),
     services,
-    health: { problems: host.disk_full ? [{ kind: 'disk_almost_full', folder: config.name, free_gib: 0 }] : [], notifications: { generation: 0 } },
+    health: { problems: host.disk_full ? [{ kind: 'disk_almost_full', folder: '', free_gib: 0 }] : [], notifications: { generation: 0 } },
     capabilities: [],
     agent_version: '',
     api_version: '',
