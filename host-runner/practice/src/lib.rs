@@ -9,6 +9,7 @@
 pub mod action;
 mod demo;
 pub mod event;
+pub mod lesson;
 pub mod limits;
 pub mod observation;
 pub mod pool;
