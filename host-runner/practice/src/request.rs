@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use ts_rs::TS;
 use uuid::Uuid;
 
+use crate::lesson::{self, CheckReport, Evaluation, Hint, Lesson, LessonError, LessonSource, ParsedLesson};
 use crate::observation::{Observation, SamplesSeen};
 use crate::recording::{Recording, RecordingError, Run};
 use crate::setup::InstanceTemplate;
@@ -64,6 +65,23 @@ pub enum Request {
     PlanMake { ask: PlanRequest },
     /// Checks whether a plan is still valid.
     PlanCheck { plan: Uuid },
+    /// Reads a lesson.
+    LessonParse { source: LessonSource },
+    /// Reads a lesson, and plays its solution and its wrong answer.
+    LessonCheck { source: LessonSource },
+    /// Measures a lesson's goals on the current run.
+    LessonEvaluate { source: LessonSource },
+    /// Measures a lesson's goals on a recording.
+    LessonVerify {
+        source: LessonSource,
+        recording: Recording,
+    },
+    /// Returns the next hint for the current run, if there is one.
+    LessonHint {
+        source: LessonSource,
+        shown: Vec<u32>,
+        refusal: Option<ActionError>,
+    },
 }
 
 /// The result type of each request. Exists only to generate the page's types.
@@ -84,6 +102,11 @@ pub struct RequestResults {
     pub recovery_check: HostFailureReport,
     pub plan_make: GeneratedPlan,
     pub plan_check: PlanValidity,
+    pub lesson_parse: ParsedLesson,
+    pub lesson_check: CheckReport,
+    pub lesson_evaluate: Evaluation,
+    pub lesson_verify: Evaluation,
+    pub lesson_hint: Option<Hint>,
 }
 
 /// Why a request failed. A failed request changes nothing.
@@ -101,6 +124,14 @@ pub enum RequestError {
     Unplayable { error: RecordingError },
     /// The planner cannot answer for this pool.
     Planner { message: String },
+    /// The lesson cannot judge the run.
+    Lesson { error: LessonError },
+}
+
+impl From<LessonError> for RequestError {
+    fn from(error: LessonError) -> Self {
+        Self::Lesson { error }
+    }
 }
 
 impl From<serde_json::Error> for RequestError {
@@ -193,6 +224,17 @@ impl Engine {
             }
             Request::PlanMake { ask } => encode(&self.make_plan(&ask)?),
             Request::PlanCheck { plan } => encode(&self.check_plan(plan)?),
+            Request::LessonParse { source } => encode(&ParsedLesson::from(Lesson::parse(&source))),
+            Request::LessonCheck { source } => encode(&lesson::check(&source)),
+            Request::LessonEvaluate { source } => encode(&parse_lesson(&source)?.evaluate(self.run()?)),
+            Request::LessonVerify { source, recording } => {
+                encode(&parse_lesson(&source)?.verify(&recording)?)
+            }
+            Request::LessonHint {
+                source,
+                shown,
+                refusal,
+            } => encode(&parse_lesson(&source)?.next_hint(self.run()?.pool(), &shown, refusal.as_ref())),
         }
     }
 
@@ -232,6 +274,10 @@ impl Engine {
             _ => Ok(PlanValidity::Expired),
         }
     }
+}
+
+fn parse_lesson(source: &LessonSource) -> Result<Lesson, LessonError> {
+    Ok(Lesson::parse(source)?)
 }
 
 fn encode(result: &impl Serialize) -> Result<Value, RequestError> {

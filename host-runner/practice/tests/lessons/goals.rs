@@ -5,7 +5,10 @@ use practice::lesson::{Block, GoalStatus, Inline, Lesson, LessonError, Outcome, 
 use practice::recording::Run;
 use practice::setup::InstanceTemplate;
 
-use crate::{LESSON, edit, parse, source};
+use practice::request::Engine;
+use serde_json::{Value, json};
+
+use crate::{LESSON, TRANSLATION, edit, parse, source};
 
 fn start(lesson: &Lesson) -> Run {
     Run::new(lesson.setup.clone()).unwrap()
@@ -160,6 +163,46 @@ fn hints_quote_the_refusal_and_the_pool() {
     assert_eq!(hint(&[0], Some(&refusal)), Some((1, second.clone())));
     assert_eq!(hint(&[], None), Some((1, second)));
     assert_eq!(hint(&[0, 1], Some(&refusal)), None);
+}
+
+#[test]
+fn page_plays_a_lesson_through_requests() {
+    let mut engine = Engine::default();
+    let mut send = |name: &str, args: Value| -> Value {
+        let response = engine.handle_json(&json!({ "name": name, "args": args }).to_string());
+        serde_json::from_str(&response).unwrap()
+    };
+    let source = json!({ "lesson": LESSON.as_bytes(), "translation": TRANSLATION });
+    let report = send("lesson_check", json!({ "source": source }))["ok"].take();
+    send("start", json!({ "setup": report["lesson"]["setup"] }));
+    let hint = send(
+        "lesson_hint",
+        json!({ "source": source, "shown": [], "refusal": null }),
+    );
+    assert_eq!(hint["ok"]["blocks"][0]["content"][0]["text"], "Im Pool sind ");
+    assert_eq!(
+        send("lesson_evaluate", json!({ "source": source }))["ok"]["outcome"],
+        "in_progress"
+    );
+
+    let mut recording = send("recording", json!({}))["ok"].take();
+    for key in ["actions", "until_s"] {
+        recording[key] = report["solution"][key].clone();
+    }
+    let verified = send(
+        "lesson_verify",
+        json!({ "source": source, "recording": recording }),
+    );
+    assert_eq!(verified["ok"]["outcome"], "passed");
+    let broken = json!({ "source": { "lesson": "", "translation": null } });
+    assert_eq!(
+        send("lesson_parse", broken.clone())["ok"]["mistakes"][0]["kind"]["code"],
+        "no_front_matter"
+    );
+    assert_eq!(
+        send("lesson_evaluate", broken)["error"]["error"]["code"],
+        "invalid"
+    );
 }
 
 /// Covers the commands and measures that no built-in lesson uses.
