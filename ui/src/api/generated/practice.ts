@@ -29,9 +29,39 @@ rebalancing: boolean,
 power_saving: boolean, };
 
 /**
+ * A block of text.
+ */
+export type Block = { "kind": "paragraph", content: Array<Inline>, } | { "kind": "heading", content: Array<Inline>, } | { "kind": "list", ordered: boolean, items: Array<Array<Block>>, } | { "kind": "quote", blocks: Array<Block>, } | { "kind": "code", text: string, } | { "kind": "table", header: Array<Array<Inline>>, rows: Array<Array<Array<Inline>>>, };
+
+/**
  * What started a change.
  */
 export type Cause = "user" | "rebalancing" | "power_saving" | "autoscaling";
+
+/**
+ * The result of checking a lesson.
+ */
+export type CheckReport = { 
+/**
+ * The lesson, if it could be parsed.
+ */
+lesson: Lesson | null, 
+/**
+ * The mistakes, in the order of their lines.
+ */
+mistakes: Array<Mistake>, 
+/**
+ * The run of the solution, if it could be played to its end.
+ */
+solution: Replay | null, 
+/**
+ * The run of the wrong answer, likewise.
+ */
+wrong: Replay | null, 
+/**
+ * The run without any action.
+ */
+idle: Replay | null, };
 
 /**
  * The disks that a permanent host failure would destroy.
@@ -45,6 +75,23 @@ instances: number,
  * Up to 20 hosts with the largest total disk size, largest first.
  */
 machines: Array<HostDisks>, };
+
+/**
+ * The measurement of all goals.
+ */
+export type Evaluation = { 
+/**
+ * One result for each of the lesson's goals, in the same order.
+ */
+goals: Array<GoalResult>, 
+/**
+ * The overall result.
+ */
+outcome: LessonOutcome, 
+/**
+ * The first action that the lesson does not allow, which fails the try.
+ */
+forbidden: TimedAction | null, };
 
 /**
  * An entry in the pool's event log.
@@ -65,6 +112,11 @@ kind: EventKind, };
 export type EventKind = { "event": "host_added", host: string, } | { "event": "host_removed", host: string, } | { "event": "host_powered_off", host: string, } | { "event": "host_ready", host: string, } | { "event": "host_suspended", host: string, cause: Cause, } | { "event": "host_woken", host: string, cause: Cause, } | { "event": "disk_full_changed", host: string, full: boolean, } | { "event": "network_changed", hosts: Array<string>, } | { "event": "quorum_lost", host: string, reachable: number, voters: number, } | { "event": "quorum_regained", host: string, } | { "event": "instance_created", instance: string, host: string, cause: Cause, } | { "event": "instance_ready", instance: string, host: string, } | { "event": "instance_stopped", instance: string, host: string, } | { "event": "instance_deleted", instance: string, host: string, cause: Cause, } | { "event": "instance_fenced", instance: string, host: string, lease_s: number, } | { "event": "failed_over", instance: string, from: string, to: string, waited_s: number, lost_writes_s: number, } | { "event": "instance_yielded", instance: string, host: string, } | { "event": "placement_failed", instance: string, refusals: Array<HostRefusal>, } | { "event": "migration_started", instance: string, from: string, to: string, cause: Cause, from_cpu_percent: number, to_cpu_percent: number, } | { "event": "migrated", instance: string, from: string, to: string, duration_s: number, } | { "event": "migration_failed", instance: string, to: string, } | { "event": "plan_aborted", instance: string, error: ActionError, } | { "event": "service_scaled", service: string, from: number, to: number, cpu_percent: number | null, target_percent: number | null, };
 
 /**
+ * The content of a file.
+ */
+export type FileContent = string | Array<number>;
+
+/**
  * A plan as the UI displays it.
  */
 export type GeneratedPlan = { 
@@ -81,6 +133,24 @@ report: PlanReport,
  * the drained host's name.
  */
 added: Array<HypotheticalHost>, };
+
+/**
+ * The measurement of one goal.
+ */
+export type GoalResult = { 
+/**
+ * The measured value; absent if there is nothing to measure, such as latency without traffic.
+ */
+value: number | null, 
+/**
+ * Whether the goal is met.
+ */
+status: GoalStatus, };
+
+/**
+ * Whether a goal is met.
+ */
+export type GoalStatus = "met" | "not_met" | "undecided";
 
 /**
  * Traffic and measurements of an instance group or a service.
@@ -114,6 +184,19 @@ dropped_percent: number,
  * Total time for which its instances were powered on.
  */
 instance_hours: number, };
+
+/**
+ * A hint whose placeholders are filled.
+ */
+export type Hint = { 
+/**
+ * Its position among the lesson's hints.
+ */
+index: number, 
+/**
+ * Its text.
+ */
+blocks: Array<Block>, };
 
 /**
  * Hardware of a simulated host. All of it is allocatable.
@@ -320,6 +403,11 @@ running: boolean,
  * Its replication, with a replica that is current at the start.
  */
 replication: Replication | null, };
+
+/**
+ * A run of text within a block.
+ */
+export type Inline = { "kind": "text", text: string, } | { "kind": "code", text: string, } | { "kind": "strong", content: Array<Inline>, } | { "kind": "emphasis", content: Array<Inline>, } | { "kind": "placeholder", name: string, } | { "kind": "quantity", value: number, unit: Unit, };
 
 /**
  * State of an instance that a plan migrates, recorded at planning time.
@@ -536,6 +624,171 @@ imbalance: number,
 threshold: number, };
 
 /**
+ * A pool, goals to reach on it, and the text that teaches with them.
+ */
+export type Lesson = { 
+/**
+ * Identifies the lesson in translations and in students' progress.
+ */
+id: string, 
+/**
+ * Language of the text, as a BCP 47 tag.
+ */
+language: string, 
+/**
+ * Title.
+ */
+title: string, 
+/**
+ * What the lesson teaches, in a few words.
+ */
+concept: string | null, 
+/**
+ * The mistaken belief that the lesson corrects.
+ */
+misconception: string | null, 
+/**
+ * Expected duration in class.
+ */
+minutes: number | null, 
+/**
+ * The pool at the start.
+ */
+setup: PoolSetup, 
+/**
+ * When the goals are decided. Without it, they are decided whenever the pool has settled.
+ */
+end_s: number | null, 
+/**
+ * Times at which the clock pauses so that the student can act, in order.
+ */
+pauses_s: Array<number>, 
+/**
+ * The kinds of action that the student may use.
+ */
+allowed_actions: Array<Action["kind"]>, 
+/**
+ * The goals, all of which must be met.
+ */
+goals: Array<LessonGoal>, 
+/**
+ * The text before the first step.
+ */
+introduction: Array<Block>, 
+/**
+ * The steps, of which exactly one is [`StepKind::Try`].
+ */
+steps: Array<LessonStep>, 
+/**
+ * The hints, in the order in which failed tries reveal them.
+ */
+hints: Array<Array<Block>>, 
+/**
+ * Notes that students do not see.
+ */
+teacher_notes: Array<Block>, 
+/**
+ * Actions that meet the goals.
+ */
+solution: Array<ScriptLine>, 
+/**
+ * Actions that follow from the misconception and miss a goal.
+ */
+wrong: Array<ScriptLine>, };
+
+/**
+ * One answer to a prediction.
+ */
+export type LessonChoice = { 
+/**
+ * The answer.
+ */
+text: Array<Inline>, 
+/**
+ * Whether it is the correct one.
+ */
+correct: boolean, 
+/**
+ * Why it is right or wrong.
+ */
+explanation: Array<Block>, };
+
+/**
+ * Why a run cannot be judged by a lesson.
+ */
+export type LessonError = { "code": "invalid", mistakes: Array<Mistake>, } | { "code": "different_setup" } | { "code": "unplayable", error: RecordingError, };
+
+/**
+ * One of a lesson's files.
+ */
+export type LessonFile = "lesson" | "translation";
+
+/**
+ * A range that a measure must be in. At least one bound is set.
+ */
+export type LessonGoal = { 
+/**
+ * What is measured, in the lesson's words.
+ */
+label: string, 
+/**
+ * Unit of the bounds and of the measured value.
+ */
+unit: Unit, 
+/**
+ * Inclusive lower bound.
+ */
+at_least: number | null, 
+/**
+ * Inclusive upper bound.
+ */
+at_most: number | null, };
+
+/**
+ * The result of a try.
+ */
+export type LessonOutcome = "in_progress" | "passed" | "failed";
+
+/**
+ * The files of a lesson.
+ */
+export type LessonSource = { 
+/**
+ * The lesson.
+ */
+lesson: FileContent, 
+/**
+ * A translation, which replaces the lesson's text.
+ */
+translation: FileContent | null, };
+
+/**
+ * One `##` section of a lesson.
+ */
+export type LessonStep = { 
+/**
+ * What the student does.
+ */
+kind: LessonStepKind, 
+/**
+ * The heading.
+ */
+title: string, 
+/**
+ * The text.
+ */
+body: Array<Block>, 
+/**
+ * The answers to a prediction, of which exactly one is correct. Other steps have none.
+ */
+choices: Array<LessonChoice>, };
+
+/**
+ * What the student does in a step.
+ */
+export type LessonStepKind = "predict" | "try" | "explain";
+
+/**
  * Load of a host or pool as a fraction of allocatable capacity: 0 is idle and 1 is full. CPU load can exceed
  * 1 when overcommitted.
  */
@@ -607,6 +860,32 @@ started_at_s: number,
 ends_at_s: number, };
 
 /**
+ * A mistake and its place.
+ */
+export type Mistake = { 
+/**
+ * The file that has the mistake.
+ */
+file: LessonFile, 
+/**
+ * Line number, starting at 1.
+ */
+line: number, 
+/**
+ * What is wrong.
+ */
+kind: MistakeKind, 
+/**
+ * `kind` in English.
+ */
+message: string, };
+
+/**
+ * What is wrong with a lesson.
+ */
+export type MistakeKind = { "code": "too_large", max_kib: number, } | { "code": "not_text" } | { "code": "no_front_matter" } | { "code": "yaml", problem: string, } | { "code": "alias" } | { "code": "too_deep", max: number, } | { "code": "too_many", max: number, } | { "code": "duplicate", name: string, first_line: number, } | { "code": "missing_key", key: string, } | { "code": "unknown", what: NameKind, name: string, nearest: string | null, known: Array<string>, } | { "code": "invalid_value", found: string, example: string, } | { "code": "time_out_of_order", time: string, } | { "code": "unsupported_markup" } | { "code": "try_steps" } | { "code": "choices" } | { "code": "misplaced_choice" } | { "code": "no_explanation" } | { "code": "hints_not_list" } | { "code": "is_translation", id: string, } | { "code": "translation_differs", part: TranslatedPart, lesson_line: number, } | { "code": "refused", error: ActionError, } | { "code": "not_allowed" } | { "code": "unexpected", expected: string, measured: string, } | { "code": "solution_fails", measured: string, } | { "code": "wrong_passes" } | { "code": "idle_passes" };
+
+/**
  * How an instance may be migrated.
  */
 export type Mobility = "live" | "cold" | "fixed" | "unknown";
@@ -674,6 +953,11 @@ instance: string, } | { "reason": "placed" } | { "reason": "breaks_rule",
 rule: Refusal, };
 
 /**
+ * What an unknown name should have named.
+ */
+export type NameKind = "key" | "section" | "command" | "control" | "measure" | "placeholder" | "host" | "template" | "instance" | "group" | "service";
+
+/**
  * The pool's state, and the history that the page lacks.
  */
 export type Observation = { 
@@ -697,6 +981,19 @@ samples_kept: number,
  * The samples after those kept.
  */
 samples: Array<Sample>, };
+
+/**
+ * A lesson, or the reasons why there is none.
+ */
+export type ParsedLesson = { 
+/**
+ * The lesson, if there are no mistakes.
+ */
+lesson: Lesson | null, 
+/**
+ * The mistakes, in the order of their lines.
+ */
+mistakes: Array<Mistake>, };
 
 /**
  * Placement results for every host, and the best feasible host.
@@ -1178,6 +1475,23 @@ free: number,
 total: number, };
 
 /**
+ * A script that was played.
+ */
+export type Replay = { 
+/**
+ * The actions that the pool accepted.
+ */
+actions: Array<TimedAction>, 
+/**
+ * When the goals were measured.
+ */
+until_s: number, 
+/**
+ * The measured goals.
+ */
+evaluation: Evaluation, };
+
+/**
  * Periodic replication of an instance's disk, which HA needs to restart it on another host.
  */
 export type Replication = { 
@@ -1193,17 +1507,17 @@ every_minutes: number, };
 /**
  * A request of the page.
  */
-export type Request = { "name": "demo_setup", "args": Record<symbol, never> } | { "name": "start", "args": { setup: PoolSetup, } } | { "name": "replay", "args": { recording: Recording, } } | { "name": "recording", "args": Record<symbol, never> } | { "name": "apply", "args": { actions: Array<Action>, } } | { "name": "advance_to", "args": { at_s: number, } } | { "name": "rewind_to", "args": { at_s: number, } } | { "name": "undo", "args": Record<symbol, never> } | { "name": "observe", "args": { events_seen: number, samples_seen: SamplesSeen | null, } } | { "name": "placement_preview", "args": { template: InstanceTemplate, policy: PolicyName, } } | { "name": "placement_reserve", "args": { template: InstanceTemplate, policy: PolicyName, } } | { "name": "recovery_check", "args": { policy: PolicyName, } } | { "name": "plan_make", "args": { ask: PlanRequest, } } | { "name": "plan_check", "args": { plan: string, } };
+export type Request = { "name": "demo_setup", "args": Record<symbol, never> } | { "name": "start", "args": { setup: PoolSetup, } } | { "name": "replay", "args": { recording: Recording, } } | { "name": "recording", "args": Record<symbol, never> } | { "name": "apply", "args": { actions: Array<Action>, } } | { "name": "advance_to", "args": { at_s: number, } } | { "name": "rewind_to", "args": { at_s: number, } } | { "name": "undo", "args": Record<symbol, never> } | { "name": "observe", "args": { events_seen: number, samples_seen: SamplesSeen | null, } } | { "name": "placement_preview", "args": { template: InstanceTemplate, policy: PolicyName, } } | { "name": "placement_reserve", "args": { template: InstanceTemplate, policy: PolicyName, } } | { "name": "recovery_check", "args": { policy: PolicyName, } } | { "name": "plan_make", "args": { ask: PlanRequest, } } | { "name": "plan_check", "args": { plan: string, } } | { "name": "lesson_parse", "args": { source: LessonSource, } } | { "name": "lesson_check", "args": { source: LessonSource, } } | { "name": "lesson_evaluate", "args": { source: LessonSource, } } | { "name": "lesson_verify", "args": { source: LessonSource, recording: Recording, } } | { "name": "lesson_hint", "args": { source: LessonSource, shown: Array<number>, refusal: ActionError | null, } };
 
 /**
  * Why a request failed. A failed request changes nothing.
  */
-export type RequestError = { "code": "malformed", message: string, } | { "code": "no_run" } | { "code": "refused", error: ActionError, } | { "code": "unplayable", error: RecordingError, } | { "code": "planner", message: string, };
+export type RequestError = { "code": "malformed", message: string, } | { "code": "no_run" } | { "code": "refused", error: ActionError, } | { "code": "unplayable", error: RecordingError, } | { "code": "planner", message: string, } | { "code": "lesson", error: LessonError, };
 
 /**
  * The result type of each request. Exists only to generate the page's types.
  */
-export type RequestResults = { demo_setup: PoolSetup, start: null, replay: null, recording: Recording, apply: null, advance_to: null, rewind_to: null, undo: boolean, observe: Observation, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, recovery_check: HostFailureReport, plan_make: GeneratedPlan, plan_check: PlanValidity, };
+export type RequestResults = { demo_setup: PoolSetup, start: null, replay: null, recording: Recording, apply: null, advance_to: null, rewind_to: null, undo: boolean, observe: Observation, placement_preview: PlacementPreview, placement_reserve: Array<ReserveViolation>, recovery_check: HostFailureReport, plan_make: GeneratedPlan, plan_check: PlanValidity, lesson_parse: ParsedLesson, lesson_check: CheckReport, lesson_evaluate: Evaluation, lesson_verify: Evaluation, lesson_hint: Hint | null, };
 
 /**
  * A placement that fits, but would leave the pool unable to recover from a host failure that it tolerates
@@ -1290,6 +1604,19 @@ value: number,
  * Normalized weight; all weights sum to 1.
  */
 weight: number, };
+
+/**
+ * One command of a solution or a wrong answer.
+ */
+export type ScriptLine = { 
+/**
+ * Line number in the lesson file.
+ */
+line: number, 
+/**
+ * The command as written.
+ */
+text: string, };
 
 /**
  * Identical instances behind a load balancer, kept at their size by the autoscaler.
@@ -1570,6 +1897,16 @@ from_s: number,
  * Hardware threads needed to serve all requests.
  */
 threads: number, };
+
+/**
+ * The part in which a translation differs from its lesson.
+ */
+export type TranslatedPart = "id" | "goals" | "sections" | "choices" | "hints" | "placeholders";
+
+/**
+ * The unit of a measured value.
+ */
+export type Unit = "count" | "percent" | "seconds" | "milliseconds" | "hours" | "watts" | "kwh" | "mib";
 
 /**
  * An additional host whose failure would be unrecoverable.
