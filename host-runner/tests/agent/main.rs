@@ -37,6 +37,7 @@ mod import_proposals;
 mod input_formats;
 mod input_validation;
 mod instance_db;
+mod lessons;
 mod lifecycle;
 mod management_cli;
 mod metrics;

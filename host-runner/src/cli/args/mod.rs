@@ -6,6 +6,7 @@ mod device;
 mod hardware;
 mod import;
 mod instance;
+mod lesson;
 mod metrics;
 mod plan;
 mod pool;
@@ -41,6 +42,7 @@ pub use instance::{
     InstanceCommand, InstanceCreateArgs, InstanceExportArgs, InstanceListArgs, InstanceNamesArgs,
     InstanceStopArgs, PortForwardArg, TargetArgs,
 };
+pub use lesson::{LessonCheckArgs, LessonCommand};
 pub use metrics::MetricsArgs;
 pub use plan::{
     BalanceArgs, CommonPlanArgs, ConsolidateArgs, DrainArgs, PlaceArgs, PlanCommand, PolicyChoice,
@@ -248,6 +250,11 @@ pub enum Command {
     },
     /// Simulate a pool from a scenario file or recorded traces, and report the costs
     Simulate(SimulateArgs),
+    /// Work with lessons for the practice pool
+    Lesson {
+        #[command(subcommand)]
+        command: LessonCommand,
+    },
 }
 
 /// Options of `serve`.

@@ -12,6 +12,7 @@ mod hardware;
 mod image;
 mod import;
 mod instance;
+mod lesson;
 mod lookup;
 mod metrics;
 mod plan;
@@ -78,6 +79,8 @@ pub enum CommandError {
     #[error(transparent)]
     Simulate(#[from] SimulateError),
     #[error(transparent)]
+    TextFile(#[from] TextFileError),
+    #[error(transparent)]
     Image(#[from] ImageError),
     #[error(transparent)]
     Import(#[from] ImportCommandError),
@@ -136,6 +139,7 @@ pub async fn run(cli: Cli) -> ExitCode {
         } => pool::print_schema(),
         Command::Plan { command } => plan::run(&cli.common, &command).await,
         Command::Simulate(args) => simulate::run(&args),
+        Command::Lesson { command } => lesson::run(&command),
     };
     match result {
         Ok(code) => code,
