@@ -169,11 +169,13 @@ function partitionByEligibility(pool: Pool, ids: readonly string[], action: Inst
 
 function ActionSummary({ action, eligible, excluded }: { action: InstanceAction; eligible: readonly BulkTarget[]; excluded: readonly ExclusionGroup[] }) {
   const i18n = useI18n();
-  const pool = useSession().pool((state) => state.pool);
+  const session = useSession();
+  const pool = session.pool((state) => state.pool);
   const listNames = (subset: readonly BulkTarget[]) => formatBulkNames(subset.map(({ instance }) => formatNameWithNote(instance.spec)), i18n);
   const memory = eligible.reduce((total, { instance }) => total + instance.spec.memory_mib, 0);
   const diskless = action === 'start' ? [] : eligible.filter(({ instance }) => totalDiskMib(instance.spec) === 0);
   const unrecoverable = destroysInstance(action) ? eligible.filter(({ host }) => !pool.hosts.get(host)?.keeps_deleted) : [];
+  const lossKey = session.supports('recycle_bin') ? 'bulk.delete.lost' : 'practice.delete';
   const pending = findPendingMigrations(pool);
   const migrating = destroysInstance(action) ? eligible.filter(({ instance }) => pending.has(instance.id)) : [];
   const affectedPlans = new Set(migrating.map(({ instance }) => pending.get(instance.id)?.plan));
@@ -185,7 +187,7 @@ function ActionSummary({ action, eligible, excluded }: { action: InstanceAction;
     <>
       {eligible.length > unrecoverable.length && <p>{i18n.t(areOrphans ? 'bulk.delete.orphans' : `bulk.${action}.line`, { count: eligible.length, memory })}</p>}
       {eligible.length > 1 && <p className={styles.names}>{listNames(eligible)}</p>}
-      {unrecoverable.length > 0 && <Notice tone="no">{i18n.t('bulk.delete.lost', { count: unrecoverable.length, names: listNames(unrecoverable) })}</Notice>}
+      {unrecoverable.length > 0 && <Notice tone="no">{i18n.t(lossKey, { count: unrecoverable.length, names: listNames(unrecoverable) })}</Notice>}
       {migrating.length > 0 && (
         <Notice tone="warn">
           {i18n.join(i18n.t('bulk.migrating', { count: migrating.length, names: listNames(migrating) }), stopsOtherMigrations ? i18n.t('bulk.migrating.plan') : undefined)}

@@ -29,6 +29,7 @@ export const practice: InWords<typeof english> = {
   'practice.time.waiting': '已暂停：点击“运行”以继续',
   'practice.unreplicated': '未启用复制。如果 {{host}} 故障，此实例在该主机恢复之前不可用。',
   'practice.unreplicated.several': '这些实例没有副本，在 {{host}} 恢复之前不可用。如需保护，请在“高可用”页面中选择“启用复制…”。',
+  'practice.delete': '这将删除 {{names}} 并释放内存和磁盘空间。可通过时间栏中的“撤销”恢复。',
   'practice.undo': '撤销',
   'practice.undo.line': '丢弃上一个操作，并回到该操作的时间。',
   'practice.undo.none': '没有可撤销的操作。',
