@@ -2,5 +2,7 @@ import { mountApp } from './app/mountApp';
 import { mountSignIn } from './app/mountSignIn';
 import { connectPlatform } from './platform';
 
-const platform = await connectPlatform();
-await (typeof platform === 'string' ? mountSignIn(platform) : mountApp(platform));
+const access = await connectPlatform();
+if ('failure' in access) await mountSignIn(access);
+else if ('portalToken' in access) await (await import('./app/mountPortal')).mountPortal(access.portalToken);
+else await mountApp(access);

@@ -21,7 +21,7 @@ const ALLOWED_PHASES: Readonly<Record<InstanceAction, readonly Phase[]>> = {
 export function actionDisabledReason(
   action: InstanceAction,
   instance: PhaseInput & Partial<Pick<Instance, 'spec'>>,
-  connection: ConnectionState,
+  connection: Pick<ConnectionState, 'state'>,
 ): Message | undefined {
   if (connection.state !== 'connected') return { key: 'blocked.link' };
   if (action === 'reset' && instance.spec?.image === '') return { key: 'blocked.no_image' };
@@ -31,7 +31,7 @@ export function actionDisabledReason(
 }
 
 /** Returns why the console cannot be opened, or undefined if it can. */
-export function consoleDisabledReason(instance: PhaseInput, connection: ConnectionState): Message | undefined {
+export function consoleDisabledReason(instance: PhaseInput, connection: Pick<ConnectionState, 'state'>): Message | undefined {
   if (connection.state !== 'connected') return { key: 'blocked.link' };
   const phase = phaseOf(instance);
   return ['starting', 'booting', 'crashed', 'ready', 'paused', 'stopping'].includes(phase)

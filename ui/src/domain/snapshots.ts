@@ -37,14 +37,14 @@ export function isSnapshotPending({ consistency, failure }: DiskSnapshot): boole
 }
 
 /** Returns why all snapshot actions are disabled, or undefined if they are available. */
-export function snapshotActionsDisabledReason(instance: SnapshotSource, connection: ConnectionState): Message | undefined {
+export function snapshotActionsDisabledReason(instance: SnapshotSource, connection: Pick<ConnectionState, 'state'>): Message | undefined {
   if (connection.state !== 'connected') return { key: 'blocked.link' };
   const phase = phaseOf(instance);
   return phase === 'creating' || phase === 'deleting' ? { key: `blocked.${phase}` } : undefined;
 }
 
 /** Returns why no snapshot can be taken, or undefined if one can. */
-export function takeSnapshotDisabledReason(instance: SnapshotSource, connection: ConnectionState): Message | undefined {
+export function takeSnapshotDisabledReason(instance: SnapshotSource, connection: Pick<ConnectionState, 'state'>): Message | undefined {
   const limitReached: Message = { key: 'snapshots.full', values: { max: MAX_SNAPSHOTS } };
   return snapshotActionsDisabledReason(instance, connection) ?? (hasMaxSnapshots(instance) ? limitReached : undefined);
 }
@@ -54,6 +54,6 @@ export function takeSnapshotDisabledReason(instance: SnapshotSource, connection:
  * Returns why an instance cannot be saved as an image, or undefined if it can. A running instance needs a snapshot
  * first.
  */
-export function saveImageDisabledReason(instance: SnapshotSource, connection: ConnectionState): Message | undefined {
+export function saveImageDisabledReason(instance: SnapshotSource, connection: Pick<ConnectionState, 'state'>): Message | undefined {
   return (isFullyStopped(instance) ? snapshotActionsDisabledReason : takeSnapshotDisabledReason)(instance, connection);
 }

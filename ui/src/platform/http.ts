@@ -27,7 +27,7 @@ export function createHttpPlatform(token: string): Platform {
     call: (name, args) => call(token, name, args),
     subscribe: (listener) => subscribe(token, listener),
     openStream: (target, host, listener) => openStream(token, target, host, listener),
-    signOut: () => signOut(token),
+    signOut: () => signOut(token, '/api/logout'),
     openInBrowser,
     notify,
     setFullscreen,
@@ -38,21 +38,25 @@ export function createHttpPlatform(token: string): Platform {
   };
 }
 
-async function call<Name extends CommandName>(
-  token: string,
-  name: Name,
-  args: CommandArgs<Name>,
-): Promise<CommandResults[Name]> {
+function call<Name extends CommandName>(token: string, name: Name, args: CommandArgs<Name>): Promise<CommandResults[Name]> {
   const requestId = uuidV7();
+  return requestJson(token, '/api/call', requestId, { request_id: requestId, command: { name, args } });
+}
+
+/**
+ * Sends a GET, or with `payload` a POST, and returns the response's body.
+ *
+ * @throws {CommandRefused} if the request fails.
+ */
+export async function requestJson<Result>(token: string, path: string, requestId: string, payload?: object): Promise<Result> {
   let body: unknown;
   try {
-    const response = await fetchInSession(token, '/api/call', {
-      method: 'POST',
+    const response = await fetchInSession(token, path, {
       headers: { 'content-type': 'application/json', 'x-request-id': requestId },
-      body: JSON.stringify({ request_id: requestId, command: { name, args } }),
+      ...(payload && { method: 'POST', body: JSON.stringify(payload) }),
     });
     body = await response.json();
-    if (response.ok) return body as CommandResults[Name];
+    if (response.ok) return body as Result;
   } catch (thrown) {
     throw toCommandRefused(thrown, requestId);
   }
@@ -97,18 +101,23 @@ function notify(title: string, text: string): void {
   if ('Notification' in window && Notification.permission === 'granted') new Notification(title, { body: text });
 }
 
-function setFullscreen(enabled: boolean): void {
+/** Enters or leaves the browser's full-screen mode. */
+export function setFullscreen(enabled: boolean): void {
   // If the browser denies the request, its own full-screen shortcut still works.
   const transition = enabled ? document.documentElement.requestFullscreen() : document.exitFullscreen();
   transition.catch(() => undefined);
 }
 
 function openStream(token: string, target: StreamTarget, host: string, listener: StreamListener): GuestStream {
+  const resource = target.kind === 'shell' ? host : `${host}/${target.instance}`;
+  return openSocket(token, `/api/${target.kind}/${resource}`, listener);
+}
+
+/** Opens the WebSocket of a console, a display or a shell. */
+export function openSocket(token: string, path: string, listener: StreamListener): GuestStream {
   const requestId = uuidV7();
   const scheme = location.protocol === 'https:' ? 'wss' : 'ws';
-  const resource = target.kind === 'shell' ? host : `${host}/${target.instance}`;
-  const path = `/api/${target.kind}/${resource}?request_id=${requestId}`;
-  const socket = new WebSocket(`${scheme}://${location.host}${path}`, ['millpond', `bearer.${token}`]);
+  const socket = new WebSocket(`${scheme}://${location.host}${path}?request_id=${requestId}`, ['millpond', `bearer.${token}`]);
   socket.binaryType = 'arraybuffer';
   let pendingInput: Uint8Array<ArrayBuffer>[] = [];
   let pendingBytes = 0;

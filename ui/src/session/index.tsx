@@ -1,7 +1,7 @@
 // The session: creates the UI's stores and controllers, routes backend events to them, and provides them to
 // components.
 
-import { createContext, useContext, type ReactNode } from 'react';
+import { createContext, useContext, useMemo, type ReactNode } from 'react';
 import i18next from 'i18next';
 import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
@@ -15,10 +15,11 @@ import { createActivityStore, type ActivityStore } from './activity';
 import { watchHealthAlerts } from './alerts';
 import { createBackupMonitor, type BackupMonitor } from './backupMonitor';
 import { createRestoreTracker, type RestoreTracker } from './backups';
+import { ConsoleServicesContext, type ConsoleServices } from './consoleServices';
 import { createDragStore, type DragStore } from './dragStore';
 import { createDragController, type DragController } from './dragController';
 import { createImportController, type ImportController } from './imports';
-import { createInstanceActions, type InstanceActions } from './instances';
+import { createInstanceActions, showCommandError, type InstanceActions } from './instances';
 import { createLayoutController, type LayoutController } from './layout';
 import { createPlanController, type PlanController } from './plans';
 import { scheduleOnNextFrame, createPoolFeed, type PoolStore } from './pool';
@@ -88,7 +89,7 @@ export function startSession(platform: Platform, settings: Settings, initialStat
   const templates = createTemplateStore(platform, initialState?.templates);
   const toasts = createToastStore();
   const tasks = createTaskFeed({ platform, pool: feed.store, toasts });
-  const settingsController = createSettingsController(platform, settings);
+  const settingsController = createSettingsController((changed) => platform.call('settings_set', { settings: changed }), settings);
   const view = createViewStore();
   const drag = createDragStore();
   const showList = () => view.getState().navigate({ page: 'instances' });
@@ -213,11 +214,27 @@ const SessionContext = createContext<Session | undefined>(undefined);
 
 /** Provides the session to descendant components. */
 export function SessionProvider({ session, children }: { session: Session; children: ReactNode }) {
+  const consoleServices = useMemo(() => createConsoleServices(session), [session]);
   return (
     <SessionContext value={session}>
-      <ClockContext value={session.platform.clock}>{children}</ClockContext>
+      <ClockContext value={session.platform.clock}>
+        <ConsoleServicesContext value={consoleServices}>{children}</ConsoleServicesContext>
+      </ClockContext>
     </SessionContext>
   );
+}
+
+function createConsoleServices({ platform, settings, toasts, view }: Session): ConsoleServices {
+  return {
+    platform,
+    settings: settings.store,
+    setFontSize: (px) => void settings.update({ console_text_px: px }).catch((thrown: unknown) => showCommandError(toasts, thrown)),
+    focusRequest: {
+      subscribe: view.subscribe,
+      isPending: () => view.getState().consoleFocusRequested,
+      clear: () => view.getState().clearConsoleFocusRequest(),
+    },
+  };
 }
 
 /** Returns the session of the enclosing `SessionProvider`. */

@@ -2,7 +2,6 @@ import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
 import type { Settings, ThemeChoice } from '../api/generated/contract';
 import { resolveLanguage, changeLanguage } from '../i18n';
-import type { Platform } from '../platform';
 
 export const DEFAULT_SETTINGS: Settings = {
   theme: 'system',
@@ -37,7 +36,7 @@ export interface SettingsController {
  * Creates the settings controller, which applies the theme to the document and follows the system theme if so
  * configured.
  */
-export function createSettingsController(platform: Pick<Platform, 'call'>, initial: Settings): SettingsController {
+export function createSettingsController(save: (settings: Settings) => Promise<unknown>, initial: Settings): SettingsController {
   const prefersDark = window.matchMedia('(prefers-color-scheme: dark)');
   const store = create<SettingsState>(() => ({ settings: initial, dark: isDark(initial.theme, prefersDark.matches) }));
   const applyTheme = () => {
@@ -54,7 +53,7 @@ export function createSettingsController(platform: Pick<Platform, 'call'>, initi
       store.setState({ settings });
       applyTheme();
       await changeLanguage(resolveLanguage(settings.language, navigator.languages));
-      await platform.call('settings_set', { settings });
+      await save(settings);
     },
   };
 }

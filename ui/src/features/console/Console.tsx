@@ -1,16 +1,15 @@
 // Terminal views: an instance's serial console and a shell on a host.
 
-import { useEffect, useRef, useState } from 'react';
+import { useEffect, useRef, useState, useSyncExternalStore } from 'react';
 
-import type { Instance, PoolHost } from '../../api/generated/contract';
+import type { PoolHost } from '../../api/generated/contract';
 import { consoleDisabledReason } from '../../domain/actions';
 import { describeError } from '../../domain/errors';
 import { useI18n } from '../../i18n/useI18n';
 import type { GuestStream } from '../../platform';
 import { Button } from '../../primitives/Button';
 import { FormDialog } from '../../primitives/FormDialog';
-import { useSession } from '../../session';
-import { showCommandError } from '../../session/instances';
+import { useConsoleServices, type GuestViewProps } from '../../session/consoleServices';
 import styles from './Console.module.css';
 import { openTerminal, type TerminalView } from './terminal';
 import type { TerminalSize } from './terminalSize';
@@ -43,7 +42,7 @@ function useSustained(condition: boolean, ms: number): boolean {
 }
 
 /** An instance's serial console. Closing it does not affect the guest. */
-export function Console({ host, instance }: { host: PoolHost; instance: Instance }) {
+export function Console({ host, instance }: GuestViewProps) {
   const i18n = useI18n();
   const unavailableReason = consoleDisabledReason(instance, host.link);
   // Once opened, the console stays mounted after the guest stops, so that its last output remains readable.
@@ -80,12 +79,12 @@ interface StreamTerminalProps {
 }
 
 function StreamTerminal({ hostId, instanceId, label, isRunning, onOpened }: StreamTerminalProps) {
-  const session = useSession();
+  const services = useConsoleServices();
   const i18n = useI18n();
-  const dark = session.settings.store((state) => state.dark);
-  const fontSizePx = session.settings.store(({ settings }) => settings.console_text_px);
-  const screenReaderMode = session.settings.store(({ settings }) => settings.screen_reader);
-  const isFocusRequested = session.view((state) => state.consoleFocusRequested);
+  const dark = services.settings((state) => state.dark);
+  const fontSizePx = services.settings(({ settings }) => settings.console_text_px);
+  const screenReaderMode = services.settings(({ settings }) => settings.screen_reader);
+  const isFocusRequested = useSyncExternalStore(services.focusRequest.subscribe, services.focusRequest.isPending);
   const containerRef = useRef<HTMLDivElement>(null);
   const leaveHintRef = useRef<HTMLSpanElement>(null);
   const terminalRef = useRef<TerminalView | undefined>(undefined);
@@ -106,15 +105,14 @@ function StreamTerminal({ hostId, instanceId, label, isRunning, onOpened }: Stre
     if (!containerRef.current) return;
     const view = openTerminal(containerRef.current, {
       label,
-      dark: session.settings.store.getState().dark,
-      fontSizePx: session.settings.store.getState().settings.console_text_px,
+      dark: services.settings.getState().dark,
+      fontSizePx: services.settings.getState().settings.console_text_px,
       screenReaderMode,
       onInput: (text) => streamRef.current?.write(encoder.encode(text)),
       onMultilinePaste: setPendingPaste,
       onBlank: setBlank,
       onLeave: () => leaveHintRef.current?.focus(),
-      onFontSizeChange: (px) =>
-        void session.settings.update({ console_text_px: px }).catch((thrown: unknown) => showCommandError(session.toasts, thrown)),
+      onFontSizeChange: services.setFontSize,
       onResize: (next) => {
         measuredSizeRef.current = next;
         streamRef.current?.resize(next);
@@ -127,7 +125,7 @@ function StreamTerminal({ hostId, instanceId, label, isRunning, onOpened }: Stre
       terminalRef.current = undefined;
       lastOutputHostRef.current = undefined;
     };
-  }, [session, instanceId, label, screenReaderMode]);
+  }, [services, instanceId, label, screenReaderMode]);
 
   // A host replays the guest's output to every new connection. A replay from the same host replaces the terminal's
   // contents. Output from another host is appended, because after a migration only the terminal still has the earlier
@@ -135,7 +133,7 @@ function StreamTerminal({ hostId, instanceId, label, isRunning, onOpened }: Stre
   useEffect(() => {
     let isFirstChunk = true;
     const target = instanceId === undefined ? ({ kind: 'shell' } as const) : ({ kind: 'console', instance: instanceId } as const);
-    const connection = session.platform.openStream(target, hostId, {
+    const connection = services.platform.openStream(target, hostId, {
       onOpen: () => {
         // After a migration the new host has nothing to replay, and an idle guest prints nothing.
         if (lastOutputHostRef.current !== undefined && lastOutputHostRef.current !== hostId) onConnected();
@@ -156,7 +154,7 @@ function StreamTerminal({ hostId, instanceId, label, isRunning, onOpened }: Stre
     // `onOpened` is omitted: it only sets a flag, so a new callback must not reopen the stream. `label` and
     // `screenReaderMode` recreate the terminal, which then needs the replay.
     // eslint-disable-next-line react-hooks/exhaustive-deps
-  }, [session, hostId, instanceId, label, attempt, screenReaderMode, onConnected, onOutput, onClosed]);
+  }, [services, hostId, instanceId, label, attempt, screenReaderMode, onConnected, onOutput, onClosed]);
 
   const hasNoOutput = useSustained(isRunning && (state.status === 'connecting' || (state.status === 'open' && isBlank)), NO_OUTPUT_HINT_DELAY_MS);
 
@@ -165,8 +163,8 @@ function StreamTerminal({ hostId, instanceId, label, isRunning, onOpened }: Stre
   useEffect(() => {
     if (!isFocusRequested) return;
     terminalRef.current?.focus();
-    session.view.getState().clearConsoleFocusRequest();
-  }, [isFocusRequested, session]);
+    services.focusRequest.clear();
+  }, [isFocusRequested, services]);
 
   const reconnectAndFocus = () => {
     reconnect();

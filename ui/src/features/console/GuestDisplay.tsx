@@ -1,21 +1,20 @@
 import { useEffect, useRef, useState } from 'react';
 
-import type { Instance, PoolHost } from '../../api/generated/contract';
 import { consoleDisabledReason } from '../../domain/actions';
 import { describeError } from '../../domain/errors';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { CopyableCode } from '../../primitives/CopyableCode';
 import { Dialog } from '../../primitives/Dialog';
-import { useSession } from '../../session';
+import { useConsoleServices, type GuestViewProps } from '../../session/consoleServices';
 import styles from './Console.module.css';
 import { TypeTextDialog } from './TypeTextDialog';
 import { useReconnect } from './useReconnect';
 import { openVncViewer, type VncViewer } from './vncViewer';
 
 /** An instance's graphical display, with keyboard and pointer input. Closing it does not affect the guest. */
-export function GuestDisplay({ host, instance }: { host: PoolHost; instance: Instance }) {
-  const session = useSession();
+export function GuestDisplay({ host, instance }: GuestViewProps) {
+  const { platform } = useConsoleServices();
   const i18n = useI18n();
   const containerRef = useRef<HTMLDivElement>(null);
   const leaveHintRef = useRef<HTMLSpanElement>(null);
@@ -35,7 +34,7 @@ export function GuestDisplay({ host, instance }: { host: PoolHost; instance: Ins
     if (!containerRef.current || !isAvailable) return;
     const viewer = openVncViewer(containerRef.current, {
       label,
-      openStream: (listener) => session.platform.openStream({ kind: 'screen', instance: instanceId }, hostId, listener),
+      openStream: (listener) => platform.openStream({ kind: 'screen', instance: instanceId }, hostId, listener),
       onReady: onOutput,
       onClosed,
       onCopied: setGuestClipboard,
@@ -49,13 +48,13 @@ export function GuestDisplay({ host, instance }: { host: PoolHost; instance: Ins
       viewer.dispose();
       viewerRef.current = undefined;
     };
-  }, [session, hostId, instanceId, label, attempt, isAvailable, onOutput, onClosed]);
+  }, [platform, hostId, instanceId, label, attempt, isAvailable, onOutput, onClosed]);
 
   useEffect(() => {
     if (!isFullScreen) return;
-    session.platform.setFullscreen(true);
-    return () => session.platform.setFullscreen(false);
-  }, [isFullScreen, session]);
+    platform.setFullscreen(true);
+    return () => platform.setFullscreen(false);
+  }, [isFullScreen, platform]);
 
   if (!isAvailable) return <p className={styles.off}>{i18n.format(unavailableReason ?? { key: 'screen.none' })}</p>;
   const isOpen = state.status === 'open';

@@ -4,17 +4,18 @@ import { useEffect, type ReactNode } from 'react';
 
 import { IfSupported } from '../../components/IfSupported';
 import { Link } from '../../components/Link';
+import { PhaseBadge } from '../../components/PhaseBadge';
 import { createHostNamer } from '../../domain/displayNames';
 import { osHintOf } from '../../domain/hardware';
 import { plannedDowntime } from '../../domain/health';
-import { phaseOf, type Phase } from '../../domain/lifecycle';
+import { phaseOf } from '../../domain/lifecycle';
 import { findInstance, type Pool } from '../../domain/pool';
 import type { InstanceTab } from '../../domain/route';
 import { useI18n } from '../../i18n/useI18n';
 import { Badge } from '../../primitives/Badge';
 import { Button } from '../../primitives/Button';
 import { OsIcon } from '../../primitives/OsIcon';
-import { Card, EmptyState, Page, type Tone } from '../../primitives/Page';
+import { Card, EmptyState, Page } from '../../primitives/Page';
 import { Tabs } from '../../primitives/Tabs';
 import { useSession } from '../../session';
 import { ActionBar } from './ActionBar';
@@ -94,8 +95,6 @@ function InstanceNotFound() {
   );
 }
 
-const PHASE_TONES: Readonly<Partial<Record<Phase, Tone>>> = { ready: 'ok', failed: 'no', crashed: 'no', booting: 'accent', starting: 'accent', creating: 'accent' };
-
 function Summary({ host, instance }: InstanceProps) {
   const i18n = useI18n();
   const phase = phaseOf(instance);
@@ -107,7 +106,7 @@ function Summary({ host, instance }: InstanceProps) {
       <span className={styles.state}>
         {/* The last known state of a disconnected host's instance may be stale, so it is not shown. */}
         {isConnected ? (
-          <Badge tone={PHASE_TONES[phase] ?? 'plain'}>{i18n.t(`phase.${phase}`)}</Badge>
+          <PhaseBadge phase={phase} />
         ) : (
           <Badge tone={powerState ? 'plain' : 'warn'}>{i18n.t(powerState ? `connection.${powerState}` : 'instance.unreached')}</Badge>
         )}

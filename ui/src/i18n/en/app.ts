@@ -3,12 +3,6 @@ export const app = {
   'app.name': 'Millpond',
   'app.lost': 'The UI is disconnected from the app’s backend. Reconnecting…',
 
-  'sign_in.title': 'Sign in to Millpond',
-  'sign_in.no_session': 'You are not signed in, or your session has ended.',
-  'sign_in.invalid_link': 'This login link has expired or was already used.',
-  'sign_in.unreachable': 'Millpond did not respond.',
-  'sign_in.remedy': 'On the computer that runs Millpond, run this command and open the link that it prints:',
-  'sign_in.sign_out': 'Sign out',
 
   'nav.label': 'Main navigation',
   'nav.pool': 'Pool',

@@ -26,6 +26,7 @@ import { palette } from './palette';
 import { placement } from './placement';
 import { plans } from './plans';
 import { practice } from './practice';
+import { portal } from './portal';
 import { recoveryReport } from './recoveryReport';
 import { replication } from './replication';
 import { schedule } from './schedule';
@@ -69,6 +70,7 @@ export const en = {
   ...replication,
   ...ha,
   ...maintenance,
+  ...portal,
   ...recoveryReport,
   ...services,
   ...stacks,

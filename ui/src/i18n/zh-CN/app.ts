@@ -5,12 +5,6 @@ import type { InWords } from '../en';
 export const app: InWords<typeof english> = {
   'app.name': 'Millpond',
   'app.lost': '界面与应用后端的连接已断开，正在重新连接…',
-  'sign_in.title': '登录 Millpond',
-  'sign_in.no_session': '尚未登录，或会话已结束。',
-  'sign_in.invalid_link': '此登录链接已过期或已被使用。',
-  'sign_in.unreachable': 'Millpond 没有响应。',
-  'sign_in.remedy': '请在运行 Millpond 的计算机上执行以下命令，然后打开它输出的链接：',
-  'sign_in.sign_out': '退出登录',
 
   'nav.label': '主导航',
   'nav.pool': '资源池',

@@ -27,6 +27,7 @@ import { palette } from './palette';
 import { placement } from './placement';
 import { plans } from './plans';
 import { practice } from './practice';
+import { portal } from './portal';
 import { recoveryReport } from './recoveryReport';
 import { replication } from './replication';
 import { schedule } from './schedule';
@@ -67,6 +68,7 @@ export const zhCN: Catalogue = {
   ...replication,
   ...ha,
   ...maintenance,
+  ...portal,
   ...recoveryReport,
   ...services,
   ...stacks,

@@ -1,0 +1,37 @@
+import { StrictMode } from 'react';
+
+import { Portal } from '../features/portal/Portal';
+import type { GuestViews } from '../features/portal/context';
+import { createPortalClient } from '../platform/portal';
+import { Tooltip } from '../primitives/Tooltip';
+import { loadBrowserSettings } from '../session/browserSettings';
+import { ConsoleServicesContext, type ConsoleServices } from '../session/consoleServices';
+import { createAppRoot } from './mountApp';
+import { onDemand } from './onDemand';
+
+// The terminal and the VNC client are large.
+const VIEWS: GuestViews = {
+  Console: onDemand(async () => (await import('../features/console/Console')).Console),
+  GuestDisplay: onDemand(async () => (await import('../features/console/GuestDisplay')).GuestDisplay),
+};
+
+/** Renders the portal for the session that has `token`. */
+export async function mountPortal(token: string): Promise<void> {
+  const client = createPortalClient(token);
+  const settings = await loadBrowserSettings();
+  const consoleServices: ConsoleServices = {
+    platform: client,
+    settings: settings.store,
+    setFontSize: (px) => void settings.update({ console_text_px: px }),
+    // Taking the focus would open a tablet's keyboard.
+    focusRequest: { subscribe: () => () => undefined, isPending: () => false, clear: () => undefined },
+  };
+  createAppRoot().render(
+    <StrictMode>
+      <ConsoleServicesContext value={consoleServices}>
+        <Portal client={client} settings={settings} views={VIEWS} />
+        <Tooltip />
+      </ConsoleServicesContext>
+    </StrictMode>,
+  );
+}

@@ -1,0 +1,25 @@
+import type { PortalAction } from '../../api/generated/contract';
+import { useI18n } from '../../i18n/useI18n';
+import { Button } from '../../primitives/Button';
+import type { IconName } from '../../primitives/Icon';
+import type { InstanceControls } from './context';
+import { disabledReason } from './rules';
+
+interface ActionButtonProps {
+  controls: InstanceControls;
+  action: PortalAction;
+  icon: IconName;
+  /** Highlights the button while it is available. */
+  isPrimary?: boolean;
+}
+
+/** Requests an action, or says why it is unavailable. */
+export function ActionButton({ controls: { instance, role, blocker, request }, action, icon, isPrimary = false }: ActionButtonProps) {
+  const i18n = useI18n();
+  const reason = disabledReason(action, instance, role);
+  return (
+    <Button icon={icon} kind={isPrimary && !reason ? 'primary' : 'plain'} disabledReason={reason ? i18n.format(reason) : blocker} onClick={() => request(action)}>
+      {i18n.t(`portal.action.${action.kind}`)}
+    </Button>
+  );
+}

@@ -1,0 +1,120 @@
+import { useId, useState } from 'react';
+
+import type { Instance, PlacedInstance, PortalAction, UserRole } from '../../api/generated/contract';
+import { PhaseBadge } from '../../components/PhaseBadge';
+import { formatMib } from '../../domain/format';
+import { phaseOf } from '../../domain/lifecycle';
+import { useI18n } from '../../i18n/useI18n';
+import { FormDialog } from '../../primitives/FormDialog';
+import { Notice } from '../../primitives/Panel';
+import { Tabs } from '../../primitives/Tabs';
+import { ActionButton } from './ActionButton';
+import { ConsoleTab } from './ConsoleTab';
+import type { InstanceControls, PortalServices } from './context';
+import { describeFailure } from './errors';
+import styles from './Portal.module.css';
+import { describeLoss } from './rules';
+import { SnapshotsTab } from './SnapshotsTab';
+
+type TabId = 'console' | 'display' | 'snapshots';
+
+interface InstanceViewProps {
+  services: PortalServices;
+  placed: PlacedInstance;
+  role: UserRole;
+  isUnreachable: boolean;
+  onChanged: () => void;
+}
+
+/** One instance: its state, its power buttons, its consoles and its snapshots. */
+export function InstanceView({ services, placed: { machine, instance }, role, isUnreachable, onChanged }: InstanceViewProps) {
+  const i18n = useI18n();
+  const headingId = useId();
+  const [chosenTab, setTab] = useState<TabId>('console');
+  const [unconfirmed, setUnconfirmed] = useState<PortalAction | undefined>(undefined);
+  const [isBusy, setBusy] = useState(false);
+  const [failure, setFailure] = useState<{ thrown: unknown } | undefined>(undefined);
+
+  const perform = async (action: PortalAction) => {
+    setUnconfirmed(undefined);
+    setFailure(undefined);
+    setBusy(true);
+    await services.client.act(instance.id, action).catch((thrown: unknown) => setFailure({ thrown }));
+    setBusy(false);
+    onChanged();
+  };
+  const controls: InstanceControls = {
+    instance,
+    role,
+    blocker: isUnreachable ? i18n.t('sign_in.pool_unreachable') : isBusy ? i18n.t('dialog.working') : undefined,
+    request: (action) => (describeLoss(action, instance, i18n.locale) ? setUnconfirmed(action) : void perform(action)),
+  };
+  const loss = unconfirmed && describeLoss(unconfirmed, instance, i18n.locale);
+  const phase = phaseOf(instance);
+  // A guest has no display while it restarts, which must not strand a user who was watching it.
+  const hasDisplay = instance.has_screen === true || chosenTab === 'display';
+  const tabs = (['console', 'display', 'snapshots'] as const).filter((id) => id !== 'display' || hasDisplay);
+
+  return (
+    <section className={styles.instance} aria-labelledby={headingId}>
+      <div className={styles.heading}>
+        <h2 id={headingId}>{instance.spec.name}</h2>
+        <span role="status">
+          <PhaseBadge phase={phase} />
+        </span>
+        <div className={styles.actions}>
+          <ActionButton controls={controls} action={{ kind: 'start' }} icon="play" isPrimary />
+          <ActionButton controls={controls} action={{ kind: 'stop' }} icon="power" />
+          <ActionButton controls={controls} action={{ kind: 'restart' }} icon="again" />
+          <ActionButton controls={controls} action={{ kind: 'force_stop' }} icon="plug" />
+          <ActionButton controls={controls} action={{ kind: 'reinstall' }} icon="disc" />
+        </div>
+      </div>
+      <Summary instance={instance} />
+      <div role="alert" className={styles.notices}>
+        {failure && <Notice tone="no">{describeFailure(failure.thrown, i18n)}</Notice>}
+        {(phase === 'failed' || phase === 'crashed') && <Notice tone="no">{i18n.t(`portal.${phase}`)}</Notice>}
+      </div>
+      <Tabs label={instance.spec.name} tabs={tabs.map((id) => ({ id, label: i18n.t(`portal.tab.${id}`) }))} selected={chosenTab} onSelect={setTab}>
+        {chosenTab === 'snapshots' ? <SnapshotsTab controls={controls} /> : <ConsoleTab services={services} controls={controls} hostId={machine} kind={chosenTab} />}
+      </Tabs>
+      {unconfirmed && loss && (
+        <FormDialog
+          title={i18n.t('portal.confirm', { action: i18n.t(`portal.action.${unconfirmed.kind}`) })}
+          subtitle={instance.spec.name}
+          closeLabel={i18n.t('dialog.close')}
+          cancelLabel={i18n.t('dialog.cancel')}
+          submit={{ label: i18n.t(`portal.action.${unconfirmed.kind}`), disabledReason: undefined, isDanger: true }}
+          onClose={() => setUnconfirmed(undefined)}
+          onSubmit={() => void perform(unconfirmed)}
+        >
+          <Notice tone="no">{i18n.format(loss)}</Notice>
+        </FormDialog>
+      )}
+    </section>
+  );
+}
+
+function Summary({ instance: { spec, address, lan_address: lanAddress } }: { instance: Instance }) {
+  const i18n = useI18n();
+  const diskMib = spec.disks.reduce((total, disk) => total + disk.size_mib, 0);
+  const facts = [
+    ['portal.address', address],
+    ['portal.lan_address', lanAddress],
+    ['portal.quota.vcpus', String(spec.vcpus)],
+    ['portal.quota.memory_mib', formatMib(spec.memory_mib, i18n.locale)],
+    ['portal.quota.disk_mib', diskMib > 0 ? formatMib(diskMib, i18n.locale) : undefined],
+  ] as const;
+  return (
+    <dl className={styles.summary}>
+      {facts
+        .filter(([, value]) => value !== undefined)
+        .map(([key, value]) => (
+          <div key={key}>
+            <dt>{i18n.t(key)}</dt>
+            <dd>{value}</dd>
+          </div>
+        ))}
+    </dl>
+  );
+}

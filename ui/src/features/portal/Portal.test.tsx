@@ -1,0 +1,114 @@
+import { fireEvent, render, screen, waitFor, within } from '@testing-library/react';
+import { expect, it, vi } from 'vitest';
+
+import type { Instance, PortalOverview, UserRole } from '../../api/generated/contract';
+import { CommandRefused } from '../../platform';
+import type { PortalClient } from '../../platform/portal';
+import { buildInstance } from '../../platform/testing/scenes';
+import { loadBrowserSettings } from '../../session/browserSettings';
+import type { GuestViewProps } from '../../session/consoleServices';
+import { Portal } from './Portal';
+
+const AT = '2026-03-02T09:00:00Z';
+const SNAPSHOT = { id: 'snapshot-1', name: 'clean', taken_at: AT, consistency: 'at_rest' } as const;
+const WEB = buildInstance({ number: 1, host: 1, name: 'mei-web', mib: 512, snapshots: [SNAPSHOT] });
+const DB = buildInstance({ number: 2, host: 1, name: 'mei-db', mib: 512, snapshots: [] });
+
+function overviewOf(role: UserRole, instances: readonly Instance[]): PortalOverview {
+  return {
+    user: { id: 'mei', group: 'mei-1', created_at: AT, changed_at: AT, spec: { name: 'mei', display_name: '李梅', role, quota: { memory_mib: 2048 }, ends_at: AT } },
+    usage: { instances: 2, vcpus: 2, memory_mib: 1024, disk_mib: 0, snapshots: 1 },
+    instances: instances.map((instance) => ({ machine: 'atlas', instance })),
+    is_partial: false,
+  };
+}
+
+async function openPortal(first: PortalOverview | Error) {
+  const client = {
+    overview: vi.fn<PortalClient['overview']>(() => (first instanceof Error ? Promise.reject(first) : Promise.resolve(first))),
+    act: vi.fn<PortalClient['act']>().mockResolvedValue(WEB),
+    consoleLogin: vi.fn(),
+    openStream: vi.fn(),
+    setFullscreen: vi.fn(),
+    signOut: vi.fn(),
+  };
+  const View = ({ instance }: GuestViewProps) => <div data-testid="console">{instance.id}</div>;
+  render(<Portal client={client} settings={await loadBrowserSettings()} views={{ Console: View, GuestDisplay: View }} />);
+  if (!(first instanceof Error)) await screen.findByRole('heading', { name: '李梅' });
+  return client;
+}
+
+const button = (name: string | RegExp) => screen.getByRole('button', { name });
+const confirm = (name: string) => fireEvent.click(within(screen.getByRole('dialog')).getByRole('button', { name }));
+const refresh = () => fireEvent(document, new Event('visibilitychange'));
+
+it('shows the quota and the end date, and shuts an instance down without asking', async () => {
+  const client = await openPortal(overviewOf('owner', [WEB]));
+  expect(screen.getByRole('meter', { name: 'Memory' })).toHaveAttribute('aria-valuenow', '50');
+  expect(screen.getByText(/^Your access ends on .*Mar/)).toBeVisible();
+  fireEvent.click(button('Shut down'));
+  expect(client.act).toHaveBeenCalledWith(WEB.id, { kind: 'stop' });
+  await waitFor(() => expect(client.overview).toHaveBeenCalledTimes(2));
+});
+
+it.each([
+  ['Force stop', { kind: 'force_stop' }],
+  ['Reinstall', { kind: 'reinstall' }],
+  ['Roll back', { kind: 'roll_back', snapshot: SNAPSHOT.id }],
+  ['Delete snapshot', { kind: 'delete_snapshot', snapshot: SNAPSHOT.id }],
+])('asks before “%s”', async (name, action) => {
+  const client = await openPortal(overviewOf('owner', [WEB]));
+  fireEvent.click(screen.getByRole('tab', { name: 'Snapshots' }));
+  fireEvent.click(button(name));
+  expect(client.act).not.toHaveBeenCalled();
+  confirm(name);
+  await waitFor(() => expect(client.act).toHaveBeenCalledWith(WEB.id, action));
+});
+
+it('warns that shutting down a diskless instance loses its files', async () => {
+  await openPortal(overviewOf('owner', [{ ...WEB, spec: { ...WEB.spec, disks: [] } }]));
+  fireEvent.click(button('Shut down'));
+  expect(screen.getByRole('dialog')).toHaveTextContent('has no disk');
+});
+
+it('follows the open instance through a reinstall, and drops a confirmation meant for the old one', async () => {
+  const client = await openPortal(overviewOf('owner', [WEB, DB]));
+  fireEvent.click(button(/^mei-db/));
+  fireEvent.click(button('Force stop'));
+  client.overview.mockResolvedValue(overviewOf('owner', [WEB, { ...DB, reset_to: 'fresh' }, { ...DB, id: 'fresh', reset_of: DB.id }]));
+  refresh();
+  await waitFor(() => expect(screen.getByTestId('console')).toHaveTextContent('fresh'));
+  expect(screen.getAllByRole('button', { name: /^mei-db/ })).toHaveLength(1);
+  expect(screen.queryByRole('dialog')).toBeNull();
+});
+
+it('gives a viewer no console and no actions', async () => {
+  await openPortal(overviewOf('viewer', [WEB, DB]));
+  expect(screen.queryByTestId('console')).toBeNull();
+  expect(button('Shut down')).toHaveAccessibleDescription('A viewer cannot use or change instances.');
+});
+
+it('lets an operator do everything but reinstall', async () => {
+  await openPortal(overviewOf('operator', [WEB]));
+  expect(button('Shut down')).toHaveAttribute('aria-disabled', 'false');
+  expect(button('Reinstall')).toHaveAccessibleDescription(/^Only the instance’s owner/);
+});
+
+it('explains a refusal without an administrator’s remedy', async () => {
+  const client = await openPortal(overviewOf('owner', [WEB]));
+  client.act.mockRejectedValue(new CommandRefused({ error: { code: 'insufficient_memory', message: 'no', details: {} }, machine: null, request_id: '1' }));
+  fireEvent.click(button('Restart'));
+  await waitFor(() => expect(screen.getByRole('alert')).toHaveTextContent('tell your teacher'));
+});
+
+it('recovers from an unreachable pool, and keeps the console through a later outage', async () => {
+  const client = await openPortal(new Error('down'));
+  await screen.findByText('The computers that run your instances are not answering.');
+  client.overview.mockResolvedValueOnce(overviewOf('owner', [WEB]));
+  refresh();
+  const view = await screen.findByTestId('console');
+  refresh();
+  await screen.findByText(/^The connection is lost/);
+  expect(view).toBeInTheDocument();
+  expect(button('Shut down')).toHaveAttribute('aria-disabled', 'true');
+});

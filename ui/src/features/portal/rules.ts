@@ -1,0 +1,60 @@
+// Which actions the portal offers, and which it confirms first. The agents decide what is allowed.
+
+import type { DiskSnapshot, Instance, PortalAction, UserRole } from '../../api/generated/contract';
+import { actionDisabledReason, losesData } from '../../domain/actions';
+import { formatDateTime } from '../../domain/format';
+import type { Message } from '../../domain/message';
+import { isSnapshotPending, snapshotActionsDisabledReason, takeSnapshotDisabledReason } from '../../domain/snapshots';
+import { CONNECTED } from './context';
+
+/** Returns why a role has no power control, consoles or snapshots, or undefined if it has. */
+export function roleDisabledReason(role: UserRole): Message | undefined {
+  return role === 'viewer' || role === 'unknown' ? { key: 'portal.blocked.viewer' } : undefined;
+}
+
+/** Returns why an action is disabled, or undefined if it is available. */
+export function disabledReason(action: PortalAction, instance: Instance, role: UserRole): Message | undefined {
+  const roleReason = roleDisabledReason(role);
+  if (roleReason) return roleReason;
+  switch (action.kind) {
+    case 'reinstall':
+      return role === 'operator' ? { key: 'portal.blocked.operator' } : actionDisabledReason('reset', instance, CONNECTED);
+    case 'take_snapshot':
+      return instance.spec.disks.length === 0 ? { key: 'portal.blocked.no_disk' } : takeSnapshotDisabledReason(instance, CONNECTED);
+    case 'roll_back':
+      return snapshotActionsDisabledReason(instance, CONNECTED) ?? rollbackDisabledReason(findSnapshot(instance, action.snapshot));
+    case 'delete_snapshot':
+      return snapshotActionsDisabledReason(instance, CONNECTED);
+    default:
+      return actionDisabledReason(action.kind, instance, CONNECTED);
+  }
+}
+
+function rollbackDisabledReason(snapshot: DiskSnapshot | undefined): Message | undefined {
+  if (!snapshot || snapshot.failure) return { key: 'snapshots.failed.why' };
+  if (isSnapshotPending(snapshot)) return { key: 'snapshots.coming.why' };
+  return snapshot.without_identity === true ? { key: 'snapshots.rollback.others' } : undefined;
+}
+
+/** Returns what an action discards, or undefined if it needs no confirmation. */
+export function describeLoss(action: PortalAction, instance: Instance, locale: string): Message | undefined {
+  switch (action.kind) {
+    case 'take_snapshot':
+      return undefined;
+    case 'reinstall':
+      return { key: 'portal.loss.reinstall' };
+    case 'roll_back':
+    case 'delete_snapshot': {
+      const snapshot = findSnapshot(instance, action.snapshot);
+      const values = { snapshot: snapshot?.name ?? '', at: snapshot ? formatDateTime(new Date(snapshot.taken_at), locale) : '' };
+      return { key: `portal.loss.${action.kind}`, values };
+    }
+    default:
+      if (losesData(instance, action.kind)) return { key: 'portal.loss.no_disk' };
+      return action.kind === 'force_stop' ? { key: 'portal.loss.force_stop' } : undefined;
+  }
+}
+
+function findSnapshot({ snapshots }: Instance, id: string): DiskSnapshot | undefined {
+  return snapshots?.find((snapshot) => snapshot.id === id);
+}

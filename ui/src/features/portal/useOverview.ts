@@ -1,0 +1,39 @@
+import { useCallback, useEffect, useState } from 'react';
+
+import type { PortalOverview } from '../../api/generated/contract';
+import type { PortalClient } from '../../platform/portal';
+
+const POLL_INTERVAL_MS = 2_000;
+
+interface OverviewState {
+  /** The latest overview. It stays while requests fail. */
+  readonly overview: PortalOverview | undefined;
+  readonly isUnreachable: boolean;
+}
+
+/** Polls the overview while the page is visible. `refresh` reads it at once, and discards a response on its way. */
+export function useOverview(client: PortalClient): OverviewState & { readonly refresh: () => void } {
+  const [state, setState] = useState<OverviewState>({ overview: undefined, isUnreachable: false });
+  const [round, setRound] = useState(0);
+  const refresh = useCallback(() => setRound((count) => count + 1), []);
+
+  useEffect(() => {
+    let isCurrent = true;
+    let timer: ReturnType<typeof setTimeout> | undefined;
+    const poll = async () => {
+      const overview = await client.overview().catch(() => undefined);
+      if (!isCurrent) return;
+      setState((previous) => ({ overview: overview ?? previous.overview, isUnreachable: overview === undefined }));
+      if (!document.hidden) timer = setTimeout(() => void poll(), POLL_INTERVAL_MS);
+    };
+    void poll();
+    document.addEventListener('visibilitychange', refresh);
+    return () => {
+      isCurrent = false;
+      clearTimeout(timer);
+      document.removeEventListener('visibilitychange', refresh);
+    };
+  }, [client, round, refresh]);
+
+  return { ...state, refresh };
+}

@@ -1,0 +1,70 @@
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+
+import { fetchInSession, signIn, signInWithKey, signOut } from './browserSession';
+
+const GRANT = { token: 'token-of-mei', scope: 'portal' };
+const fetchMock = vi.fn<(path: string, request: RequestInit) => Promise<Response>>();
+
+const rejection = (why: string, status = 401) => Response.json({ error: { details: { why } } }, { status, headers: { 'www-authenticate': 'Bearer' } });
+
+function open(address: string) {
+  const { hash, search, pathname } = new URL(address, 'https://pool.example');
+  vi.stubGlobal('location', { hash, search, pathname, reload: vi.fn() });
+  return signIn();
+}
+
+beforeEach(() => {
+  localStorage.clear();
+  sessionStorage.clear();
+  fetchMock.mockReset().mockImplementation(() => Promise.resolve(Response.json(GRANT)));
+  vi.stubGlobal('fetch', fetchMock);
+  vi.stubGlobal('isSecureContext', true);
+});
+afterEach(() => vi.unstubAllGlobals());
+
+it('removes a personal link’s key from the address, and keeps the session only in its tab', async () => {
+  history.replaceState(null, '', '/#key=abcd');
+  expect(await signIn()).toEqual(GRANT);
+  expect(location.href).not.toContain('abcd');
+  expect(await open('/')).toEqual(GRANT);
+  sessionStorage.clear();
+  expect(await open('/')).toEqual({ failure: 'no_session' });
+});
+
+it('does not fall back to another session after a wrong personal link', async () => {
+  await open('/?token=of-the-teacher');
+  await open('/#key=of-mei');
+  fetchMock.mockResolvedValue(rejection('unknown_key'));
+  expect(await open('/#key=wrong')).toEqual({ failure: 'unknown_key', key: 'wrong' });
+  expect(sessionStorage).toHaveLength(0);
+});
+
+it.each(['abcd-efgh', 'ａｂｃｄ—ｅｆｇｈ', ' https://pool.example/#key=abcd%2Defgh\n'])('finds the key in %j', async (input) => {
+  await signInWithKey(input);
+  expect(fetchMock.mock.lastCall?.[1].body).toBe('{"key":"abcd-efgh"}');
+});
+
+it('sends no key over an unencrypted connection', async () => {
+  vi.stubGlobal('isSecureContext', false);
+  expect(await signInWithKey('abcd')).toBe('insecure');
+  expect(fetchMock).not.toHaveBeenCalled();
+});
+
+it('tells a proxy’s error page from an unreachable pool', async () => {
+  fetchMock.mockResolvedValueOnce(new Response('Bad Gateway', { status: 502 })).mockResolvedValueOnce(rejection('pool_unreachable', 503));
+  expect([await signInWithKey('abcd'), await signInWithKey('abcd')]).toEqual(['unreachable', 'pool_unreachable']);
+});
+
+it('says once why a session has ended', async () => {
+  await open('/#key=abcd');
+  fetchMock.mockResolvedValue(rejection('expired'));
+  await fetchInSession(GRANT.token, '/api/portal/overview', {});
+  expect([await open('/'), await open('/')]).toEqual([{ failure: 'expired' }, { failure: 'no_session' }]);
+});
+
+it('signs out even if the server is down', async () => {
+  await open('/#key=abcd');
+  fetchMock.mockRejectedValue(new TypeError('Failed to fetch'));
+  await signOut(GRANT.token, '/api/portal/logout');
+  expect(await open('/')).toEqual({ failure: 'no_session' });
+});
