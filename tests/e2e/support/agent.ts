@@ -39,6 +39,11 @@ export class Agent {
     return new Agent(child, socket);
   }
 
+  /** Sends a request with an administrator's rights, and returns the response's body. */
+  send(method: string, path: string, body?: object): Promise<unknown> {
+    return send(this.socket, method, path, body);
+  }
+
   /** Deletes every instance, so that no guest outlives the test, then stops the agent. */
   async stop(): Promise<void> {
     for (const id of await this.instanceIds()) await send(this.socket, 'DELETE', `/v1/instances/${id}`);
@@ -56,15 +61,16 @@ function get(socketPath: string, path: string): Promise<unknown> {
   return send(socketPath, 'GET', path);
 }
 
-function send(socketPath: string, method: string, path: string): Promise<unknown> {
+function send(socketPath: string, method: string, path: string, payload?: object): Promise<unknown> {
+  const headers = payload && { 'content-type': 'application/json', 'millpond-api': '2' };
   return new Promise((resolve, reject) => {
-    const req = request({ socketPath, method, path, timeout: 10_000 }, (response) => {
+    const req = request({ socketPath, method, path, headers, timeout: 10_000 }, (response) => {
       let body = '';
       response.on('data', (chunk: Buffer) => (body += chunk.toString()));
       response.on('end', () => resolve(body === '' ? null : JSON.parse(body)));
     });
     req.on('error', reject);
     req.on('timeout', () => req.destroy(new Error(`${method} ${path} timed out`)));
-    req.end();
+    req.end(payload && JSON.stringify(payload));
   });
 }
