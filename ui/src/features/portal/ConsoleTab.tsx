@@ -27,11 +27,15 @@ export function ConsoleTab({ services: { client, settings, views }, controls: { 
   const View = kind === 'console' ? views.Console : views.GuestDisplay;
   return (
     <>
-      {instance.spec.first_boot !== undefined && <Password read={() => client.consoleLogin(instance.id)} />}
-      <View host={{ id: hostId, link: CONNECTED }} instance={instance} />
-      {kind === 'console' && (
-        <Checkbox label={i18n.t('settings.screen_reader')} checked={usesScreenReader} onCheck={(checked) => void settings.update({ screen_reader: checked })} />
-      )}
+      <div className={styles.tools}>
+        {instance.spec.first_boot !== undefined && <Password read={() => client.consoleLogin(instance.id)} />}
+        {kind === 'console' && (
+          <Checkbox label={i18n.t('settings.screen_reader')} checked={usesScreenReader} onCheck={(checked) => void settings.update({ screen_reader: checked })} />
+        )}
+      </div>
+      <div className={styles.guest}>
+        <View host={{ id: hostId, link: CONNECTED }} instance={instance} />
+      </div>
     </>
   );
 }
@@ -50,7 +54,7 @@ function Password({ read }: { read: () => Promise<ConsoleLogin | null> }) {
       <Button icon="key" onClick={() => (result.login ? setResult({}) : void reveal())}>
         {i18n.t(result.login ? 'portal.password.hide' : 'portal.password.show')}
       </Button>
-      <div role="status">
+      <div role="status" className={styles.row}>
         {result.login && (
           <>
             {i18n.t('login.console.is', { user: result.login.user })}{' '}
