@@ -3,6 +3,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { gzipSync } from 'node:zlib';
 import type { Plugin } from 'vite';
 
 /** Where `make practice` writes the module and the HTML file. */
@@ -19,7 +20,8 @@ export function practiceWasm({ required }: { readonly required: boolean }): Plug
     resolveId: (id) => (id === MODULE_ID ? RESOLVED_ID : undefined),
     load(id) {
       if (id !== RESOLVED_ID) return undefined;
-      const base64 = existsSync(WASM_PATH) ? readFileSync(WASM_PATH, 'base64') : '';
+      const wasm = existsSync(WASM_PATH) ? readFileSync(WASM_PATH) : Buffer.of();
+      const base64 = wasm.length === 0 ? '' : gzipSync(wasm).toString('base64');
       if (required && base64 === '') this.error(`${WASM_PATH} is not built; run \`make practice\``);
       return `export default '${base64}';`;
     },

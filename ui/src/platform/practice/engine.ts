@@ -15,7 +15,7 @@ interface Exports {
 export async function loadEngine(): Promise<Engine | undefined> {
   const { default: base64 } = await import('virtual:practice-wasm');
   if (base64 === '') return undefined;
-  const { instance } = await WebAssembly.instantiate(decodeBase64(base64));
+  const { instance } = await WebAssembly.instantiate(await gunzip(decodeBase64(base64)));
   const exports = instance.exports as unknown as Exports;
   // A call can grow the memory, which replaces its buffer, so a view is made only after the call.
   const view = (address: number, length: number) => new Uint8Array(exports.memory.buffer, address >>> 0, length);
@@ -25,6 +25,10 @@ export async function loadEngine(): Promise<Engine | undefined> {
     const length = exports.handle_request();
     return new TextDecoder().decode(view(exports.response_address(), length));
   };
+}
+
+function gunzip(bytes: Uint8Array<ArrayBuffer>): Promise<ArrayBuffer> {
+  return new Response(new Response(bytes).body?.pipeThrough(new DecompressionStream('gzip'))).arrayBuffer();
 }
 
 /** An indexed loop is many times faster than `Uint8Array.from` for megabytes. */
