@@ -15,6 +15,7 @@ impl PracticePool {
         check_action(action)?;
         self.dispatch(action)?;
         self.mark_changed();
+        self.idle_evaluation = None;
         self.continue_plan();
         self.refresh_usage();
         Ok(())

@@ -11,31 +11,23 @@ use uuid::Uuid;
 
 use super::PracticePool;
 use super::clock::whole_seconds;
-use super::host::{Host, HostId};
+use super::host::HostId;
 use crate::Seconds;
 use crate::event::Cause;
 use crate::snapshot::PowerState;
 
 /// Planning takes milliseconds, too long for every simulated minute. An evaluation that found nothing to do is
-/// therefore repeated only at this interval, unless the pool or a host's utilization changes.
+/// therefore repeated only at this interval, unless its circumstances change.
 const REEVALUATION_INTERVAL_S: Seconds = 900;
-const UTILIZATION_CHANGE_MIN: f64 = 0.2;
 
 /// The circumstances of an evaluation.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Evaluation {
-    at_s: Seconds,
-    could_migrate: bool,
-    utilizations: Vec<f64>,
-}
-
-impl Evaluation {
-    fn still_holds(&self, current: &Self) -> bool {
-        let mut utilizations = self.utilizations.iter().zip(&current.utilizations);
-        current.at_s / REEVALUATION_INTERVAL_S == self.at_s / REEVALUATION_INTERVAL_S
-            && self.could_migrate == current.could_migrate
-            && utilizations.all(|(then, now)| (now - then).abs() < UTILIZATION_CHANGE_MIN)
-    }
+    /// Number of re-evaluation intervals since the first midnight.
+    period: u32,
+    may_migrate: bool,
+    /// Whether a host had more CPU demand than threads.
+    is_starved: bool,
 }
 
 impl PracticePool {
@@ -74,19 +66,15 @@ impl PracticePool {
         }
         self.record_history();
         let current = Evaluation {
-            at_s: self.now_s,
-            could_migrate: !self.has_recent_activity(),
-            utilizations: self.hosts.values().map(Host::utilization).collect(),
+            period: self.now_s / REEVALUATION_INTERVAL_S,
+            may_migrate: !self.has_recent_activity(),
+            is_starved: self.meters.stolen_threads.value() > 0.0,
         };
-        if self
-            .idle_evaluation
-            .as_ref()
-            .is_some_and(|idle| idle.still_holds(&current))
-        {
+        if self.idle_evaluation == Some(current) {
             return;
         }
-        let has_acted = (self.automation.power_saving && self.save_power(current.could_migrate))
-            || (self.automation.rebalancing && current.could_migrate && self.rebalance());
+        let has_acted = (self.automation.power_saving && self.save_power(current.may_migrate))
+            || (self.automation.rebalancing && current.may_migrate && self.rebalance());
         self.idle_evaluation = (!has_acted).then_some(current);
     }
 

@@ -68,7 +68,7 @@ pub struct PracticePool {
     store: Option<ClusterStore>,
     plan: Option<PlanExecution>,
     plan_started_at_s: Option<Seconds>,
-    /// The last automatic evaluation, if it found nothing to do and only loads have changed since.
+    /// The last automatic evaluation, if it found nothing to do and no action has been applied since.
     idle_evaluation: Option<Evaluation>,
 
     /// Whether the usage figures must be recomputed before they are read.
@@ -153,7 +153,6 @@ impl PracticePool {
     /// Makes the rules that rest while the pool is settled look at it again.
     fn mark_changed(&mut self) {
         self.is_usage_stale = true;
-        self.idle_evaluation = None;
         if let Some(store) = &mut self.store {
             store.request_heartbeat();
         }
