@@ -58,11 +58,11 @@ impl LoadHistory {
                 }
             }
         }
-        let exists = |id: &Uuid| {
-            let mut instances = hosts.iter().flat_map(|host| &host.instances);
-            instances.any(|instance| instance.id == *id)
-        };
-        self.locations.retain(|id, _| exists(id));
+        let instances = hosts.iter().flat_map(|host| &host.instances);
+        let mut existing: Vec<u128> = instances.map(|instance| instance.id.as_u128()).collect();
+        existing.sort_unstable();
+        self.locations
+            .retain(|id, _| existing.binary_search(&id.as_u128()).is_ok());
         if minutes < 1 && !self.series.is_empty() {
             return;
         }
@@ -100,13 +100,30 @@ impl LoadHistory {
 
     /// Returns the load of a host or instance, or `None` if it has fewer than `minutes_min` samples.
     pub fn usage_of(&self, id: Uuid, minutes_min: usize) -> Option<UsageSeries> {
+        self.recent_usage_of(id, minutes_min, HISTORY_MINUTES_MAX)
+    }
+
+    /// Like [`usage_of`](Self::usage_of), but returns only the last `minutes`.
+    pub(super) fn recent_usage_of(
+        &self,
+        id: Uuid,
+        minutes_min: usize,
+        minutes: usize,
+    ) -> Option<UsageSeries> {
         let series = self.series.get(&id)?;
-        let measured = series.iter().filter(|value| **value >= 0.0).count();
-        (measured >= minutes_min).then(|| UsageSeries {
+        self.has_samples(id, minutes_min).then(|| UsageSeries {
             last_at_s: self.last_at_s,
             step_s: SAMPLE_INTERVAL_S,
-            values: series.iter().copied().collect(),
+            values: series
+                .range(series.len().saturating_sub(minutes)..)
+                .copied()
+                .collect(),
         })
+    }
+
+    pub(super) fn has_samples(&self, id: Uuid, minutes_min: usize) -> bool {
+        let samples = self.series.get(&id).into_iter().flatten();
+        samples.filter(|value| **value >= 0.0).take(minutes_min).count() == minutes_min
     }
 
     /// Returns when an instance arrived on its host, or `None` if no migration was observed.

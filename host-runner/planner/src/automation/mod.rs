@@ -13,7 +13,10 @@ pub use self::keep_awake::{keep_awake, remove_awake_placeholders};
 pub use self::load_history::{HostLoad, InstanceLoad, LoadHistory};
 use crate::Pool;
 use crate::inventory::{HostState, Inventory, InventoryError, Mobility};
-use crate::plans::{BalanceOptions, ConsolidateOptions, Plan, PowerChange, balance, consolidate};
+use crate::plans::{
+    BalanceOptions, ConsolidateOptions, Plan, PowerChange, balance_greedily, consolidate_for_power,
+};
+use crate::state::Demand;
 
 /// How often the load is recorded and the pool is evaluated.
 pub const EVALUATION_INTERVAL: Duration = Duration::from_secs(60);
@@ -53,8 +56,7 @@ pub fn plan_rebalancing(
         moves_max: PLAN_MIGRATIONS_MAX,
         ..BalanceOptions::default()
     };
-    let plan = balance(&Pool::new(&inventory, now_s)?, &options).ok();
-    Ok(plan.filter(|plan| !plan.steps.is_empty()))
+    Ok(balance_greedily(&Pool::new(&inventory, now_s)?, &options))
 }
 
 /// Decides which hosts to wake or suspend, if any. The inventory includes the suspended hosts.
@@ -76,8 +78,7 @@ pub fn plan_power_saving(
         keep_recovery: false,
         ..ConsolidateOptions::default()
     };
-    let plan = consolidate(&Pool::new(&inventory, now_s)?, &options).ok();
-    let Some(mut plan) = plan.filter(|plan| !plan.power.is_empty()) else {
+    let Some(mut plan) = consolidate_for_power(&Pool::new(&inventory, now_s)?, &options) else {
         return Ok(None);
     };
     let to_wake = plan.power.iter().filter_map(|change| match change {
@@ -95,14 +96,19 @@ pub fn plan_power_saving(
 /// Replaces the inventory's load with the history. Hosts with too few samples receive no instances, and
 /// instances that cannot be live-migrated stay on their host.
 fn apply_history(inventory: &mut Inventory, history: &LoadHistory) {
+    let hosts = inventory.machines.iter().map(|host| host.id);
+    let ids = hosts.chain(inventory.instances.iter().map(|instance| instance.id));
+    let sampled = ids.filter(|id| history.has_samples(*id, SAMPLED_MINUTES_MIN));
+    let minutes = Demand::samples_read_for(sampled.count());
+    let usage_of = |id| history.recent_usage_of(id, SAMPLED_MINUTES_MIN, minutes);
     for host in &mut inventory.machines {
-        host.usage = history.usage_of(host.id, SAMPLED_MINUTES_MIN);
+        host.usage = usage_of(host.id);
         if host.usage.is_none() && host.state == HostState::Ready {
             host.state = HostState::Draining;
         }
     }
     for instance in &mut inventory.instances {
-        instance.usage = history.usage_of(instance.id, SAMPLED_MINUTES_MIN);
+        instance.usage = usage_of(instance.id);
         instance.moved_at_s = history.migrated_at_s(instance.id);
         // An automatic plan must not cause downtime, however brief.
         if instance.needs.mobility != Mobility::Live {

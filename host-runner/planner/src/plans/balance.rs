@@ -52,6 +52,17 @@ pub fn balance(pool: &Pool, options: &BalanceOptions) -> Result<Plan, PlanError>
     Ok(plan_balance(pool, options)?.plan)
 }
 
+/// Plans like [`balance`], but quickly enough to run every minute: it tries only single migrations and swaps,
+/// and does not explain what it leaves out. Returns `None` if there is nothing to migrate.
+pub(crate) fn balance_greedily(pool: &Pool, options: &BalanceOptions) -> Option<Plan> {
+    let search = HeuristicSearch {
+        options,
+        may_anneal: false,
+    };
+    let plan = needs_balancing(pool, options).then(|| search.plan(pool).plan);
+    plan.filter(|plan| !plan.steps.is_empty())
+}
+
 /// Computes a balancing plan and the resulting pool.
 pub(super) fn plan_balance(pool: &Pool, options: &BalanceOptions) -> Result<PlanOutcome, PlanError> {
     let rules = MigrationRules::new(options.cpu);
@@ -63,13 +74,7 @@ pub(super) fn plan_balance(pool: &Pool, options: &BalanceOptions) -> Result<Plan
         return Ok(draft.finish(&|context| migration_reason(context, options)));
     }
     let mut outcome = match options.how.solver {
-        Solver::Heuristic => {
-            let draft = PlanDraft {
-                migrations_max: options.moves_max,
-                ..PlanDraft::empty(pool, PlanKind::Balance, rules, SolverUsed::HEURISTIC)
-            };
-            draft.finish_in_phases(options.keep_recovery, &HeuristicSearch(options))
-        }
+        Solver::Heuristic => HeuristicSearch::new(options).plan(pool),
         Solver::Optimal => {
             let warm_start = rebalance(pool, options, SearchMode::Aggressive);
             let (goal, found_by) = super::optimal::balance(pool, options, &warm_start)?;
@@ -88,35 +93,60 @@ pub(super) fn plan_balance(pool: &Pool, options: &BalanceOptions) -> Result<Plan
 }
 
 /// Local search that runs only if the pool needs balancing.
-struct HeuristicSearch<'a>(&'a BalanceOptions);
+struct HeuristicSearch<'a> {
+    options: &'a BalanceOptions,
+    may_anneal: bool,
+}
+
+impl<'a> HeuristicSearch<'a> {
+    fn new(options: &'a BalanceOptions) -> Self {
+        Self {
+            options,
+            may_anneal: true,
+        }
+    }
+
+    fn plan(&self, pool: &Pool) -> PlanOutcome {
+        let rules = MigrationRules::new(self.options.cpu);
+        let draft = PlanDraft {
+            migrations_max: self.options.moves_max,
+            ..PlanDraft::empty(pool, PlanKind::Balance, rules, SolverUsed::HEURISTIC)
+        };
+        draft.finish_in_phases(self.options.keep_recovery, self)
+    }
+}
 
 impl GoalSearch for HeuristicSearch<'_> {
     fn find_goal(&self, pool: &Pool, mode: SearchMode, migrations_max: u32) -> Pool {
         let options = BalanceOptions {
             moves_max: migrations_max,
-            ..*self.0
+            ..*self.options
+        };
+        let mode = match mode {
+            SearchMode::Aggressive if !self.may_anneal => SearchMode::Greedy,
+            mode => mode,
         };
         balance_if_needed(pool, &options, mode)
     }
 
     fn uses_annealing(&self, pool: &Pool) -> bool {
-        can_anneal(pool, self.0)
+        self.may_anneal && can_anneal(pool, self.options)
     }
 
     fn prune(&self, from: &Pool, to: &Pool) -> Pool {
-        prune(from, to, self.0)
+        prune(from, to, self.options)
     }
 
     fn violations(&self, pool: &Pool) -> Violations {
-        violations(pool, self.0)
+        violations(pool, self.options)
     }
 
     fn required_gain(&self, pool: &Pool, instance: InstanceIndex) -> f64 {
-        required_gain(pool, instance, self.0)
+        required_gain(pool, instance, self.options)
     }
 
     fn reason(&self, context: &MigrationContext<'_>) -> MoveReason {
-        migration_reason(context, self.0)
+        migration_reason(context, self.options)
     }
 }
 
@@ -124,7 +154,7 @@ impl GoalSearch for HeuristicSearch<'_> {
 fn finish_optimal(draft: PlanDraft<'_>, options: &BalanceOptions) -> PlanOutcome {
     let search = SolverGuidedSearch {
         goal: draft.goal.clone(),
-        heuristic: HeuristicSearch(options),
+        heuristic: HeuristicSearch::new(options),
     };
     draft.finish_towards(options.keep_recovery, &search)
 }
@@ -141,7 +171,7 @@ impl GoalSearch for SolverGuidedSearch<'_> {
     fn find_goal(&self, pool: &Pool, mode: SearchMode, migrations_max: u32) -> Pool {
         match mode {
             SearchMode::PreserveRecovery(exposure) => {
-                rebalance_towards(&self.goal, pool, self.heuristic.0, exposure)
+                rebalance_towards(&self.goal, pool, self.heuristic.options, exposure)
             }
             SearchMode::Aggressive | SearchMode::Greedy | SearchMode::MandatoryOnly(_) => {
                 self.heuristic.find_goal(pool, mode, migrations_max)

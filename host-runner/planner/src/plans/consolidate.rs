@@ -25,11 +25,7 @@ use crate::state::{HostIndex, InstanceIndex};
 /// Fails if an option is out of range or the requested solver is unavailable.
 pub fn consolidate(pool: &Pool, options: &ConsolidateOptions) -> Result<Plan, PlanError> {
     options.validate()?;
-    let planner = ConsolidationPlanner {
-        current: pool,
-        rules: MigrationRules::new(options.cpu),
-        options,
-    };
+    let planner = ConsolidationPlanner::new(pool, options);
     let (result, found_by) = match options.how.solver {
         Solver::Heuristic => (planner.search(), SolverUsed::HEURISTIC),
         Solver::Optimal => {
@@ -38,6 +34,16 @@ pub fn consolidate(pool: &Pool, options: &ConsolidateOptions) -> Result<Plan, Pl
         }
     };
     Ok(planner.plan(result, found_by))
+}
+
+/// Plans like [`consolidate`], but skips the scheduling and returns `None` if no host is to be woken or
+/// suspended.
+pub(crate) fn consolidate_for_power(pool: &Pool, options: &ConsolidateOptions) -> Option<Plan> {
+    let planner = ConsolidationPlanner::new(pool, options);
+    let result = planner.search();
+    let changes_power = !result.wake.is_empty() || !result.sleep.is_empty();
+    let plan = changes_power.then(|| planner.plan(result, SolverUsed::HEURISTIC));
+    plan.filter(|plan| !plan.power.is_empty())
 }
 
 /// The goal placement, and the hosts to wake and suspend.
@@ -55,7 +61,16 @@ struct ConsolidationPlanner<'a> {
     options: &'a ConsolidateOptions,
 }
 
-impl ConsolidationPlanner<'_> {
+impl<'a> ConsolidationPlanner<'a> {
+    fn new(current: &'a Pool, options: &'a ConsolidateOptions) -> Self {
+        let rules = MigrationRules::new(options.cpu);
+        Self {
+            current,
+            rules,
+            options,
+        }
+    }
+
     fn search(&self) -> ConsolidationResult {
         let instances = self.instance_inputs();
         let mut trial = TrialPool {

@@ -35,7 +35,9 @@ mod validation;
 mod what_if;
 
 pub use balance::balance;
+pub(crate) use balance::balance_greedily;
 pub use consolidate::consolidate;
+pub(crate) use consolidate::consolidate_for_power;
 pub use dependencies::{HostDependency, InstanceDependency, PlanDependencies, StalePlanError};
 pub use disks::{DisksAtStake, HostDisks, InstanceDisks, disks_at_stake, disks_of};
 pub use drain::drain;

@@ -68,6 +68,11 @@ impl Demand {
         }
     }
 
+    /// Returns how many of each series' newest samples are read in a pool with this many series.
+    pub(crate) fn samples_read_for(series: usize) -> usize {
+        Self::samples_for(Self::effort_for(series))
+    }
+
     fn samples_for(effort: Effort) -> usize {
         match effort {
             Effort::Quick => 48,
