@@ -37,9 +37,10 @@ pub struct InstanceLoad {
 #[derive(Debug, Clone, Default)]
 pub struct LoadHistory {
     last_at_s: i64,
-    series: BTreeMap<Uuid, VecDeque<f64>>,
+    /// The keys are IDs as integers, because comparing `Uuid`s calls `memcmp`, which is slow in WebAssembly.
+    series: BTreeMap<u128, VecDeque<f64>>,
     /// Each instance's last known host and, if it migrated there, the time of its arrival.
-    locations: BTreeMap<Uuid, (Uuid, Option<i64>)>,
+    locations: BTreeMap<u128, (Uuid, Option<i64>)>,
 }
 
 impl LoadHistory {
@@ -52,7 +53,10 @@ impl LoadHistory {
         }
         for host in hosts {
             for instance in &host.instances {
-                let location = self.locations.entry(instance.id).or_insert((host.id, None));
+                let location = self
+                    .locations
+                    .entry(instance.id.as_u128())
+                    .or_insert((host.id, None));
                 if location.0 != host.id {
                     *location = (host.id, Some(now_s));
                 }
@@ -61,8 +65,7 @@ impl LoadHistory {
         let instances = hosts.iter().flat_map(|host| &host.instances);
         let mut existing: Vec<u128> = instances.map(|instance| instance.id.as_u128()).collect();
         existing.sort_unstable();
-        self.locations
-            .retain(|id, _| existing.binary_search(&id.as_u128()).is_ok());
+        self.locations.retain(|id, _| existing.binary_search(id).is_ok());
         if minutes < 1 && !self.series.is_empty() {
             return;
         }
@@ -76,7 +79,7 @@ impl LoadHistory {
         let mut set_latest = |id: Uuid, threads: f64| {
             let series = self
                 .series
-                .entry(id)
+                .entry(id.as_u128())
                 .or_insert_with(|| VecDeque::from([UNMEASURED]));
             if let Some(last) = series.back_mut() {
                 *last = threads;
@@ -110,7 +113,7 @@ impl LoadHistory {
         minutes_min: usize,
         minutes: usize,
     ) -> Option<UsageSeries> {
-        let series = self.series.get(&id)?;
+        let series = self.series.get(&id.as_u128())?;
         self.has_samples(id, minutes_min).then(|| UsageSeries {
             last_at_s: self.last_at_s,
             step_s: SAMPLE_INTERVAL_S,
@@ -122,13 +125,13 @@ impl LoadHistory {
     }
 
     pub(super) fn has_samples(&self, id: Uuid, minutes_min: usize) -> bool {
-        let samples = self.series.get(&id).into_iter().flatten();
+        let samples = self.series.get(&id.as_u128()).into_iter().flatten();
         samples.filter(|value| **value >= 0.0).take(minutes_min).count() == minutes_min
     }
 
     /// Returns when an instance arrived on its host, or `None` if no migration was observed.
     pub fn migrated_at_s(&self, instance: Uuid) -> Option<i64> {
-        self.locations.get(&instance)?.1
+        self.locations.get(&instance.as_u128())?.1
     }
 }
 

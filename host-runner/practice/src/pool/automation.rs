@@ -18,12 +18,16 @@ use crate::snapshot::PowerState;
 
 /// Planning takes milliseconds, too long for every simulated minute. An evaluation that found nothing to do is
 /// therefore repeated only at this interval, unless its circumstances change.
-const REEVALUATION_INTERVAL_S: Seconds = 900;
+const REEVALUATION_INTERVAL_S: Seconds = 1_800;
+/// The interval while a host is short of CPU time.
+const STARVED_INTERVAL_S: Seconds = 300;
+/// Time after the start at which the load history is long enough to plan with. Intervals are counted from it.
+const FIRST_EVALUATION_S: Seconds = 900;
 
 /// The circumstances of an evaluation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Evaluation {
-    /// Number of re-evaluation intervals since the first midnight.
+    /// Number of re-evaluation intervals since the start.
     period: u32,
     may_migrate: bool,
     /// Whether a host had more CPU demand than threads.
@@ -45,19 +49,22 @@ impl PracticePool {
     pub(super) fn record_history(&mut self) {
         self.refresh_usage();
         let reachable = self.hosts.iter().filter(|(_, host)| host.is_reachable());
-        let loads = reachable.map(|(id, host)| {
-            let instances = self.instances.iter().filter(|(_, instance)| instance.host == *id);
-            let instances = instances.map(|(id, instance)| InstanceLoad {
-                id: id.uuid(),
-                cpu_threads: instance.is_powered_on().then_some(instance.used_threads),
-            });
-            HostLoad {
-                id: id.uuid(),
-                cpu_threads: host.used_threads(),
-                instances: instances.collect(),
-            }
+        let loads = reachable.map(|(id, host)| HostLoad {
+            id: id.uuid(),
+            cpu_threads: host.used_threads(),
+            instances: Vec::new(),
         });
-        self.history.record(&loads.collect::<Vec<_>>(), self.now_s.into());
+        let mut loads: Vec<HostLoad> = loads.collect();
+        for (id, instance) in &self.instances {
+            let host_id = instance.host.uuid();
+            if let Some(host) = loads.iter_mut().find(|host| host.id == host_id) {
+                host.instances.push(InstanceLoad {
+                    id: id.uuid(),
+                    cpu_threads: instance.is_powered_on().then_some(instance.used_threads),
+                });
+            }
+        }
+        self.history.record(&loads, self.now_s.into());
     }
 
     pub(super) fn run_automation(&mut self) {
@@ -65,12 +72,19 @@ impl PracticePool {
             return;
         }
         self.record_history();
-        let current = Evaluation {
-            period: self.now_s / REEVALUATION_INTERVAL_S,
-            may_migrate: !self.has_recent_activity(),
-            is_starved: self.meters.stolen_threads.value() > 0.0,
+        let is_starved = self.meters.stolen_threads.value() > 0.0;
+        let interval_s = if is_starved {
+            STARVED_INTERVAL_S
+        } else {
+            REEVALUATION_INTERVAL_S
         };
-        if self.idle_evaluation == Some(current) {
+        let current = Evaluation {
+            period: (self.now_s - self.start_s + FIRST_EVALUATION_S) / interval_s,
+            may_migrate: !self.has_recent_activity(),
+            is_starved,
+        };
+        // Without migrations, only waking a host remains, which can wait unless instances are short of CPU time.
+        if self.idle_evaluation == Some(current) || !(current.may_migrate || is_starved) {
             return;
         }
         let has_acted = (self.automation.power_saving && self.save_power(current.may_migrate))

@@ -50,6 +50,7 @@ use crate::{ActionError, Event, EventKind, Seconds, TimedAction};
 #[derive(Debug, Clone, Default)]
 pub struct PracticePool {
     seed: u32,
+    start_s: Seconds,
     now_s: Seconds,
     templates: Vec<InstanceTemplate>,
     /// The setup's remaining actions, in time order.

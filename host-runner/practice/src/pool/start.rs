@@ -21,6 +21,7 @@ impl PracticePool {
         schedule.sort_by_key(|scheduled| scheduled.at_s);
         let mut pool = Self {
             seed: setup.seed,
+            start_s: setup.start_s,
             now_s: setup.start_s,
             templates: setup.templates.clone(),
             schedule: schedule.into(),
