@@ -51,6 +51,8 @@ export default defineConfig(({ mode }) => ({
     chunkSizeWarningLimit: 900,
     rollupOptions: { input: mode === 'testing' ? 'testing.html' : 'index.html' },
   },
+  // The built-in lessons are the only sources outside this directory.
+  server: { fs: { allow: ['.', '../host-runner/practice/lessons'] } },
   // Dependency pre-bundling for `make dev` defaults to an older browser target, with which noVNC cannot start.
   optimizeDeps: { esbuildOptions: { target: 'es2022' } },
   test: {

@@ -1,6 +1,7 @@
 // Entry point of the practice pool's HTML file.
 
 import { mountPractice } from './app/mountPractice';
+import { formatRoute } from './domain/route';
 import { loadEngine } from './platform/practice/engine';
 
 /** In both languages, because the translations may be what failed to load. */
@@ -11,6 +12,7 @@ const START_FAILURE =
 async function start(): Promise<void> {
   const engine = await loadEngine();
   if (!engine) throw new Error('this page was built without the simulator; build it with `make practice`');
+  if (location.hash === '') history.replaceState(null, '', formatRoute({ page: 'lessons' }));
   await mountPractice(engine);
 }
 

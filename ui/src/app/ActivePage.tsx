@@ -10,6 +10,7 @@ const HostsPage = onDemand(async () => (await import('./pages/HostsPage')).Hosts
 const ImagesPage = onDemand(async () => (await import('./pages/ImagesPage')).ImagesPage);
 const InstancePage = onDemand(async () => (await import('./pages/InstancePage')).InstancePage);
 const InstancesPage = onDemand(async () => (await import('./pages/InstancesPage')).InstancesPage);
+const LessonsPage = onDemand(async () => (await import('./pages/LessonsPage')).LessonsPage);
 const NetworkPage = onDemand(async () => (await import('./pages/NetworkPage')).NetworkPage);
 const ServicesPage = onDemand(async () => (await import('./pages/ServicesPage')).ServicesPage);
 const SettingsPage = onDemand(async () => (await import('./pages/SettingsPage')).SettingsPage);
@@ -43,6 +44,8 @@ export function ActivePage({ route }: { route: Route }) {
       return <BackupsPage />;
     case 'ha':
       return <HaPage />;
+    case 'lessons':
+      return <LessonsPage tab={route.tab ?? 'course'} />;
     case 'settings':
       return <SettingsPage />;
   }

@@ -1,5 +1,9 @@
 // The app shell with the practice pool's controls.
 
+import { ClassroomControls } from '../features/lessons/ClassroomControls';
+import { FileDropOverlay } from '../features/lessons/FileDropOverlay';
+import { LessonPanel } from '../features/lessons/LessonPanel';
+import { ProgressDialogs } from '../features/lessons/ProgressDialogs';
 import { AutomationDialog } from '../features/practice/AutomationDialog';
 import { FaultsDialog } from '../features/practice/FaultsDialog';
 import { LoadDialog, ResizeDialog } from '../features/practice/InstanceDialogs';
@@ -10,12 +14,25 @@ import { PracticeBar } from '../features/practice/PracticeBar';
 import { PracticeMark } from '../features/practice/PracticeMark';
 import { TrafficDialog } from '../features/practice/TrafficDialog';
 import { useSession } from '../session';
+import { LessonsProvider } from '../session/lessons';
 import { ActiveDialog } from './ActiveDialog';
 import { App } from './App';
 
 /** `onLeave` returns to the real pool. The standalone page has none. */
 export function PracticeApp({ onLeave }: { onLeave?: (() => void) | undefined }) {
-  return <App headerActions={<PracticeMark onLeave={onLeave} />} bottomBar={<PracticeBar />} dialog={<PracticeDialog />} />;
+  const headerActions = (
+    <>
+      <PracticeMark onLeave={onLeave} />
+      <ClassroomControls />
+    </>
+  );
+  return (
+    <LessonsProvider>
+      <App headerActions={headerActions} aside={<LessonPanel />} bottomBar={<PracticeBar />} dialog={<PracticeDialog />} />
+      <ProgressDialogs />
+      <FileDropOverlay />
+    </LessonsProvider>
+  );
 }
 
 /** Simulated hosts, instances and services have their own forms, which ask only for what is modelled. */

@@ -3,6 +3,7 @@ import type { IconName } from '../primitives/Icon';
 
 /** The icon of each page in the sidebar. */
 export const SECTION_ICONS: Readonly<Record<Section, IconName>> = {
+  lessons: 'book',
   pool: 'pool',
   instances: 'instance',
   hosts: 'host',

@@ -1,4 +1,4 @@
-// The features that a platform may lack, and the pages and actions that depend on them. A real pool has them all.
+// The features that a platform may lack, and the pages and actions that depend on them. A real pool has all but lessons.
 
 import type { InstanceAction } from '../api/generated/contract';
 import type { HostTab, InstanceTab, Route, Section } from './route';
@@ -33,14 +33,14 @@ export const PLATFORM_FEATURES = [
   'tasks',
 ] as const;
 
-export type PlatformFeature = (typeof PLATFORM_FEATURES)[number];
+export type PlatformFeature = (typeof PLATFORM_FEATURES)[number] | 'lessons';
 
 /** A list entry that exists only on a platform with the feature that it `needs`. */
 export type Gated<Entry> = Entry & { readonly needs?: PlatformFeature | undefined };
 
 type FeatureTable<Key extends string> = Readonly<Partial<Record<Key, PlatformFeature>>>;
 
-export const SECTION_FEATURES: FeatureTable<Section> = { storage: 'storage', images: 'images', network: 'networks', backups: 'backups', tasks: 'tasks' };
+export const SECTION_FEATURES: FeatureTable<Section> = { lessons: 'lessons', storage: 'storage', images: 'images', network: 'networks', backups: 'backups', tasks: 'tasks' };
 
 export const INSTANCE_TAB_FEATURES: FeatureTable<InstanceTab> = {
   console: 'consoles',

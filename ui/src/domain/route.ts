@@ -3,13 +3,15 @@
 export const INSTANCE_TABS = ['overview', 'console', 'display', 'metrics', 'hardware', 'network', 'snapshots', 'backups', 'ha', 'tasks'] as const;
 export const HOST_TABS = ['overview', 'instances', 'metrics', 'storage', 'network', 'devices', 'shell', 'logs', 'system', 'tasks'] as const;
 export const TASKS_TABS = ['tasks', 'events', 'audit'] as const;
+export const LESSONS_TABS = ['course', 'guides', 'results', 'own'] as const;
 
 export type InstanceTab = (typeof INSTANCE_TABS)[number];
 export type HostTab = (typeof HOST_TABS)[number];
 export type TasksTab = (typeof TASKS_TABS)[number];
+export type LessonsTab = (typeof LESSONS_TABS)[number];
 
 /** The pages in the sidebar, in order. */
-export const SECTIONS = ['pool', 'instances', 'hosts', 'services', 'storage', 'images', 'network', 'backups', 'ha', 'tasks', 'settings'] as const;
+export const SECTIONS = ['lessons', 'pool', 'instances', 'hosts', 'services', 'storage', 'images', 'network', 'backups', 'ha', 'tasks', 'settings'] as const;
 export type Section = (typeof SECTIONS)[number];
 
 /** What the Pool page can show beside the map. */
@@ -25,7 +27,8 @@ export type Route =
   | { readonly page: 'tasks'; readonly tab?: TasksTab; readonly subject?: string }
   /** `id` is the service ID or stack name whose details are shown. */
   | { readonly page: 'services'; readonly id?: string }
-  | { readonly page: Exclude<Section, 'pool' | 'tasks' | 'services'> };
+  | { readonly page: 'lessons'; readonly tab?: LessonsTab }
+  | { readonly page: Exclude<Section, 'pool' | 'tasks' | 'services' | 'lessons'> };
 
 export const HOME: Route = { page: 'pool' };
 
@@ -53,6 +56,7 @@ export function parseRoute(fragment: string): Route {
   if (section === 'hosts' && second) return { page: 'host', id: second, ...findTab(HOST_TABS, third) };
   if (section === 'services' && second) return { page: 'services', id: second };
   if (section === 'tasks') return { page: 'tasks', ...findTab(TASKS_TABS, second), ...(third && { subject: third }) };
+  if (section === 'lessons') return { page: 'lessons', ...findTab(LESSONS_TABS, second) };
   return { page: section };
 }
 

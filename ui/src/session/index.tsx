@@ -83,7 +83,8 @@ export interface Session {
 
 /** Creates the stores and subscribes to the platform. `initialState` is shown until the first reload completes. */
 export function startSession(platform: Platform, settings: Settings, initialState?: InitialState): Session {
-  const supports = (feature: PlatformFeature | undefined) => feature === undefined || platform.missingFeatures?.has(feature) !== true;
+  const supports = (feature: PlatformFeature | undefined) =>
+    feature === 'lessons' ? platform.practice !== undefined : feature === undefined || platform.missingFeatures?.has(feature) !== true;
   const feed = createPoolFeed(platform, scheduleOnNextFrame, initialState?.picture);
   const activity = createActivityStore(platform);
   const templates = createTemplateStore(platform, initialState?.templates);

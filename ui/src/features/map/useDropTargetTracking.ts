@@ -26,7 +26,7 @@ export function useDropTargetTracking(mapRef: RefObject<HTMLElement | null>): vo
       layout = undefined;
     };
     const onScroll = () => {
-      scrollTop = element.scrollTop;
+      scrollTop = scrollOffsetOf(element);
     };
     onScroll();
     element.addEventListener('scroll', onScroll, { passive: true });
@@ -87,12 +87,18 @@ interface MapLayout {
   readonly hosts: readonly { readonly id: string; readonly box: DOMRect }[];
 }
 
+/** How far the map is scrolled, in the viewport's pixels. Projector mode magnifies the map's own. */
+function scrollOffsetOf(map: HTMLElement): number {
+  // Older browsers lack this property, and report bounds in the element's own pixels.
+  return map.scrollTop * (map.currentCSSZoom || 1);
+}
+
 function measureLayout(map: HTMLElement): MapLayout {
   const hosts = [...map.querySelectorAll<HTMLElement>('[data-machine-id]')].map((tank) => {
     const { x, y, width, height } = tank.getBoundingClientRect();
     return {
       id: tank.dataset['machineId'] ?? '',
-      box: new DOMRect(x, y + map.scrollTop, width, height),
+      box: new DOMRect(x, y + scrollOffsetOf(map), width, height),
     };
   });
   return { box: map.getBoundingClientRect(), hosts };

@@ -50,6 +50,7 @@ export function Sidebar() {
         </svg>
         <span className={styles.label}>{i18n.t('app.name')}</span>
       </div>
+      {renderLink('lessons')}
       {renderLink('pool')}
       {groups.map(([group, sections]) => (
         <div key={group} className={styles.group} role="group" aria-label={i18n.t(`nav.group.${group}`)}>

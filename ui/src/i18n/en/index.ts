@@ -15,6 +15,7 @@ import { ingress } from './ingress';
 import { install } from './install';
 import { instancePage } from './instancePage';
 import { instances } from './instances';
+import { lessons } from './lessons';
 import { list } from './list';
 import { maintenance } from './maintenance';
 import { map } from './map';
@@ -59,6 +60,7 @@ export const en = {
   ...vmExport,
   ...images,
   ...list,
+  ...lessons,
   ...hosts,
   ...hostPages,
   ...storage,

@@ -16,6 +16,7 @@ import { ingress } from './ingress';
 import { install } from './install';
 import { instancePage } from './instancePage';
 import { instances } from './instances';
+import { lessons } from './lessons';
 import { list } from './list';
 import { maintenance } from './maintenance';
 import { map } from './map';
@@ -57,6 +58,7 @@ export const zhCN: Catalogue = {
   ...vmExport,
   ...images,
   ...list,
+  ...lessons,
   ...hosts,
   ...hostPages,
   ...storage,

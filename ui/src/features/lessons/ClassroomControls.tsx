@@ -1,0 +1,30 @@
+import { useEffect, useState } from 'react';
+
+import { LANGUAGES } from '../../i18n';
+import { useI18n } from '../../i18n/useI18n';
+import { Button } from '../../primitives/Button';
+import { Switch } from '../../primitives/Switch';
+import { useSession } from '../../session';
+import { showCommandError } from '../../session/instances';
+import './projector.css';
+
+/** The language and projector switches, which a class needs without a detour through the settings. */
+export function ClassroomControls() {
+  const { settings, toasts } = useSession();
+  const i18n = useI18n();
+  const [isProjecting, setProjecting] = useState(false);
+  useEffect(() => {
+    if (!isProjecting) return;
+    document.documentElement.toggleAttribute('data-projector', true);
+    return () => document.documentElement.removeAttribute('data-projector');
+  }, [isProjecting]);
+  const other = LANGUAGES.find(({ tag }) => tag !== i18n.locale) ?? LANGUAGES[0];
+  return (
+    <>
+      <Switch label={i18n.t('lessons.projector')} title={i18n.t('lessons.projector.help')} checked={isProjecting} onChange={setProjecting} />
+      <Button kind="quiet" lang={other.tag} onClick={() => void settings.update({ language: other.tag }).catch((thrown: unknown) => showCommandError(toasts, thrown))}>
+        {other.name}
+      </Button>
+    </>
+  );
+}
