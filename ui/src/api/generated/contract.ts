@@ -158,7 +158,7 @@ details: { [key in string]: DetailValue }, };
 /**
  * An operation recorded in the audit log.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backups_check" | "backups_remove_damaged" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "host_change" | "door_open" | "door_close" | "host_power" | "host_link" | "host_unlink" | "notifications_set" | "notifications_test" | "notifications_read" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backups_check" | "backups_remove_damaged" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "host_change" | "door_open" | "door_close" | "host_power" | "host_link" | "host_unlink" | "notifications_set" | "notifications_test" | "notifications_read" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
 
 /**
  * An entry in a host's audit log.
@@ -784,6 +784,49 @@ date_pattern: string,
 months: Array<string>, };
 
 /**
+ * The students of a roster, and the instances that they still need.
+ */
+export type ClassPlan = { 
+/**
+ * In the order of the roster.
+ */
+students: Array<Student>, 
+/**
+ * Lines of the roster that name no new student.
+ */
+skipped: Array<string>, withheld: Array<WithheldSetting>, 
+/**
+ * Why the pool has no room for the instances. Absent if it has.
+ */
+refusal: BatchFailure | null, };
+
+/**
+ * What adding a roster to a class would do.
+ */
+export type ClassPreview = { "outcome": "read" } & ClassPlan | { "outcome": "unreadable", problem: RosterProblem, };
+
+/**
+ * What all students of a class get.
+ */
+export type ClassSettings = { 
+/**
+ * Name of the class. A class exists as long as a user belongs to it.
+ */
+name: string, 
+/**
+ * The spec that the instances are derived from.
+ */
+template: InstanceSpec, 
+/**
+ * Whether to keep the template's cloud-init user data, which every student can then read.
+ */
+keep_user_data: boolean, 
+/**
+ * When the access of new students ends.
+ */
+ends_at: Timestamp | null, };
+
+/**
  * Time base of a guest's real-time clock.
  */
 export type ClockBase = "utc" | "local" | "unknown";
@@ -935,7 +978,7 @@ ports: Array<IngressPort>, } } | { "name": "door_close", "args": {
 /**
  * Agent id of the gateway.
  */
-door: string, } } | { "name": "failover_begin", "args": Record<symbol, never> } | { "name": "failover_end", "args": Record<symbol, never> } | { "name": "upkeep_set", "args": { change: SetPoolAutomation, } } | { "name": "tokens_list", "args": Record<symbol, never> } | { "name": "token_create", "args": { token: CreateToken, } } | { "name": "token_revoke", "args": { id: string, } } | { "name": "instance_travel", "args": { machine: string, instance: string, action: MigrationAction, } } | { "name": "copy_start", "args": { instance: string, } } | { "name": "plan_apply", "args": { plan: string, } } | { "name": "moves_apply", "args": { 
+door: string, } } | { "name": "failover_begin", "args": Record<symbol, never> } | { "name": "failover_end", "args": Record<symbol, never> } | { "name": "upkeep_set", "args": { change: SetPoolAutomation, } } | { "name": "tokens_list", "args": Record<symbol, never> } | { "name": "token_create", "args": { token: CreateToken, } } | { "name": "token_revoke", "args": { id: string, } } | { "name": "users_list", "args": Record<symbol, never> } | { "name": "users_save", "args": { request: SetUsers, } } | { "name": "user_secret_issue", "args": { id: string, } } | { "name": "user_remove", "args": { id: string, delete_instances: boolean, } } | { "name": "roster_decode", "args": { base64: string, language: string, } } | { "name": "class_preview", "args": { class: ClassSettings, roster: string, } } | { "name": "student_enroll", "args": { class: ClassSettings, student: Student, } } | { "name": "qr_encode", "args": { texts: Array<string>, } } | { "name": "instance_travel", "args": { machine: string, instance: string, action: MigrationAction, } } | { "name": "copy_start", "args": { instance: string, } } | { "name": "plan_apply", "args": { plan: string, } } | { "name": "moves_apply", "args": { 
 /**
  * Migrations grouped into steps. Each step starts when the previous one has finished.
  */
@@ -1026,7 +1069,7 @@ instance_act: Instance | null, instance_change: Instance, hardware_set: Instance
 /**
  * `null` if the image defines its own users, or before the instance's first start.
  */
-console_login_get: ConsoleLogin | null, machine_add: AddHostOutcome, machine_remove: null, machine_storage: string | null, machine_backups: BackupActionResult, backups_find: Array<BackupInfo>, machine_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, machine_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, machine_install: AddHostOutcome | null, machine_install_cancel: boolean, machine_upgrade: AddHostOutcome | null, machine_leave: UninstallOutcome, machine_site_set: null, machine_key_authorize: null, machine_audit: AuditPage, tasks_list: TaskList, task_control: null, export_start: null, export_step: ExportProgress, export_discard: null, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, import_request_get: StartImport | null, machine_switch: null, machine_wake: null, machines_link: Array<HostOutcome>, machine_unlink: null, service_set: null, service_scale: null, service_hours_set: null, service_rent_set: null, service_certificate_set: null, service_roll_out: null, service_roll_back: null, service_end: null, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_secrets: Array<Role>, stack_end: null, door_open: null, door_ports_set: null, door_close: null, failover_begin: null, failover_end: null, upkeep_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, plan_apply: string, moves_apply: string, plan_steer: null, instance_travel: Instance, copy_start: null, machine_log: Array<LogLine>, notifications_set: Array<HostOutcome>, notifications_test: Array<HostOutcome>, machine_suggest: Array<HostSuggestion>, port_open: PortTunnel, deleted_list: Array<RecycleBinItem>, instance_snapshot: Instance, snapshot_schedule_set: Instance, file_send: FileUpload, file_send_cancel: boolean, deleted_restore: Instance, deleted_remove: null, activity_list: ActivityPage, plan_make: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, inventory_save: SavedFile, settings_set: Settings, versions_look: ReleaseInfo, metrics_charts: Array<MetricsChart>, };
+console_login_get: ConsoleLogin | null, machine_add: AddHostOutcome, machine_remove: null, machine_storage: string | null, machine_backups: BackupActionResult, backups_find: Array<BackupInfo>, machine_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, machine_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, machine_install: AddHostOutcome | null, machine_install_cancel: boolean, machine_upgrade: AddHostOutcome | null, machine_leave: UninstallOutcome, machine_site_set: null, machine_key_authorize: null, machine_audit: AuditPage, tasks_list: TaskList, task_control: null, export_start: null, export_step: ExportProgress, export_discard: null, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, import_request_get: StartImport | null, machine_switch: null, machine_wake: null, machines_link: Array<HostOutcome>, machine_unlink: null, service_set: null, service_scale: null, service_hours_set: null, service_rent_set: null, service_certificate_set: null, service_roll_out: null, service_roll_back: null, service_end: null, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_secrets: Array<Role>, stack_end: null, door_open: null, door_ports_set: null, door_close: null, failover_begin: null, failover_end: null, upkeep_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, user_remove: null, roster_decode: RosterFile, class_preview: ClassPreview, student_enroll: Enrollment, qr_encode: Array<QrSymbol>, plan_apply: string, moves_apply: string, plan_steer: null, instance_travel: Instance, copy_start: null, machine_log: Array<LogLine>, notifications_set: Array<HostOutcome>, notifications_test: Array<HostOutcome>, machine_suggest: Array<HostSuggestion>, port_open: PortTunnel, deleted_list: Array<RecycleBinItem>, instance_snapshot: Instance, snapshot_schedule_set: Instance, file_send: FileUpload, file_send_cancel: boolean, deleted_restore: Instance, deleted_remove: null, activity_list: ActivityPage, plan_make: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, inventory_save: SavedFile, settings_set: Settings, versions_look: ReleaseInfo, metrics_charts: Array<MetricsChart>, };
 
 /**
  * State of the desktop app's connection to a host.
@@ -1325,11 +1368,24 @@ title?: string, };
 export type DownloadStep = "waiting" | "finding" | "receiving" | "checking" | "importing" | "failed" | "unknown";
 
 /**
+ * A student who has a user.
+ */
+export type Enrollment = { 
+/**
+ * Has a secret only if this request created the user.
+ */
+saved: SavedUser, 
+/**
+ * Why the instance could not be created. It does not fail the command, which would lose the secret.
+ */
+error: ApiError | null, };
+
+/**
  * Stable error code. The set is closed, so programs can match on it exhaustively.
  *
  * Agent, connection and desktop errors share one enum, so that the UI translates them in one place.
  */
-export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "notification_failed" | "power_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "storage" | "cancelled" | "unknown";
+export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "notification_failed" | "power_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
 
 /**
  * A position in a host's event stream.
@@ -1487,7 +1543,11 @@ export type GeneratedPlan = {
 /**
  * Identifies the plan in later commands. Only the most recent few plans are retained.
  */
-id: string, report: PlanReport, 
+id: string, 
+/**
+ * The plan and its planning time.
+ */
+report: PlanReport, 
 /**
  * Hypothetical hosts that the request added to the pool. A drain's excluded instances are on one that has
  * the drained host's name.
@@ -2129,7 +2189,11 @@ export type HypotheticalHost = {
 /**
  * Id of the host within the plan.
  */
-id: string, name: string, };
+id: string, 
+/**
+ * Display name.
+ */
+name: string, };
 
 /**
  * A read-only, content-addressed image on a host.
@@ -3747,7 +3811,11 @@ machine: string, } | { "kind": "what_if" });
 /**
  * The kind of plan that the user requests.
  */
-export type PlanRequest = { "ask": "drain", machine: string, 
+export type PlanRequest = { "ask": "drain", 
+/**
+ * The host's ID.
+ */
+machine: string, 
 /**
  * Whether the remaining hosts' CPUs may be overcommitted.
  */
@@ -3755,7 +3823,11 @@ overcommit_cpu?: boolean,
 /**
  * Instances that stay on the host.
  */
-excluded?: Array<string>, } | { "ask": "failure", machine: string, } | { "ask": "balance", } | { "ask": "consolidate", } | { "ask": "what_if", 
+excluded?: Array<string>, } | { "ask": "failure", 
+/**
+ * The host's ID.
+ */
+machine: string, } | { "ask": "balance", } | { "ask": "consolidate", } | { "ask": "what_if", 
 /**
  * At most 16 edits, applied in order.
  */
@@ -3907,7 +3979,15 @@ instances: Array<PlacedInstance>, removed_instances: Array<string>, };
 /**
  * A hypothetical change to the pool in a what-if plan.
  */
-export type PoolEdit = { "edit": "remove_machine", machine: string, } | { "edit": "add_machines_like", machine: string, 
+export type PoolEdit = { "edit": "remove_machine", 
+/**
+ * The host's ID.
+ */
+machine: string, } | { "edit": "add_machines_like", 
+/**
+ * The host's ID.
+ */
+machine: string, 
 /**
  * 1..=16.
  */
@@ -4167,6 +4247,24 @@ export type PortTunnel = {
 address: string, };
 
 /**
+ * An operation on an instance in the portal.
+ */
+export type PortalAction = { "kind": "start" } | { "kind": "stop" } | { "kind": "force_stop" } | { "kind": "restart" } | { "kind": "reinstall" } | { "kind": "take_snapshot", name: string, } | { "kind": "roll_back", snapshot: string, } | { "kind": "delete_snapshot", snapshot: string, };
+
+/**
+ * Everything that the portal shows.
+ */
+export type PortalOverview = { user: User, usage: QuotaUsage, 
+/**
+ * The instances that the user may see, oldest first.
+ */
+instances: Array<PlacedInstance>, 
+/**
+ * Whether a host is unreachable, so that instances may be missing.
+ */
+is_partial: boolean, };
+
+/**
  * A power action on a host.
  */
 export type PowerAction = "off" | "restart" | "sleep";
@@ -4312,6 +4410,69 @@ cause: HaObstacle,
  * The names of the instances.
  */
 instances: Array<string>, } | { "kind": "unknown" };
+
+/**
+ * A QR code without its quiet zone.
+ */
+export type QrSymbol = { 
+/**
+ * Width and height, in modules.
+ */
+size: number, 
+/**
+ * SVG path data that fills the dark modules, one unit each.
+ */
+path: string, };
+
+/**
+ * Limits on the total of a user's instances, running or not. An absent limit means unlimited.
+ */
+export type Quota = { 
+/**
+ * Number of instances.
+ */
+instances?: number, 
+/**
+ * Number of vCPUs.
+ */
+vcpus?: number, 
+/**
+ * Guest memory.
+ */
+memory_mib?: Mib, 
+/**
+ * Size of the disks.
+ */
+disk_mib?: Mib, 
+/**
+ * Number of snapshots, not counting those of a schedule.
+ */
+snapshots?: number, };
+
+/**
+ * The total of a user's instances, as it counts towards the [`Quota`].
+ */
+export type QuotaUsage = { 
+/**
+ * Number of instances.
+ */
+instances: number, 
+/**
+ * Number of vCPUs.
+ */
+vcpus: number, 
+/**
+ * Guest memory.
+ */
+memory_mib: Mib, 
+/**
+ * Size of the disks.
+ */
+disk_mib: Mib, 
+/**
+ * Number of snapshots.
+ */
+snapshots: number, };
 
 /**
  * A change that closes a gap.
@@ -4782,6 +4943,24 @@ secrets?: Array<string>,
 script: string, };
 
 /**
+ * The contents of a roster file.
+ */
+export type RosterFile = { "outcome": "text", text: string, 
+/**
+ * The legacy encoding that the file was assumed to have, such as `GBK`. Absent for Unicode.
+ */
+guessed_encoding: string | null, } | { "outcome": "not_text" };
+
+/**
+ * Why a roster cannot be used.
+ */
+export type RosterProblem = { "kind": "no_names" } | { "kind": "ambiguous_columns" } | { "kind": "name_too_long", 
+/**
+ * The first characters of the name.
+ */
+start: string, } | { "kind": "too_many_students", max: number, };
+
+/**
  * Placement rules that no pool could satisfy. Instances are identified by name.
  */
 export type RuleConflict = { "contradiction": "together_and_apart", 
@@ -4826,6 +5005,19 @@ export type SavedImportServer = { kind: ImportSourceKind, address: string, port:
  * Fingerprint of the host key that the user confirmed.
  */
 fingerprint: string, };
+
+/**
+ * A user who was just saved or given a new secret.
+ */
+export type SavedUser = { 
+/**
+ * The user.
+ */
+user: User, 
+/**
+ * The new personal secret, which cannot be retrieved again. Absent if the secret is unchanged.
+ */
+secret?: string, };
 
 /**
  * A change in the desired size of a service.
@@ -5165,6 +5357,20 @@ went_back?: ApiError,
 problem?: ApiError, };
 
 /**
+ * Response of `POST /api/login`.
+ */
+export type SessionGrant = { 
+/**
+ * The bearer token of the new session.
+ */
+token: string, scope: SessionScope, };
+
+/**
+ * The routes that a session can reach.
+ */
+export type SessionScope = "console" | "portal";
+
+/**
  * Body of `PUT /v1/upkeep`. Absent fields are left unchanged.
  */
 export type SetPoolAutomation = { 
@@ -5180,6 +5386,19 @@ save_power?: boolean,
  * Virtual IPv4 address of the pool. An empty string removes it.
  */
 address?: string, };
+
+/**
+ * Body of `POST /v1/users`.
+ */
+export type SetUsers = { 
+/**
+ * The users to save, each with a different name.
+ */
+users: Array<UserSpec>, 
+/**
+ * Whether to replace the settings of users whose names exist. By default, such a name is an error.
+ */
+update_existing: boolean, };
 
 /**
  * The user's preferences for the app.
@@ -5700,6 +5919,32 @@ nearest: string | null,
 refusals: Array<Refusal>, };
 
 /**
+ * A student on a roster.
+ */
+export type Student = { user_name: string, display_name: string, 
+/**
+ * Whether an earlier student on the roster has the same name.
+ */
+is_namesake: boolean, 
+/**
+ * Whether the class already has this user.
+ */
+is_member: boolean, 
+/**
+ * The instance to create. Absent if the student has one.
+ */
+instance: StudentInstance | null, };
+
+/**
+ * An instance that a student is to get.
+ */
+export type StudentInstance = { id: string, name: string, 
+/**
+ * Absent if the pool has no room for the class.
+ */
+host: string | null, };
+
+/**
  * Where a suggested host was found.
  */
 export type SuggestionSource = "pool" | "ssh_config";
@@ -5983,6 +6228,79 @@ stranded: number, };
 export type UploadOutcome = { "kind": "done" } | { "kind": "cancelled" } | { "kind": "failed", error: ApiError, };
 
 /**
+ * A user of the pool.
+ */
+export type User = { 
+/**
+ * User ID.
+ */
+id: string, 
+/**
+ * The user's settings.
+ */
+spec: UserSpec, 
+/**
+ * The placement group of the user's instances. It has a random suffix, so that a later user of the same
+ * name does not inherit them.
+ */
+group: string, 
+/**
+ * When the user was created.
+ */
+created_at: Timestamp, 
+/**
+ * When the settings last changed. Of two versions, the later one wins.
+ */
+changed_at: Timestamp, };
+
+/**
+ * The pool's users, and where they sign in.
+ */
+export type UserDirectory = { 
+/**
+ * Ordered by name.
+ */
+users: Array<User>, 
+/**
+ * The origin that `millpond serve` last had on this computer, if it ever ran here.
+ */
+server_url: string | null, };
+
+/**
+ * What a user may do in the pool API.
+ */
+export type UserRole = "viewer" | "operator" | "owner" | "admin" | "unknown";
+
+/**
+ * The settings of a user.
+ */
+export type UserSpec = { 
+/**
+ * User name: 1 to 32 characters of `a-z` and `0-9`. It cannot be changed.
+ */
+name: string, 
+/**
+ * The person's name, in any script: one line of at most 100 characters. May be empty.
+ */
+display_name: string, 
+/**
+ * What the user may do.
+ */
+role: UserRole, 
+/**
+ * Limits on the user's instances. Defaults to none.
+ */
+quota: Quota, 
+/**
+ * The class or team that the user belongs to: one line of 1 to 100 characters.
+ */
+class?: string, 
+/**
+ * When access ends and an owner's instances are shut down. Absent if it never does.
+ */
+ends_at?: Timestamp, };
+
+/**
  * How the UI lays out the pool.
  */
 export type ViewMode = "map" | "list";
@@ -6022,6 +6340,11 @@ locale: string,
  * Edition to install, such as `Windows 11 Pro`. If absent, Setup asks.
  */
 edition?: string, };
+
+/**
+ * A setting of a template that students' instances do not get.
+ */
+export type WithheldSetting = "user_data" | "private_key" | "port_forwards" | "networks" | "shared_folders" | "devices";
 
 /** The ranges that every host accepts. Placement decides whether an instance fits. */
 export const SPEC_BOUNDS: SpecBounds = {
