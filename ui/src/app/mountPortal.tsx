@@ -23,7 +23,7 @@ export async function mountPortal(token: string): Promise<void> {
     platform: client,
     settings: settings.store,
     setFontSize: (px) => void settings.update({ console_text_px: px }),
-    // Taking the focus would open a tablet's keyboard.
+    // The portal has no command that focuses a console.
     focusRequest: { subscribe: () => () => undefined, isPending: () => false, clear: () => undefined },
   };
   createAppRoot().render(
