@@ -67,10 +67,10 @@ const IMPURE_PATTERNS: [&str; 9] = [
 ];
 
 /// Float functions that `std` leaves to the platform, so that their last bits differ between the native build
-/// and WebAssembly. The `libm` crate has portable ones.
-const PLATFORM_FLOAT_FUNCTIONS: [&str; 22] = [
-    "exp", "exp2", "exp_m1", "ln", "ln_1p", "log", "log2", "log10", "powf", "powi", "cbrt", "hypot", "sin",
-    "cos", "sin_cos", "tan", "asin", "acos", "atan", "atan2", "sinh", "tanh",
+/// and WebAssembly. The `libm` crate has portable ones. `log` is missing because other types have such a method.
+const PLATFORM_FLOAT_FUNCTIONS: [&str; 21] = [
+    "exp", "exp2", "exp_m1", "ln", "ln_1p", "log2", "log10", "powf", "powi", "cbrt", "hypot", "sin", "cos",
+    "sin_cos", "tan", "asin", "acos", "atan", "atan2", "sinh", "tanh",
 ];
 
 #[test]
