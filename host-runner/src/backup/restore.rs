@@ -223,7 +223,7 @@ impl BackupManager {
         if let Some(charge) = charge.filter(|_| !restore.preserve_run_state) {
             let admitted = self.users.admit(charge).await;
             let reservation = admitted.map_err(|error| BackupError::Quota(Box::new(error)))?;
-            self.users.settle(reservation).await;
+            self.users.settle(reservation, None);
         }
         Ok(())
     }

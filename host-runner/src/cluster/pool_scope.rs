@@ -14,6 +14,11 @@ pub struct PoolScope {
 }
 
 impl PoolScope {
+    /// Returns whether the host is alone after leaving the pool that the state came from.
+    pub fn has_left(self) -> bool {
+        self.has_left
+    }
+
     /// Records the host's current pool, and returns whether the state must be discarded. A host that has left a
     /// pool keeps the state while it is alone, because its instances still need it.
     #[must_use]

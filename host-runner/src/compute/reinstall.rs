@@ -13,8 +13,9 @@ use crate::compute::start_checks::check_can_start;
 use crate::state::db::{InstanceRecord, ReinstallOrigin, ReplicationJob, UnixUser};
 use crate::state::registry::{InstanceRecords, UpsertAction};
 
-/// Time limit for deleting the original instance. Must be shorter than the request timeout.
-const DELETE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Time limit for deleting the original instance. It outlasts the request, so that a slow deletion is still
+/// followed by the replacement.
+const DELETE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 const DELETE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl InstanceManager {

@@ -79,6 +79,6 @@ pub async fn enforce(
         _ => (None, request),
     };
     let response = next.run(request).await;
-    api.users.settle(reservation).await;
+    api.users.settle(reservation, None);
     Ok(response)
 }

@@ -36,6 +36,8 @@ pub async fn set(
     State(api): State<ApiState>,
     JsonBody(request): JsonBody<SetUsers>,
 ) -> Result<Json<Vec<SavedUser>>, ErrorResponse> {
+    // New users must not be mistaken for those of a pool that this host has just left.
+    api.users.follow_pool();
     let saved = api.users.registry.save(request, now())?;
     api.users.announce().await;
     Ok(Json(saved))

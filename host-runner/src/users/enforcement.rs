@@ -74,11 +74,13 @@ impl UserManager {
         Some(self.ledger.reserve(charge, Instant::now()).0)
     }
 
-    /// Releases the reservation of a request that has succeeded or was refused.
-    pub async fn settle(&self, reservation: Option<Reservation>) {
+    /// Releases the reservation of a request that has succeeded or was refused. `changed_peer` is the other
+    /// host that accepted it, if any.
+    pub fn settle(&self, reservation: Option<Reservation>, changed_peer: Option<Uuid>) {
         if let Some(reservation) = reservation {
-            // Record the result, so that it still counts if its host becomes unreachable.
-            self.pool_charges().await;
+            if let Some(host) = changed_peer {
+                self.ledger.add_to_report(reservation, host);
+            }
             self.ledger.release(reservation);
         }
     }

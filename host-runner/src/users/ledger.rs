@@ -11,7 +11,7 @@ use api::QuotaCharge;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::lock;
+use super::{lock, quota};
 use crate::sys::state_file::{OnCorruption, StateFile};
 
 const FILE: &str = "users-charges.json";
@@ -66,6 +66,32 @@ impl QuotaLedger {
         lock(&self.reservations).remove(&reservation);
     }
 
+    /// Adds a reserved charge to the last report of the host that accepted the request, so that it counts until
+    /// that host reports again.
+    pub fn add_to_report(&self, reservation: Reservation, host: Uuid) {
+        let Some((request, _)) = lock(&self.reservations).get(&reservation).cloned() else {
+            return;
+        };
+        let mut reports = lock(&self.reports);
+        let Some(charges) = reports.hosts.get_mut(&host) else {
+            return;
+        };
+        let is_same =
+            |charge: &&mut QuotaCharge| charge.instance == request.instance && charge.group == request.group;
+        match charges.iter_mut().find(is_same) {
+            Some(charge) => quota::widen(charge, &request),
+            None => charges.insert(0, request),
+        }
+        self.save(&reports);
+    }
+
+    fn save(&self, reports: &StoredReports) {
+        if let Err(error) = self.file.save(reports) {
+            let error = &error as &dyn std::error::Error;
+            tracing::warn!(error, "cannot store the other hosts' quota charges");
+        }
+    }
+
     /// Returns the charges of the requests in progress.
     pub fn reserved(&self, now: Instant) -> Vec<QuotaCharge> {
         let reservations = lock(&self.reservations);
@@ -82,10 +108,7 @@ impl QuotaLedger {
         hosts.retain(|host, _| peers.contains(host));
         if hosts != reports.hosts {
             (reports.version, reports.hosts) = (VERSION, hosts.clone());
-            if let Err(error) = self.file.save(&reports) {
-                let error = &error as &dyn std::error::Error;
-                tracing::warn!(error, "cannot store the other hosts' quota charges");
-            }
+            self.save(&reports);
         }
         hosts
     }
@@ -118,6 +141,22 @@ mod tests {
         ledger.release(first);
         assert_eq!(ledger.reserved(now), [charge()]);
         assert!(ledger.reserved(now + RESERVATION_TIMEOUT).is_empty());
+    }
+
+    #[test]
+    fn accepted_request_counts_until_its_host_reports_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let (ledger, host) = (QuotaLedger::open(dir.path()), Uuid::max());
+        let empty = ChargesByHost::from([(host, Vec::new())]);
+        ledger.record_reports(&[host], &empty);
+        let (reservation, _) = ledger.reserve(charge(), Instant::now());
+        ledger.add_to_report(reservation, host);
+        ledger.release(reservation);
+        assert_eq!(
+            ledger.record_reports(&[host], &ChargesByHost::new())[&host],
+            [charge()]
+        );
+        assert_eq!(ledger.record_reports(&[host], &empty), empty);
     }
 
     #[test]

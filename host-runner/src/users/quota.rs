@@ -20,7 +20,8 @@ pub fn charge_for_spec(instance: Uuid, spec: &InstanceSpec) -> Option<QuotaCharg
 /// Returns the charge for an existing instance, or `None` if it has no group or is being deleted.
 pub fn charge_for_instance(instance: &Instance) -> Option<QuotaCharge> {
     if instance.state == RunState::Deleting {
-        return None;
+        // A reinstall in progress holds the place of its replacement.
+        return charge_for_spec(instance.reset_to?, &instance.spec);
     }
     let mut charge = charge_for_spec(instance.id, &instance.spec)?;
     // Pending hardware takes effect at the next start, without another request.
@@ -31,6 +32,14 @@ pub fn charge_for_instance(instance: &Instance) -> Option<QuotaCharge> {
     let manual = instance.snapshots.iter().filter(|snapshot| !snapshot.scheduled);
     charge.snapshots = manual.map(|snapshot| snapshot.id).collect();
     Some(charge)
+}
+
+/// Raises the charge for an instance by whatever `request` adds to it.
+pub fn widen(charge: &mut QuotaCharge, request: &QuotaCharge) {
+    charge.vcpus = charge.vcpus.max(request.vcpus);
+    charge.memory_mib = charge.memory_mib.max(request.memory_mib);
+    charge.disk_mib = charge.disk_mib.max(request.disk_mib);
+    charge.snapshots.extend(&request.snapshots);
 }
 
 /// Returns the usage of `group` if all `requests` succeed. A request for an existing instance counts with
@@ -55,10 +64,7 @@ pub fn total<'a>(
             new.push(request);
             continue;
         };
-        charge.vcpus = charge.vcpus.max(request.vcpus);
-        charge.memory_mib = charge.memory_mib.max(request.memory_mib);
-        charge.disk_mib = charge.disk_mib.max(request.disk_mib);
-        charge.snapshots.extend(&request.snapshots);
+        widen(charge, request);
     }
     let add = |usage: QuotaUsage, charge: &QuotaCharge| {
         let snapshots: BTreeSet<&Uuid> = charge.snapshots.iter().collect();

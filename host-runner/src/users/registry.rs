@@ -31,6 +31,9 @@ struct StoredUsers {
     version: u32,
     scope: PoolScope,
     set: UserSet,
+    /// The users that this host had when it left its last pool.
+    #[serde(default)]
+    inherited: BTreeSet<Uuid>,
     expired_instances: ExpiredInstances,
 }
 
@@ -88,6 +91,16 @@ impl UserRegistry {
             let limit = USERS_MAX.max(records.len());
             let mut saved = Vec::new();
             for spec in request.users {
+                let namesakes = records.iter().filter(|record| record.user.spec.name == spec.name);
+                if namesakes.count() > 1 {
+                    let message = format!(
+                        "cannot save user {}: two users have this name; remove one by its ID",
+                        spec.name
+                    );
+                    return Err(ApiError::new(ErrorCode::NameTaken, message)
+                        .with("name", spec.name)
+                        .with("why", "user"));
+                }
                 match records
                     .iter_mut()
                     .find(|record| record.user.spec.name == spec.name)
@@ -163,9 +176,19 @@ impl UserRegistry {
     /// Records the host's current pool, and discards the users of a pool that it has left.
     pub fn follow_pool(&self, pool: Uuid, is_alone: bool) -> Result<(), ApiError> {
         self.update(|stored| {
+            let had_left = stored.scope.has_left();
             if stored.scope.follow(pool, is_alone) {
                 tracing::warn!("discarding the users of the pool that this host has left");
-                stored.set = UserSet::default();
+                let inherited = &stored.inherited;
+                stored
+                    .set
+                    .users
+                    .retain(|record| !inherited.contains(&record.user.id));
+            }
+            if !stored.scope.has_left() {
+                stored.inherited.clear();
+            } else if !had_left {
+                stored.inherited = stored.set.users.iter().map(|record| record.user.id).collect();
             }
             Ok(())
         })
@@ -287,6 +310,35 @@ mod tests {
         assert!(!is_valid(&first) && !is_valid(&second));
         let namesake = save(&registry, &["mei"]).unwrap().remove(0);
         assert_ne!(namesake.user.group, first.user.group);
+    }
+
+    #[test]
+    fn users_added_after_leaving_a_pool_are_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let registry = UserRegistry::open(dir.path());
+        save(&registry, &["mei"]).unwrap();
+        registry.follow_pool(Uuid::from_u128(1), false).unwrap();
+        registry.follow_pool(Uuid::from_u128(2), true).unwrap();
+        let added = save(&registry, &["omar"]).unwrap().remove(0);
+        registry.follow_pool(Uuid::from_u128(2), true).unwrap();
+        registry.follow_pool(Uuid::from_u128(2), false).unwrap();
+        assert_eq!(registry.filter(|_| true), [added.user]);
+    }
+
+    #[test]
+    fn name_that_two_users_share_cannot_be_updated() {
+        let dir = tempfile::tempdir().unwrap();
+        let registry = UserRegistry::open(dir.path());
+        save(&registry, &["mei"]).unwrap();
+        let mut namesake = registry.user_set();
+        namesake.users[0].user.id = Uuid::max();
+        registry.merge(namesake).unwrap();
+        let request = SetUsers {
+            users: vec![UserSpec::new("mei", UserRole::Admin)],
+            update_existing: true,
+        };
+        let error = registry.save(request, Timestamp::default()).unwrap_err();
+        assert_eq!(error.code, ErrorCode::NameTaken);
     }
 
     #[test]

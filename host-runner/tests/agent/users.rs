@@ -105,13 +105,28 @@ async fn end_date_closes_sessions_and_stops_instances_once() {
     let log = administrator(&agent).audit(&context(), None).await.unwrap();
     assert_eq!(log.entries[0].login, "pool user mei");
 
+    let mut update = instance_of(&mei.user, "lab");
+    (update.generation, update.spec.placement.group) = (2, Some(omar.user.group.clone()));
+    administrator(&agent)
+        .create(&context(), id, &update)
+        .await
+        .unwrap();
+    let mut output = Vec::new();
+    let closed = tokio::time::timeout(DEFAULT_TIMEOUT, console.read_to_end(&mut output)).await;
+    assert!(closed.is_ok(), "the console of a reassigned instance must close");
+    (update.generation, update.spec.placement.group) = (3, Some(mei.user.group.clone()));
+    administrator(&agent)
+        .create(&context(), id, &update)
+        .await
+        .unwrap();
+    let mut console = mei.client.console(&context(), id).await.unwrap();
+
     // A change of role ends the sessions while the guest keeps running.
     let with_role = |role| UserSpec {
         role,
         ..mei.user.spec.clone()
     };
     save_user(&agent, with_role(UserRole::Viewer)).await;
-    let mut output = Vec::new();
     let closed = tokio::time::timeout(DEFAULT_TIMEOUT, console.read_to_end(&mut output)).await;
     assert!(closed.is_ok(), "the console must close");
     let ended = tokio::time::timeout(DEFAULT_TIMEOUT, events.count()).await;

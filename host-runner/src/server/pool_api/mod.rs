@@ -35,7 +35,7 @@ use uuid::Uuid;
 use self::principal::Principal;
 use super::caller::Caller;
 use super::error::ErrorResponse;
-use super::extract::InstanceFilter;
+use super::extract::{InstanceFilter, parse_json};
 use super::instance_change::InstanceChange;
 use super::query::check_parameters;
 use super::tokens::hash_secret;
@@ -274,8 +274,12 @@ impl PoolApi {
             .locate(principal, id, &snapshots)?
             .ok_or(InstanceError::NotFound { id })?;
         let (pool_api, caller, credential) = (self.clone(), principal.clone(), request.headers().clone());
-        let access_end =
-            AccessEnd::new(async move { pool_api.wait_for_access_end(&caller, &credential).await });
+        let access_end = AccessEnd::new(async move {
+            tokio::select! {
+                () = pool_api.wait_for_access_end(&caller, &credential) => {}
+                () = pool_api.wait_for_reassignment(&caller, host, id), if caller.owner().is_some() => {}
+            }
+        });
         request.extensions_mut().insert(access_end);
         let headers = forwarded_headers(principal, request.headers());
         if host == self.api.instances.admission.facts.current().id {
@@ -310,6 +314,20 @@ impl PoolApi {
             .is_ok_and(|current| current.role() == principal.role())
         {
             tokio::time::sleep(ACCESS_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Resolves once `host` reports the instance in a group that the caller does not cover.
+    async fn wait_for_reassignment(&self, principal: &Principal, host: Uuid, id: Uuid) {
+        loop {
+            tokio::time::sleep(ACCESS_POLL_INTERVAL).await;
+            let instance = match self.api.cluster_network.client(host) {
+                Some(client) => client.instance(&RequestContext::generate(), id).await.ok(),
+                None => self.api.instances.get(id).await.ok(),
+            };
+            if instance.is_some_and(|instance| !principal.covers(&instance)) {
+                return;
+            }
         }
     }
 
@@ -467,6 +485,11 @@ impl PoolApi {
         let change = InstanceChange::parse(&parts.method, below, &body)?;
         let snapshots = self.api.pool_view.snapshots().await;
         let found = self.locate(principal, id, &snapshots)?;
+        if principal.owner().is_some() && matches!(change, InstanceChange::Put(_)) {
+            let requested = parse_json::<api::CreateInstance>(&body)?.generation;
+            owner_limits::check_generation(requested, found.map(|(_, instance)| instance.generation))
+                .map_err(|denial| principal.denial(&denial).with("field", denial.field()))?;
+        }
         let host = if let Some((host, _)) = found {
             self.check_change(principal, id, &change, found, &snapshots)?;
             host
@@ -490,7 +513,8 @@ impl PoolApi {
             None => self.forward_local(principal, parts, body).await?,
             Some(client) => forward_remote(&client, principal, parts, body).await?,
         };
-        self.api.users.settle(reservation).await;
+        let changed_peer = (!is_local && response.status().is_success()).then_some(host);
+        self.api.users.settle(reservation, changed_peer);
         let pool = self.api.instances.admission.facts.cluster_config().ok();
         let hostname = |snapshots: &api::HostSnapshot| {
             (snapshots.host.id == host).then(|| snapshots.host.hostname.clone())

@@ -17,6 +17,13 @@ pub enum Denial {
     Port,
     #[error("choose a MAC address; omit it to get a generated one")]
     MacAddress,
+    #[error(
+        "lift a rate limit, reconnect an interface or take it off its isolated network; ask an administrator"
+    )]
+    Confinement,
+    /// The highest generation would make every later update stale, including an administrator's.
+    #[error("skip generations; use generation {0}")]
+    Generation(u32),
 }
 
 impl Denial {
@@ -26,7 +33,8 @@ impl Denial {
             Self::Name(_) => "name",
             Self::Placement => "placement",
             Self::Port => "ports",
-            Self::MacAddress => "hardware",
+            Self::MacAddress | Self::Confinement => "hardware",
+            Self::Generation(_) => "generation",
         }
     }
 }
@@ -73,7 +81,38 @@ pub fn check(
     if !macs.all(is_own_mac) {
         return Err(Denial::MacAddress);
     }
+    if current.is_some_and(|current| !keeps_confinement(spec, current)) {
+        return Err(Denial::Confinement);
+    }
     Ok(())
+}
+
+/// Checks the generation of a spec against the `current` one, which a new instance does not have.
+pub fn check_generation(requested: u32, current: Option<u32>) -> Result<(), Denial> {
+    let next = current.unwrap_or(0).saturating_add(1);
+    if requested > next {
+        return Err(Denial::Generation(next));
+    }
+    Ok(())
+}
+
+/// Returns whether `spec` keeps the rate limits of `current`, and whatever keeps its NICs off the pool network. A
+/// confined NIC cannot be removed either, because it could then be added again.
+fn keeps_confinement(spec: &InstanceSpec, current: &InstanceSpec) -> bool {
+    // A spec without a hardware section keeps the current one.
+    let hardware = spec.hardware.as_deref().unwrap_or(current.hardware());
+    let keeps_nics = current.networks.iter().enumerate().all(|(index, network)| {
+        let (before, after) = (current.hardware().nic(index), hardware.nic(index));
+        let requested = spec.networks.get(index);
+        (network.limit.is_none() || requested.is_some_and(|requested| requested.limit == network.limit))
+            && (!before.disconnected || (requested.is_some() && after.disconnected))
+            && (before.isolated_network.is_none()
+                || (requested.is_some() && after.isolated_network == before.isolated_network))
+    });
+    let mut disks = current.disks.iter().zip(&spec.disks);
+    keeps_nics
+        && (spec.networks.is_empty() || !current.networks.is_empty())
+        && disks.all(|(before, after)| before.limit.is_none() || before.limit == after.limit)
 }
 
 #[cfg(test)]
@@ -112,6 +151,40 @@ mod tests {
             }
             assert_eq!(check("mei", &spec, Some(&spec), false), Ok(()), "{field}");
         }
+    }
+
+    #[test]
+    fn confinement_cannot_be_lifted() {
+        let nic = |nic: Value| json!({"nics": [nic]});
+        let disk = |limit: Value| json!([{"size_mib": 16, "limit": limit}]);
+        for (field, confined, lifted) in [
+            ("hardware", nic(json!({"disconnected": true})), json!({})),
+            ("hardware", nic(json!({"isolated_network": "exam"})), json!({})),
+            (
+                "networks",
+                json!([{"limit": {"mbit_per_second": 1}}]),
+                json!([{}]),
+            ),
+            ("networks", json!([{"limit": {"mbit_per_second": 1}}]), json!([])),
+            ("networks", json!([]), json!([{}])),
+            ("disks", disk(json!({"mib_per_second": 1})), disk(json!({}))),
+        ] {
+            let (confined, lifted) = (spec(field, confined), spec(field, lifted));
+            assert_eq!(check("mei", &confined, Some(&confined), false), Ok(()));
+            assert_eq!(
+                check("mei", &lifted, Some(&confined), false),
+                Err(Denial::Confinement),
+                "{lifted:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn generation_advances_by_one() {
+        assert_eq!(check_generation(1, None), Ok(()));
+        assert_eq!(check_generation(4, Some(3)), Ok(()));
+        assert_eq!(check_generation(u32::MAX, None), Err(Denial::Generation(1)));
+        assert_eq!(check_generation(5, Some(3)), Err(Denial::Generation(4)));
     }
 
     #[test]
