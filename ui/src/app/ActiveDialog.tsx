@@ -56,6 +56,13 @@ const ImportTemplateDialog = onDemand(async () => (await import('../features/cre
 const ImportSourceDialog = onDemand(async () => (await import('../features/import/SourceDialog')).SourceDialog);
 const ImportReviewDialog = onDemand(async () => (await import('../features/import/ReviewDialog')).ReviewDialog);
 const ImportResumeDialog = onDemand(async () => (await import('../features/import/ResumeDialog')).ResumeDialog);
+const UserDialog = onDemand(async () => (await import('../features/users/UserDialog')).UserDialog);
+const IssueLinksDialog = onDemand(async () => (await import('../features/users/IssueLinksDialog')).IssueLinksDialog);
+const AccessSlipsDialog = onDemand(async () => (await import('../features/users/AccessSlipsDialog')).AccessSlipsDialog);
+const RemoveUsersDialog = onDemand(async () => (await import('../features/users/RemoveUsersDialog')).RemoveUsersDialog);
+const ChangeOwnerDialog = onDemand(async () => (await import('../features/users/ChangeOwnerDialog')).ChangeOwnerDialog);
+const EnrollDialog = onDemand(async () => (await import('../features/classes/EnrollDialog')).EnrollDialog);
+const ClassEndDateDialog = onDemand(async () => (await import('../features/classes/ClassEndDateDialog')).ClassEndDateDialog);
 const AutomationDialog = onDemand(async () => (await import('../features/plans/AutomationDialog')).AutomationDialog);
 const CapacitySimulationDialog = onDemand(async () => (await import('../features/plans/CapacitySimulationDialog')).CapacitySimulationDialog);
 const NewInstanceDialog = onDemand(async () => (await import('../features/create-instance/NewInstanceDialog')).NewInstanceDialog);
@@ -126,6 +133,20 @@ export function ActiveDialog() {
       return <BackupDialogs dialog={dialog} />;
     case 'add_storage':
       return <AddStorageDialog hostId={dialog.host} />;
+    case 'edit_user':
+      return <UserDialog user={dialog.user} />;
+    case 'issue_links':
+      return <IssueLinksDialog users={dialog.users} />;
+    case 'access_slips':
+      return <AccessSlipsDialog issued={dialog.issued} />;
+    case 'remove_users':
+      return <RemoveUsersDialog accounts={dialog.accounts} className={dialog.className} />;
+    case 'change_owner':
+      return <ChangeOwnerDialog id={dialog.id} users={dialog.users} />;
+    case 'enroll_students':
+      return <EnrollDialog existing={dialog.existing} />;
+    case 'class_end_date':
+      return <ClassEndDateDialog schoolClass={dialog.schoolClass} />;
     case 'bulk_action':
       return <BulkActionDialog action={dialog.action} ids={dialog.ids} />;
     case 'export':

@@ -16,6 +16,7 @@ const ServicesPage = onDemand(async () => (await import('./pages/ServicesPage'))
 const SettingsPage = onDemand(async () => (await import('./pages/SettingsPage')).SettingsPage);
 const StoragePage = onDemand(async () => (await import('./pages/StoragePage')).StoragePage);
 const TasksPage = onDemand(async () => (await import('./pages/TasksPage')).TasksPage);
+const UsersPage = onDemand(async () => (await import('./pages/UsersPage')).UsersPage);
 
 /** Renders the page that a route names. */
 export function ActivePage({ route }: { route: Route }) {
@@ -46,6 +47,8 @@ export function ActivePage({ route }: { route: Route }) {
       return <HaPage />;
     case 'lessons':
       return <LessonsPage tab={route.tab ?? 'course'} />;
+    case 'users':
+      return <UsersPage className={route.id} tab={route.tab ?? 'students'} />;
     case 'settings':
       return <SettingsPage />;
   }

@@ -13,6 +13,7 @@ export const SECTION_ICONS: Readonly<Record<Section, IconName>> = {
   network: 'network',
   backups: 'backup',
   ha: 'shield',
+  users: 'users',
   tasks: 'tasks',
   settings: 'settings',
 };

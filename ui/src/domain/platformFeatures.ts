@@ -31,6 +31,8 @@ export const PLATFORM_FEATURES = [
   'storage',
   /** Tasks, the activity log and the audit log. */
   'tasks',
+  /** Users, classes and the owners of instances. */
+  'users',
 ] as const;
 
 export type PlatformFeature = (typeof PLATFORM_FEATURES)[number] | 'lessons';
@@ -40,7 +42,7 @@ export type Gated<Entry> = Entry & { readonly needs?: PlatformFeature | undefine
 
 type FeatureTable<Key extends string> = Readonly<Partial<Record<Key, PlatformFeature>>>;
 
-export const SECTION_FEATURES: FeatureTable<Section> = { lessons: 'lessons', storage: 'storage', images: 'images', network: 'networks', backups: 'backups', tasks: 'tasks' };
+export const SECTION_FEATURES: FeatureTable<Section> = { lessons: 'lessons', storage: 'storage', images: 'images', network: 'networks', backups: 'backups', users: 'users', tasks: 'tasks' };
 
 export const INSTANCE_TAB_FEATURES: FeatureTable<InstanceTab> = {
   console: 'consoles',

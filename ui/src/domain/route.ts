@@ -4,14 +4,16 @@ export const INSTANCE_TABS = ['overview', 'console', 'display', 'metrics', 'hard
 export const HOST_TABS = ['overview', 'instances', 'metrics', 'storage', 'network', 'devices', 'shell', 'logs', 'system', 'tasks'] as const;
 export const TASKS_TABS = ['tasks', 'events', 'audit'] as const;
 export const LESSONS_TABS = ['course', 'guides', 'results', 'own'] as const;
+export const CLASS_TABS = ['students', 'screens'] as const;
 
 export type InstanceTab = (typeof INSTANCE_TABS)[number];
 export type HostTab = (typeof HOST_TABS)[number];
 export type TasksTab = (typeof TASKS_TABS)[number];
+export type ClassTab = (typeof CLASS_TABS)[number];
 export type LessonsTab = (typeof LESSONS_TABS)[number];
 
 /** The pages in the sidebar, in order. */
-export const SECTIONS = ['lessons', 'pool', 'instances', 'hosts', 'services', 'storage', 'images', 'network', 'backups', 'ha', 'tasks', 'settings'] as const;
+export const SECTIONS = ['lessons', 'pool', 'instances', 'hosts', 'services', 'storage', 'images', 'network', 'backups', 'ha', 'users', 'tasks', 'settings'] as const;
 export type Section = (typeof SECTIONS)[number];
 
 /** What the Pool page can show beside the map. */
@@ -28,7 +30,9 @@ export type Route =
   /** `id` is the service ID or stack name whose details are shown. */
   | { readonly page: 'services'; readonly id?: string }
   | { readonly page: 'lessons'; readonly tab?: LessonsTab }
-  | { readonly page: Exclude<Section, 'pool' | 'tasks' | 'services' | 'lessons'> };
+  /** `id` is the name of the class to show. `tab` requires it. */
+  | { readonly page: 'users'; readonly id?: string; readonly tab?: ClassTab }
+  | { readonly page: Exclude<Section, 'pool' | 'tasks' | 'services' | 'lessons' | 'users'> };
 
 export const HOME: Route = { page: 'pool' };
 
@@ -55,6 +59,7 @@ export function parseRoute(fragment: string): Route {
   if (section === 'instances' && second) return { page: 'instance', id: second, ...findTab(INSTANCE_TABS, third) };
   if (section === 'hosts' && second) return { page: 'host', id: second, ...findTab(HOST_TABS, third) };
   if (section === 'services' && second) return { page: 'services', id: second };
+  if (section === 'users' && second) return { page: 'users', id: second, ...findTab(CLASS_TABS, third) };
   if (section === 'tasks') return { page: 'tasks', ...findTab(TASKS_TABS, second), ...(third && { subject: third }) };
   if (section === 'lessons') return { page: 'lessons', ...findTab(LESSONS_TABS, second) };
   return { page: section };

@@ -1,4 +1,4 @@
-// Runs an action on many instances, with limited concurrency and cancellation.
+// Runs an action on many instances or other targets, with limited concurrency and cancellation.
 
 import type { Instance } from '../api/generated/contract';
 import { formatNameWithNote, formatNameList } from '../domain/displayNames';
@@ -12,16 +12,16 @@ export interface BulkTarget {
   readonly instance: Instance;
 }
 
-/** An instance for which the action failed, and the error. */
-export interface BulkFailure {
-  readonly placed: BulkTarget;
+/** A target for which the action failed, and the error. */
+export interface BulkFailure<Target = BulkTarget> {
+  readonly placed: Target;
   readonly refused: CommandRefused;
 }
 
 /** The work left undone when a bulk action is aborted. */
-interface AbortSummary {
+interface AbortSummary<Target = BulkTarget> {
   readonly skipped: number;
-  readonly failures: readonly BulkFailure[];
+  readonly failures: readonly BulkFailure<Target>[];
 }
 
 /** A host handles a few concurrent requests as fast as one, but hundreds would only queue up. */
@@ -32,13 +32,13 @@ const CONCURRENCY = 4;
  * the number of completed targets. Once `signal` is aborted, no further action starts, and `onAborted` receives a
  * summary.
  */
-export async function runBulkAction(
-  targets: readonly BulkTarget[],
-  action: (target: BulkTarget) => Promise<unknown>,
-  { onProgress, onAborted, signal }: { readonly onProgress: (completed: number) => void; readonly onAborted?: (summary: AbortSummary) => void; readonly signal: AbortSignal },
-): Promise<readonly BulkFailure[]> {
+export async function runBulkAction<Target>(
+  targets: readonly Target[],
+  action: (target: Target) => Promise<unknown>,
+  { onProgress, onAborted, signal }: { readonly onProgress: (completed: number) => void; readonly onAborted?: (summary: AbortSummary<Target>) => void; readonly signal: AbortSignal },
+): Promise<readonly BulkFailure<Target>[]> {
   const queue = [...targets];
-  const failures: BulkFailure[] = [];
+  const failures: BulkFailure<Target>[] = [];
   let completed = 0;
   const runWorker = async () => {
     for (let target = queue.shift(); target && !signal.aborted; target = queue.shift()) {

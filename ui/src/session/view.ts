@@ -2,9 +2,10 @@
 
 import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
-import type { ApiError, BackupJob, InstanceAction, InstanceRequest, HostAddress, HostOutcome, PowerAction, StackTemplate, Template } from '../api/generated/contract';
+import type { ApiError, BackupJob, InstanceAction, InstanceRequest, HostAddress, HostOutcome, PowerAction, SavedUser, StackTemplate, Template, User } from '../api/generated/contract';
 import type { AddablePart, HardwareTarget } from '../domain/hardware';
 import { HOME, type Route } from '../domain/route';
+import type { Account, SchoolClass } from '../domain/users';
 
 /** The subjects of the forms that edit an instance. */
 export type InstanceEditSubject = 'name' | 'compute' | 'hypervisor' | 'group' | 'access' | 'ssh_keys' | 'start_order';
@@ -86,6 +87,17 @@ export type OpenDialog =
   | { readonly kind: 'replication'; readonly id: string }
   /** Enable replication for several instances. `to` preselects the target host. */
   | { readonly kind: 'bulk_replication'; readonly ids: readonly string[]; readonly to?: string }
+  /** Edit a user, or without `user` add one. */
+  | { readonly kind: 'edit_user'; readonly user?: User }
+  | { readonly kind: 'issue_links'; readonly users: readonly User[] }
+  /** Show new personal secrets, which exist nowhere else. */
+  | { readonly kind: 'access_slips'; readonly issued: readonly SavedUser[] }
+  /** Remove users. With `className`, they are all the members of that class. */
+  | { readonly kind: 'remove_users'; readonly accounts: readonly Account[]; readonly className?: string }
+  | { readonly kind: 'change_owner'; readonly id: string; readonly users: readonly User[] }
+  /** Add students to a class, or without `existing` create one. */
+  | { readonly kind: 'enroll_students'; readonly existing?: SchoolClass }
+  | { readonly kind: 'class_end_date'; readonly schoolClass: SchoolClass }
   /** Fail over a failed host's instances to their replicas manually. */
   | { readonly kind: 'manual_failover'; readonly host: string }
   /** Upload a file to an instance. */

@@ -13,6 +13,7 @@ import { POSTGRESQL, SPARK } from '../platform/testing/stacks';
 import type { Session } from '../session';
 import { IDLE_DRAG } from '../session/dragStore';
 import { toggleMapOnly } from '../session/layout';
+import { enrollSampleClass, SAMPLE_CLASS, SAMPLE_STUDENTS } from './sampleClass';
 
 /** A running session and the scripted platform behind it. */
 export interface Stage {
@@ -138,6 +139,27 @@ export const VIEWS: Readonly<Record<string, View>> = {
   },
   'pool, large': { scene: 'fifty' },
   'settings': { scene: 'classroom', open: ({ session }) => showPageWith(session, { page: 'settings' }, 'main table') },
+  'users, none': { scene: 'two', open: ({ session }) => showPageWith(session, { page: 'users' }, 'main [data-kind="primary"][aria-disabled="false"]') },
+  'add a user': { scene: 'two', open: ({ session }) => showDialog(session, { kind: 'edit_user' }) },
+  'new class': {
+    scene: 'two',
+    open: async ({ session }) => {
+      await showDialog(session, { kind: 'enroll_students' });
+      fillField(i18next.t('classes.name'), SAMPLE_CLASS);
+      typeInto(await waitForElement('dialog textarea'), SAMPLE_STUDENTS.join('\n'));
+      await waitForElement('dialog ol');
+    },
+  },
+  'users, with a class': { scene: 'office', open: (stage) => showSampleClass(stage, { page: 'users' }, 'main table') },
+  'class': { scene: 'office', open: (stage) => showSampleClass(stage, { page: 'users', id: SAMPLE_CLASS }, 'main [role="tabpanel"] table') },
+  'class, screens': { scene: 'office', open: (stage) => showSampleClass(stage, { page: 'users', id: SAMPLE_CLASS, tab: 'screens' }, 'main [data-tile]') },
+  'class, access slips': {
+    scene: 'office',
+    open: async ({ session, platform }) => {
+      const issued = await Promise.all((await enrollSampleClass(platform)).map(({ user }) => platform.call('user_secret_issue', { id: user.id })));
+      await showDialog(session, { kind: 'access_slips', issued });
+    },
+  },
   'pool, all templates': { scene: 'stack_capacity', open: () => clickAndWait('main nav [aria-expanded]', 'main nav h3') },
   'pool, simulate menu': { scene: 'rack', open: () => clickAndWait('main [aria-haspopup="menu"]', '[role="menu"]') },
   'automatic rebalancing': { scene: 'services', open: ({ session }) => showDialog(session, { kind: 'automation' }) },
@@ -641,7 +663,7 @@ function fillField(label: string, text: string): void {
 
 /** Uses the native setter, so that React detects the change. */
 function typeInto(field: HTMLElement, text: string): void {
-  Object.getOwnPropertyDescriptor(HTMLInputElement.prototype, 'value')?.set?.call(field, text);
+  Object.getOwnPropertyDescriptor(Object.getPrototypeOf(field), 'value')?.set?.call(field, text);
   field.dispatchEvent(new Event('input', { bubbles: true }));
 }
 
@@ -668,6 +690,11 @@ async function showDialog(session: Session, target: Parameters<ReturnType<Sessio
 async function showPageWith(session: Session, route: Route, selector: string): Promise<void> {
   session.view.getState().navigate(route);
   await waitForElement(selector);
+}
+
+async function showSampleClass({ session, platform }: Stage, route: Route, selector: string): Promise<void> {
+  await enrollSampleClass(platform);
+  await showPageWith(session, route, selector);
 }
 
 /** Shows the Backups page with a job that has run once. */

@@ -17,6 +17,8 @@ declare module '@novnc/novnc' {
     constructor(target: HTMLElement, channel: Channel, options?: { shared?: boolean });
     background: string;
     focusOnClick: boolean;
+    /** JPEG quality, from 0 to 9. */
+    qualityLevel: number;
     scaleViewport: boolean;
     showDotCursor: boolean;
     viewOnly: boolean;

@@ -10,6 +10,9 @@ const SHIFT = { code: 'ShiftLeft', keysym: 0xffe1 };
 /** A PC keyboard buffers only a few keys, and drops keystrokes that arrive faster than the guest reads them. */
 const KEYSTROKE_DELAY_MS = 20;
 
+const THUMBNAIL_FRAME_INTERVAL_MS = 1000;
+const THUMBNAIL_QUALITY = 2;
+
 /** Handle to an open VNC viewer. */
 export interface VncViewer {
   readonly focus: () => void;
@@ -37,8 +40,17 @@ function clipboardText(detail: unknown): string {
   return typeof detail === 'object' && detail !== null && 'text' in detail ? String(detail.text) : '';
 }
 
-/** Shows a guest's display in `container`, scaled to fit. */
-export function openVncViewer(container: HTMLElement, { label, openStream, onReady, onClosed, onCopied, onLeave }: VncViewerOptions): VncViewer {
+/** An RFB session that draws into a container. */
+interface RfbSession {
+  readonly rfb: RFB;
+  readonly isClosed: () => boolean;
+  readonly close: () => void;
+}
+
+type ConnectionOptions = Pick<VncViewerOptions, 'openStream' | 'onReady' | 'onClosed'>;
+
+/** Joins a guest's display without disconnecting its other viewers, scaled to fit `container`. */
+function connect(container: HTMLElement, { openStream, onReady, onClosed }: ConnectionOptions): RfbSession {
   let isClosed = false;
   const channel: Channel = {
     binaryType: 'arraybuffer',
@@ -62,21 +74,67 @@ export function openVncViewer(container: HTMLElement, { label, openStream, onRea
   });
   const rfb = new RFB(container, channel, { shared: true });
   rfb.scaleViewport = true;
-  rfb.showDotCursor = true;
   rfb.background = 'transparent';
-  const canvas = container.querySelector('canvas');
-  canvas?.setAttribute('aria-label', label);
-  canvas?.setAttribute('role', 'application');
-  if (canvas) canvas.tabIndex = 0;
   rfb.addEventListener('connect', onReady);
-  rfb.addEventListener('clipboard', (event) => {
-    if (event instanceof CustomEvent) onCopied(clipboardText(event.detail));
-  });
   // noVNC disconnects if the stream is not RFB or uses an unsupported version. The stream is then unusable.
   rfb.addEventListener('disconnect', () => {
     if (isClosed) return;
     isClosed = true;
     onClosed();
+  });
+  return {
+    rfb,
+    isClosed: () => isClosed,
+    close: () => {
+      isClosed = true;
+      rfb.disconnect();
+      stream.close();
+      container.replaceChildren();
+    },
+  };
+}
+
+/** Shows a guest's display at a low frame rate, and sends it no input. Returns the function that disconnects. */
+export function openVncThumbnail(container: HTMLElement, { openStream, onReady, onClosed }: ConnectionOptions): () => void {
+  let isReady = false;
+  let isDisposed = false;
+  // After the handshake a view-only client sends only requests for the next frame, so delaying them sets the rate.
+  const openSlowStream = (listener: StreamListener): GuestStream => {
+    const stream = openStream(listener);
+    const writeLater = (bytes: Uint8Array) => {
+      setTimeout(() => {
+        if (!isDisposed) stream.write(bytes);
+      }, THUMBNAIL_FRAME_INTERVAL_MS);
+    };
+    // noVNC reuses its send buffer.
+    return { ...stream, write: (bytes) => (isReady ? writeLater(bytes.slice()) : stream.write(bytes)) };
+  };
+  const { rfb, close } = connect(container, {
+    openStream: openSlowStream,
+    onClosed,
+    onReady: () => {
+      isReady = true;
+      onReady();
+    },
+  });
+  rfb.viewOnly = true;
+  rfb.qualityLevel = THUMBNAIL_QUALITY;
+  return () => {
+    isDisposed = true;
+    close();
+  };
+}
+
+/** Shows a guest's display in `container`, with keyboard and pointer input. */
+export function openVncViewer(container: HTMLElement, { label, onCopied, onLeave, ...connection }: VncViewerOptions): VncViewer {
+  const { rfb, isClosed, close } = connect(container, connection);
+  rfb.showDotCursor = true;
+  const canvas = container.querySelector('canvas');
+  canvas?.setAttribute('aria-label', label);
+  canvas?.setAttribute('role', 'application');
+  if (canvas) canvas.tabIndex = 0;
+  rfb.addEventListener('clipboard', (event) => {
+    if (event instanceof CustomEvent) onCopied(clipboardText(event.detail));
   });
   const onKeyDown = (event: KeyboardEvent) => {
     if (!event.ctrlKey || !event.shiftKey || event.code !== 'Escape') return;
@@ -93,7 +151,7 @@ export function openVncViewer(container: HTMLElement, { label, openStream, onRea
     pressCtrlAltDel: () => rfb.sendCtrlAltDel(),
     type: async (keystrokes) => {
       for (const { code, keysym, shift } of keystrokes) {
-        if (isClosed) return;
+        if (isClosed()) return;
         if (shift) rfb.sendKey(SHIFT.keysym, SHIFT.code, true);
         rfb.sendKey(keysym, code);
         if (shift) rfb.sendKey(SHIFT.keysym, SHIFT.code, false);
@@ -101,11 +159,8 @@ export function openVncViewer(container: HTMLElement, { label, openStream, onRea
       }
     },
     dispose: () => {
-      isClosed = true;
       container.removeEventListener('keydown', onKeyDown, { capture: true });
-      rfb.disconnect();
-      stream.close();
-      container.replaceChildren();
+      close();
     },
   };
 }

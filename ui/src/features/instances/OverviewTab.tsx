@@ -15,6 +15,7 @@ import { FailoverCard } from './FailoverCard';
 import { FirstBootCard } from './FirstBootCard';
 import { ImageDownloadCard } from './ImageDownloadCard';
 import { LoginCard } from './LoginCard';
+import { OwnerFact } from './OwnerFact';
 import { PortForwardSummary } from './PortForwards';
 import { ProtectionCard } from './ProtectionCard';
 import { StartupCard } from './StartupCard';
@@ -99,6 +100,9 @@ function DetailsCard({ host, instance }: InstanceProps) {
         </IfSupported>
         <IfSupported feature="networks">
           <AddressFacts host={host} instance={instance} />
+        </IfSupported>
+        <IfSupported feature="users">
+          <OwnerFact instance={instance} />
         </IfSupported>
         {spec.placement?.group != null && <Fact name={i18n.t('instance.group')}>{spec.placement.group}</Fact>}
         {spec.placement?.service !== undefined && (

@@ -67,6 +67,7 @@ export function Sidebar() {
             <span className={styles.label}>{i18n.t('practice.open')}</span>
           </button>
         )}
+        {renderLink('users')}
         {renderLink('tasks')}
         {renderLink('settings')}
         {signOut && (

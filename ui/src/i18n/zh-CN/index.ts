@@ -3,6 +3,7 @@ import { activity } from './activity';
 import { app } from './app';
 import { audit } from './audit';
 import { backups } from './backups';
+import { classes } from './classes';
 import { clusterNetwork } from './clusterNetwork';
 import { errors } from './errors';
 import { files } from './files';
@@ -39,6 +40,7 @@ import { stacks } from './stacks';
 import { start } from './start';
 import { storage } from './storage';
 import { tasks } from './tasks';
+import { users } from './users';
 import { vmExport } from './vmExport';
 import { vmImport } from './vmImport';
 
@@ -75,6 +77,8 @@ export const zhCN: Catalogue = {
   ...services,
   ...stacks,
   ...settings,
+  ...users,
+  ...classes,
   ...backups,
   ...audit,
   ...health,

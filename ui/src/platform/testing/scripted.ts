@@ -54,6 +54,7 @@ import { fixtureId, buildInstance, buildHost, buildStorage, TEMPLATES, withAlloc
 import { applySnapshotAction, applySnapshotPolicy, completePendingSnapshots } from './snapshots';
 import { findHostGroup, listStackMemberIds, buildStackSecrets, buildRoleService, STACK_TEMPLATES, planStackPlacement, withServices } from './stacks';
 import { applyTaskAction, buildImportTask, sceneTasks } from './tasks';
+import { isUserCommand, ScriptedUsers } from './users';
 
 /** Default settings with the light theme and English text. */
 export const TEST_SETTINGS: Settings = { ...DEFAULT_SETTINGS, theme: 'light', language: 'en' };
@@ -128,6 +129,7 @@ export class ScriptedPlatform implements Platform {
   private readonly backupHosts: Set<string>;
   private readonly backupJobs = new ScriptedBackupJobs();
   private readonly exports = new ScriptedExports();
+  readonly users = new ScriptedUsers({ pool: () => this.pool, update: (update) => this.updatePool(update) });
   readonly imports = new ScriptedImports({
     pool: () => this.pool,
     place: (spec, pool) => previewPlacement({ name_prefix: '', spec }, pool),
@@ -270,6 +272,7 @@ export class ScriptedPlatform implements Platform {
   private handleCommand(command: Command): Results[CommandName] {
     if (isExportCommand(command)) return this.exports.handle(command);
     if (isImportCommand(command)) return this.imports.handle(command);
+    if (isUserCommand(command)) return this.users.handle(command);
     switch (command.name) {
       case 'window_open':
         return { settings: this.settings, templates: this.listTemplates(), picture: this.pool, version: '0.1.0' };

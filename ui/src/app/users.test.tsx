@@ -1,0 +1,198 @@
+// Users, classes, access slips and the screen wall.
+
+import { act, fireEvent, screen, waitFor, within } from '@testing-library/react';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+
+// Preload the on-demand pages, so that queries do not time out on a busy computer.
+import './pages/UsersPage';
+import type { Command } from '../api/generated/contract';
+import type { Route } from '../domain/route';
+import { initI18n } from '../i18n';
+import { TEMPLATES, TINY } from '../platform/testing/scenes';
+import type { Script } from '../platform/testing/scripted';
+import type { Session } from '../session';
+import { openScene } from '../testing/openScene';
+import { enrollSampleClass, SAMPLE_CLASS } from '../testing/sampleClass';
+
+const STUDENTS = ['Ada Lovelace', 'Alan Turing', '张伟'];
+const CLASS_PAGE: Route = { page: 'users', id: SAMPLE_CLASS };
+
+let session: Session;
+
+beforeEach(() => initI18n('en'));
+afterEach(() => {
+  session.dispose();
+  vi.unstubAllGlobals();
+});
+
+async function open(route: Route, students: readonly string[] = [], script: Partial<Script> = {}) {
+  const stage = openScene('two', { templates: TEMPLATES, ...script });
+  ({ session } = stage);
+  await screen.findByRole('link', { name: 'Users' });
+  const saved = await act(() => enrollSampleClass(stage.platform, students));
+  stage.platform.commands.length = 0;
+  act(() => session.view.getState().navigate(route));
+  const sent = <Name extends Command['name']>(name: Name) => stage.platform.commands.filter((command) => command.name === name).map(({ args }) => args);
+  /** Clicks a button once it is enabled. */
+  const press = async (name: string) => {
+    await waitFor(() => expect(screen.getByRole('button', { name })).not.toHaveAttribute('aria-disabled', 'true'));
+    await stage.user.click(screen.getByRole('button', { name }));
+  };
+  const choose = async (menu: string, item: RegExp) => {
+    await press(menu);
+    await stage.user.click(screen.getByRole('menuitem', { name: item }));
+  };
+  return { ...stage, saved, sent, press, choose };
+}
+
+async function fill(label: string, value: string) {
+  fireEvent.change(await screen.findByLabelText(label, { selector: 'input, textarea' }), { target: { value } });
+}
+
+it('creates a class, retries only the student who failed, and prints every slip', async () => {
+  const { platform, sent, press } = await open({ page: 'users' });
+  platform.users.failingStudents.add('Alan Turing');
+  await press('New class…');
+  await fill('Class name', SAMPLE_CLASS);
+  await fill('Roster', STUDENTS.join('\n'));
+  await fill('End date', '2999-06-30');
+  expect(await screen.findByText(/^The pool has room: 3 on atlas/)).toBeVisible();
+  expect(sent('student_enroll')).toEqual([]);
+
+  await press('Create 3 instances');
+  expect(await screen.findByRole('alert')).toHaveTextContent(/^Failed for Alan TuringNot enough memory/);
+  platform.users.failingStudents.clear();
+  await press('Retry');
+  await screen.findByRole('dialog', { name: '3 access slips' });
+  expect(sent('student_enroll')).toHaveLength(4);
+  expect(sent('user_secret_issue')).toEqual([]);
+
+  vi.stubGlobal('print', vi.fn());
+  await press('Print 3 slips');
+  expect(window.print).toHaveBeenCalledOnce();
+  const slips = screen.getAllByRole('article', { hidden: true });
+  expect(slips).toHaveLength(3);
+  expect(slips[1]).toHaveTextContent(/^Alan Turing Linux 101Openhttps:\/\/192\.168\.1\.10:4170Access key\S+Valid through June 30, 2999/);
+  const key = slips[1]?.querySelector('dd:last-child')?.textContent ?? '';
+  expect(sent('qr_encode').at(-1)).toMatchObject({ texts: { 1: `https://192.168.1.10:4170/#key=${key}` } });
+
+  await press('Done');
+  expect(await screen.findByRole('row', { name: /^Alan Turing.*alanturing-lab/ })).toBeVisible();
+  expect(document.body).not.toHaveTextContent(key);
+});
+
+it('creates nothing if the pool has no room, and offers user data only as an opt-in', async () => {
+  const spec = { ...TINY.spec, memory_mib: 40 * 1024, first_boot: { user: '', ssh_keys: [], user_data: 'password: x' } };
+  const { user, sent, press } = await open({ page: 'users' }, [], { templates: [{ ...TINY, spec }] });
+  await press('New class…');
+  await fill('Class name', SAMPLE_CLASS);
+  await fill('Roster', STUDENTS.join('\n'));
+  expect(await screen.findByText(/Choose a smaller template/)).toBeVisible();
+  await user.click(screen.getByRole('button', { name: 'Create 3 instances' }));
+  expect(sent('student_enroll')).toEqual([]);
+  expect(screen.getByRole('checkbox', { name: /^Include the template’s user data/ })).not.toBeChecked();
+});
+
+it('adds only the late student of a roster file, and refuses a workbook', async () => {
+  const { user, sent, press } = await open(CLASS_PAGE, ['Ada Lovelace']);
+  await press('Add students…');
+  await user.upload(await screen.findByLabelText('Roster file'), new File(['PK'], 'class.xlsx'));
+  expect(await screen.findByRole('alert')).toHaveTextContent('class.xlsx is not a text or CSV file');
+  await user.upload(screen.getByLabelText('Roster file'), new File(['Ada Lovelace\nGrace Hopper'], 'class.csv'));
+  expect(await screen.findByText('Already in the class')).toBeVisible();
+  await press('Create 1 instance');
+  await screen.findByRole('dialog', { name: 'Access slip' });
+  expect(sent('student_enroll')).toMatchObject([{ class: { name: SAMPLE_CLASS, ends_at: expect.any(String) as string }, student: { display_name: 'Grace Hopper' } }]);
+});
+
+it('warns that reprinting replaces the links, and that a loopback address is useless', async () => {
+  const { sent, press, choose } = await open(CLASS_PAGE, STUDENTS);
+  await choose('More', /^Print new slips/);
+  expect(await screen.findByText(/all slips that you have handed out stop working/)).toBeVisible();
+  expect(sent('user_secret_issue')).toEqual([]);
+  await press('Issue new links');
+  await fill('Sign-in address', 'localhost:4170');
+  expect(sent('user_secret_issue')).toHaveLength(3);
+  expect(screen.getByText(/^This address works only on the computer/)).toBeVisible();
+});
+
+it('resets, extends and ends a class', async () => {
+  const { sent, press, choose } = await open(CLASS_PAGE, STUDENTS);
+  await choose('More', /^Reset all/);
+  await press('Reinstall 3');
+  await waitFor(() => expect(screen.queryByRole('dialog')).toBeNull());
+  expect(sent('instance_act')).toMatchObject(STUDENTS.map(() => ({ action: 'reset' })));
+
+  await choose('More', /^Change end date/);
+  await fill('End date', '2999-06-30');
+  await press('Change end date');
+  await waitFor(() => expect(screen.getAllByText('Jun 30, 2999')).toHaveLength(3));
+
+  await choose('More', /^End class/);
+  await press('End class');
+  expect(await screen.findByText('No users yet')).toBeVisible();
+  expect(sent('user_remove')).toMatchObject(STUDENTS.map(() => ({ delete_instances: true })));
+});
+
+it('adds a user with a quota, and keeps the instances of a removed user by default', async () => {
+  const { sent, press, choose } = await open({ page: 'users' }, ['Ada Lovelace']);
+  await press('Add user…');
+  await fill('User name', 'adalovelace');
+  expect(await screen.findByText('Another user has this name.', { selector: 'small' })).toBeVisible();
+  await fill('User name', 'Mei');
+  await fill('Memory (GiB)', '1,5');
+  await press('Add user');
+  await press('Done');
+  expect(sent('users_save')).toEqual([{ request: { users: [{ name: 'mei', display_name: '', role: 'owner', quota: { memory_mib: 1536 } }], update_existing: false } }]);
+
+  await choose('Actions for Ada Lovelace', /^Remove user/);
+  expect(await screen.findByText(/^The instance stays as it is/)).toBeVisible();
+  await press('Remove user');
+  await waitFor(() => expect(sent('user_remove')).toMatchObject([{ delete_instances: false }]));
+});
+
+it('shows an instance’s owner and gives it to another user', async () => {
+  const { user, saved, sent, press } = await open(CLASS_PAGE, STUDENTS);
+  await user.click(await screen.findByRole('link', { name: 'adalovelace-lab' }));
+  expect(await within(await screen.findByRole('region', { name: 'Details' })).findByRole('link', { name: 'Ada Lovelace' })).toBeVisible();
+  await press('Change owner…');
+  await user.selectOptions(await screen.findByRole('combobox', { name: 'Owner' }), 'Alan Turing · Linux 101');
+  await press('Change owner');
+  expect(sent('instance_change')).toMatchObject([{ change: { group: saved[1]?.user.group } }]);
+});
+
+it('connects at most 36 visible tiles, never types, and disconnects those that leave the screen', async () => {
+  let report: (entries: { target: Element; isIntersecting: boolean }[]) => void = () => undefined;
+  vi.stubGlobal(
+    'IntersectionObserver',
+    class {
+      constructor(callback: typeof report) {
+        report = callback;
+      }
+      observe = () => undefined;
+      disconnect = () => undefined;
+    },
+  );
+  const { platform } = await open({ ...CLASS_PAGE, tab: 'screens' }, Array.from({ length: 40 }, (_, index) => `Student ${String(index + 1)}`));
+  let openStreams = 0;
+  const write = vi.fn();
+  platform.openStream = (_target, _host, { onData }) => {
+    openStreams += 1;
+    // A terminal would answer the cursor position query.
+    queueMicrotask(() => onData(new TextEncoder().encode('old\r\u001b[2K\u001b[6n~ # make')));
+    return { write, resize: () => undefined, close: () => void (openStreams -= 1) };
+  };
+  await waitFor(() => expect(document.querySelectorAll('[data-tile]')).toHaveLength(40));
+  const showFirst = (count: number) => report([...document.querySelectorAll('[data-tile]')].map((target, index) => ({ target, isIntersecting: index < count })));
+  expect(openStreams).toBe(0);
+
+  showFirst(40);
+  await waitFor(() => expect(screen.getAllByText('~ # make')).toHaveLength(36));
+  expect(openStreams).toBe(36);
+  showFirst(2);
+  await waitFor(() => expect(openStreams).toBe(2));
+  expect(write).not.toHaveBeenCalled();
+
+  fireEvent.click(screen.getByLabelText(/^Open the screen of Student 40 /));
+  expect(session.view.getState().route).toMatchObject({ page: 'instance', tab: 'console' });
+});

@@ -1,0 +1,42 @@
+import type { InstanceAction } from '../../api/generated/contract';
+import { actionDisabledReason } from '../../domain/actions';
+import type { SchoolClass } from '../../domain/users';
+import { useI18n } from '../../i18n/useI18n';
+import { Button } from '../../primitives/Button';
+import { MenuButton } from '../../primitives/MenuButton';
+import { useSession } from '../../session';
+
+/** The actions on a whole class. Those on its instances use the confirmation of every bulk action. */
+export function ClassActions({ schoolClass }: { schoolClass: SchoolClass }) {
+  const { openDialog } = useSession().view.getState();
+  const i18n = useI18n();
+  const { name, members } = schoolClass;
+  const owned = members.flatMap((member) => member.owned);
+  const onAll = (action: InstanceAction) => ({
+    disabledReason: owned.some(({ host, instance }) => !actionDisabledReason(action, instance, host.link)) ? undefined : i18n.t('classes.all.none'),
+    onClick: () => openDialog({ kind: 'bulk_action', action, ids: owned.map(({ instance }) => instance.id) }),
+  });
+  const reset = onAll('reset');
+  return (
+    <>
+      <Button icon="play" {...onAll('start')}>
+        {i18n.t('classes.all.start')}
+      </Button>
+      <Button icon="power" {...onAll('stop')}>
+        {i18n.t('classes.all.stop')}
+      </Button>
+      <Button icon="plus" onClick={() => openDialog({ kind: 'enroll_students', existing: schoolClass })}>
+        {i18n.t('classes.add.open')}
+      </Button>
+      <MenuButton
+        label={i18n.t('classes.more')}
+        actions={[
+          { label: i18n.t('classes.slips.open'), note: i18n.t('classes.slips.note'), run: () => openDialog({ kind: 'issue_links', users: members.map(({ user }) => user) }) },
+          { label: i18n.t('classes.date.open'), run: () => openDialog({ kind: 'class_end_date', schoolClass }) },
+          { label: i18n.t('classes.all.reset'), note: i18n.t('classes.all.reset.note'), isDanger: true, separated: true, disabledReason: reset.disabledReason, run: reset.onClick },
+          { label: i18n.t('classes.end.open'), isDanger: true, run: () => openDialog({ kind: 'remove_users', accounts: members, className: name }) },
+        ]}
+      />
+    </>
+  );
+}

@@ -1,0 +1,174 @@
+import { useRef, useState } from 'react';
+
+import type { ClassPlan, ClassSettings, InstanceSpec, RosterProblem, SavedUser, Student } from '../../api/generated/contract';
+import { BulkRunStatus } from '../../components/BulkRunStatus';
+import { EndDateField } from '../../components/EndDate';
+import { templateDisplayTitle } from '../../domain/displayNames';
+import { formatError } from '../../domain/errors';
+import { formatList } from '../../domain/format';
+import { totalDiskMib } from '../../domain/limits';
+import { classEnd, endOfDay, isUnusableEndDay, toDayInput, userLabel, type SchoolClass } from '../../domain/users';
+import { useI18n, type I18n } from '../../i18n/useI18n';
+import { CommandRefused } from '../../platform';
+import { Checkbox, Field, Select } from '../../primitives/Field';
+import { FormDialog } from '../../primitives/FormDialog';
+import { Disclosure, Log, Notice } from '../../primitives/Panel';
+import { useNow } from '../../primitives/useNow';
+import { useSession } from '../../session';
+import { showAccessSlips } from '../../session/accessSlips';
+import { useBulkRun } from '../../session/useBulkRun';
+import { useUsers } from '../../session/useUsers';
+import styles from './Classes.module.css';
+import { CapacityVerdict, StudentList } from './PlanReview';
+import { RosterField } from './RosterField';
+import { useClassPreview } from './useClassPreview';
+
+const CLASS_NAME_CHARS_MAX = 100;
+
+interface TemplateChoice {
+  readonly value: string;
+  readonly label: string;
+  readonly spec: InstanceSpec;
+}
+
+/** Creates a class from a roster, or adds students to `existing`. */
+export function EnrollDialog({ existing }: { existing: SchoolClass | undefined }) {
+  const session = useSession();
+  const i18n = useI18n();
+  const now = useNow(60_000);
+  const users = useUsers().data?.users;
+  const templates = useTemplateChoices(existing);
+  const [name, setName] = useState(existing?.name ?? '');
+  const [roster, setRoster] = useState(() => rosterOfUnequipped(existing));
+  const [templateId, setTemplateId] = useState<string>();
+  const [keepsUserData, setKeepsUserData] = useState(false);
+  const [endDay, setEndDay] = useState(() => toDayInput(existing && classEnd(existing)));
+  const [isSubmitted, setSubmitted] = useState(false);
+  const bulk = useBulkRun<Student>();
+  const saved = useRef<SavedUser[]>([]);
+
+  const template = templates.find(({ value }) => value === templateId) ?? templates[0];
+  const settings: ClassSettings | undefined = template && { name: name.trim(), template: template.spec, keep_user_data: keepsUserData, ends_at: endOfDay(endDay) ?? null };
+  const { preview, error, isCurrent } = useClassPreview(isSubmitted ? undefined : settings, roster);
+  const plan = preview?.outcome === 'read' ? preview : undefined;
+  const rosterProblem = preview?.outcome === 'unreadable' ? describeRosterProblem(preview.problem, i18n) : undefined;
+  const pending = bulk.remaining ?? plan?.students.filter(({ instance }) => instance !== null) ?? [];
+  const isEndInvalid = isUnusableEndDay(endDay, now);
+
+  const findObstacle = () => {
+    if (name.trim() === '') return i18n.t('classes.name.missing');
+    if (roster.trim() === '') return i18n.t('classes.roster.missing');
+    if (isEndInvalid) return i18n.t('users.end.past');
+    if (!isCurrent) return error ? formatError(error, i18n) : i18n.t('classes.checking');
+    if (plan?.refusal) return i18n.t('classes.no_room');
+    return rosterProblem ?? (pending.length === 0 ? i18n.t('classes.complete') : undefined);
+  };
+  const disabledReason = isSubmitted ? undefined : findObstacle();
+
+  const finish = () => {
+    if (saved.current.length > 0) session.view.getState().navigate({ page: 'users', id: name.trim() });
+    showAccessSlips(session.view, saved.current);
+  };
+  const enroll = async (classSettings: ClassSettings) => {
+    setSubmitted(true);
+    const enrollOne = async (student: Student) => {
+      const enrollment = await session.platform.call('student_enroll', { class: classSettings, student });
+      const { user, secret } = enrollment.saved;
+      // If the response that had a new user's secret was lost, the student would get no slip.
+      const lacksSecret = !student.is_member && secret === undefined && !saved.current.some((earlier) => earlier.user.id === user.id);
+      saved.current.push(lacksSecret ? await session.platform.call('user_secret_issue', { id: user.id }) : enrollment.saved);
+      if (enrollment.error) throw new CommandRefused({ error: enrollment.error, machine: null, request_id: '' });
+    };
+    if (await bulk.run(pending, enrollOne)) finish();
+  };
+
+  const count = pending.length;
+  const isNameInUse = !existing && users?.some(({ spec }) => spec.class === name.trim());
+  return (
+    <FormDialog
+      title={existing ? i18n.t('classes.add.title', { name }) : i18n.t('classes.new.title')}
+      subtitle={i18n.t('classes.new.line')}
+      closeLabel={i18n.t('dialog.close')}
+      cancelLabel={i18n.t(bulk.progress ? 'bulk.rest' : isSubmitted ? 'slips.continue' : 'dialog.cancel')}
+      submit={{ label: isSubmitted ? i18n.t('add_host.failed.retry') : count > 0 ? i18n.t('classes.submit', { count }) : i18n.t('classes.submit.empty'), disabledReason }}
+      busyLabel={bulk.progress && i18n.t('classes.creating')}
+      note={!isSubmitted && (error ?? plan) && <div className={styles.verdict} aria-live="polite">{error ? <Notice tone="no">{formatError(error, i18n)}</Notice> : plan && <CapacityVerdict plan={plan} />}</div>}
+      onClose={bulk.progress ? bulk.stop : finish}
+      onSubmit={() => {
+        if (settings && disabledReason === undefined && !bulk.progress) void enroll(settings);
+      }}
+    >
+      {isSubmitted ? (
+        <>
+          {bulk.remaining && <p>{i18n.t('classes.incomplete', { count })}</p>}
+          <BulkRunStatus run={bulk} nameOf={(student) => student.display_name} />
+        </>
+      ) : (
+        <>
+          {!existing && <Field label={i18n.t('classes.name')} hint={isNameInUse ? i18n.t('classes.name.in_use') : undefined} maxLength={CLASS_NAME_CHARS_MAX} value={name} onValue={setName} />}
+          <div className={styles.pair}>
+            <Select
+              label={i18n.t('classes.template')}
+              hint={template && describeTemplate(template.spec, plan, i18n)}
+              value={template?.value ?? ''}
+              options={templates}
+              onValue={(id) => {
+                setTemplateId(id);
+                setKeepsUserData(false);
+              }}
+            />
+            <EndDateField day={endDay} onDay={setEndDay} isInvalid={isEndInvalid} />
+          </div>
+          <UserDataChoice userData={template?.spec.first_boot?.user_data} plan={plan} isKept={keepsUserData} onKept={setKeepsUserData} />
+          <RosterField text={roster} onText={setRoster} problem={rosterProblem} />
+          {plan && <StudentList plan={plan} />}
+        </>
+      )}
+    </FormDialog>
+  );
+}
+
+/** The templates, preceded by a classmate's instance, so that late students get what the others have. */
+function useTemplateChoices(existing: SchoolClass | undefined): readonly TemplateChoice[] {
+  const i18n = useI18n();
+  const templates = useSession().templates((state) => state.templates);
+  const classmate = existing?.members.flatMap(({ owned }) => owned)[0]?.instance.spec;
+  return [
+    ...(classmate ? [{ value: '', label: i18n.t('classes.template.same', { name: classmate.name }), spec: classmate }] : []),
+    ...templates.map((template) => ({ value: template.id, label: templateDisplayTitle(template, i18n), spec: template.spec })),
+  ];
+}
+
+/** Lists the students who have no instance. The header makes the backend take each line as it is. */
+function rosterOfUnequipped(existing: SchoolClass | undefined): string {
+  const names = existing?.members.filter(({ user, owned }) => user.spec.role === 'owner' && owned.length === 0).map(({ user }) => userLabel(user)) ?? [];
+  return names.length === 0 ? '' : ['Name', ...names, ''].join('\n');
+}
+
+function describeRosterProblem(problem: RosterProblem, i18n: I18n): string {
+  const { kind, ...values } = problem;
+  return i18n.t(`classes.roster.${kind}`, values);
+}
+
+function describeTemplate(spec: InstanceSpec, plan: ClassPlan | undefined, i18n: I18n): string {
+  const withheld = plan?.withheld.flatMap((setting) => (setting === 'user_data' || setting === 'private_key' ? [] : [i18n.t(`classes.withheld.${setting}`)])) ?? [];
+  return i18n.join(
+    i18n.t('classes.template.size', { count: spec.vcpus, memory: spec.memory_mib, disk: totalDiskMib(spec) }),
+    withheld.length > 0 ? i18n.t('classes.withheld', { settings: formatList(withheld, i18n.locale) }) : undefined,
+  );
+}
+
+/** User data often holds passwords, so students get it only after the teacher has opted in. */
+function UserDataChoice({ userData, plan, isKept, onKept }: { userData: string | undefined; plan: ClassPlan | undefined; isKept: boolean; onKept: (isKept: boolean) => void }) {
+  const i18n = useI18n();
+  if (!userData) return null;
+  return (
+    <>
+      <Checkbox label={i18n.t('classes.user_data')} hint={i18n.t('classes.user_data.hint')} checked={isKept} onCheck={onKept} />
+      {plan?.withheld.includes('private_key') && <Notice tone="warn">{i18n.t('classes.user_data.private_key')}</Notice>}
+      <Disclosure title={i18n.t('classes.user_data.show')}>
+        <Log label={i18n.t('classes.user_data.show')} text={userData} />
+      </Disclosure>
+    </>
+  );
+}
