@@ -229,6 +229,11 @@ pub(super) fn split_rows(text: &str, separator: char) -> Vec<Row> {
         .collect()
 }
 
+/// Returns whether `text` is the title of a column of identifiers, as found above a list that has no names.
+pub(super) fn is_identifier_title(text: &str) -> bool {
+    !find_columns(&vec![text.to_owned()], IDENTIFIER_TITLES).is_empty()
+}
+
 /// Returns the positions of the columns that have one of `titles`, in the order of the titles.
 fn find_columns(header: &Row, titles: &str) -> Vec<usize> {
     // A remark in parentheses, such as "(required)", is not part of the title.

@@ -13,7 +13,7 @@ use std::collections::HashSet;
 
 use input::words::normalize;
 
-use self::columns::{Layout, split_rows};
+use self::columns::{Layout, is_identifier_title, split_rows};
 pub(crate) use self::file::decode_upload;
 use self::person::Person;
 use crate::contract::RosterProblem;
@@ -47,6 +47,7 @@ pub(super) fn parse(text: &str) -> Result<Roster, RosterProblem> {
     let mut identified = HashSet::new();
     let mut display_names = HashSet::new();
     for (source, person) in read_people(&text)? {
+        let person = person.filter(|person| !is_identifier_title(&person.name));
         let Some(Person { name, identifier }) = person else {
             roster.skipped.push(source.chars().take(NAME_CHARS_MAX).collect());
             continue;

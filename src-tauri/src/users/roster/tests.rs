@@ -60,6 +60,7 @@ fn unusual_names_are_kept_as_listed() {
     );
     assert_eq!(names("Student 1\nStudent 2"), ["Student 1", "Student 2"]);
     assert_eq!(names("ada@example.org\n2024002"), ["ada@example.org", "2024002"]);
+    assert_eq!(names("序号,学号\n1,2024001\n2,2024002"), ["2024001", "2024002"]);
 }
 
 #[test]
