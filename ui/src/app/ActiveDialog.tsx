@@ -148,7 +148,7 @@ export function ActiveDialog() {
     case 'class_end_date':
       return <ClassEndDateDialog schoolClass={dialog.schoolClass} />;
     case 'bulk_action':
-      return <BulkActionDialog action={dialog.action} ids={dialog.ids} />;
+      return <BulkActionDialog action={dialog.action} ids={dialog.ids} warning={dialog.warning} />;
     case 'export':
       return <ExportDialog id={dialog.id} snapshot={dialog.snapshot} />;
     case 'save_image':

@@ -119,6 +119,7 @@ it('warns that reprinting replaces the links, and that a loopback address is use
 it('resets, extends and ends a class', async () => {
   const { sent, press, choose } = await open(CLASS_PAGE, STUDENTS);
   await choose('More', /^Reset all/);
+  expect(await screen.findByText(/^Students lose all their files/)).toBeVisible();
   await press('Reinstall 3');
   await waitFor(() => expect(screen.queryByRole('dialog')).toBeNull());
   expect(sent('instance_act')).toMatchObject(STUDENTS.map(() => ({ action: 'reset' })));

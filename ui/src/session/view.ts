@@ -4,6 +4,7 @@ import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
 import type { ApiError, BackupJob, InstanceAction, InstanceRequest, HostAddress, HostOutcome, PowerAction, SavedUser, StackTemplate, Template, User } from '../api/generated/contract';
 import type { AddablePart, HardwareTarget } from '../domain/hardware';
+import type { Message } from '../domain/message';
 import { HOME, type Route } from '../domain/route';
 import type { Account, SchoolClass } from '../domain/users';
 
@@ -67,7 +68,8 @@ export type OpenDialog =
   | { readonly kind: 'practice_traffic'; readonly group?: string }
   | { readonly kind: 'palette' }
   /** Confirm an action on one or more instances. */
-  | { readonly kind: 'bulk_action'; readonly action: InstanceAction; readonly ids: readonly string[] }
+  /** `warning` is a consequence that only the caller knows. */
+  | { readonly kind: 'bulk_action'; readonly action: InstanceAction; readonly ids: readonly string[]; readonly warning?: Message }
   /** The recycle bin. */
   | { readonly kind: 'recycle_bin' }
   /** Add an image. `source` is the initial URL or path, such as that of a dropped file. */

@@ -36,7 +36,7 @@ type Stage =
   | { readonly kind: 'ended'; readonly failures: readonly BulkFailure[] };
 
 /** Asks for one confirmation that states the consequences, then shows progress and any per-instance failures. */
-export function BulkActionDialog({ action, ids }: { action: InstanceAction; ids: readonly string[] }) {
+export function BulkActionDialog({ action, ids, warning }: { action: InstanceAction; ids: readonly string[]; warning?: Message | undefined }) {
   const session = useSession();
   const i18n = useI18n();
   // Captured when the dialog opens, so that the list cannot change before the user confirms.
@@ -112,6 +112,7 @@ export function BulkActionDialog({ action, ids }: { action: InstanceAction; ids:
   return (
     <Dialog title={title} closeLabel={i18n.t('dialog.close')} onClose={close} ignoreBackdropClick={stage.kind === 'working'}>
       <div className={styles.body}>
+        {stage.kind === 'asking' && warning && <Notice tone="no">{i18n.format(warning)}</Notice>}
         {stage.kind === 'asking' && <ActionSummary action={action} eligible={eligible} excluded={excluded} />}
         {stage.kind === 'working' && <BulkProgress done={stage.done} count={attempted.length} />}
         {stage.kind === 'ended' && <FailureList failures={stage.failures} />}

@@ -14,7 +14,7 @@ export function ClassActions({ schoolClass }: { schoolClass: SchoolClass }) {
   const owned = members.flatMap((member) => member.owned);
   const onAll = (action: InstanceAction) => ({
     disabledReason: owned.some(({ host, instance }) => !actionDisabledReason(action, instance, host.link)) ? undefined : i18n.t('classes.all.none'),
-    onClick: () => openDialog({ kind: 'bulk_action', action, ids: owned.map(({ instance }) => instance.id) }),
+    onClick: () => openDialog({ kind: 'bulk_action', action, ids: owned.map(({ instance }) => instance.id), ...(action === 'reset' && { warning: { key: 'classes.all.reset.loss' } }) }),
   });
   const reset = onAll('reset');
   return (

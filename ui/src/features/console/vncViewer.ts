@@ -98,7 +98,7 @@ function connect(container: HTMLElement, { openStream, onReady, onClosed }: Conn
 export function openVncThumbnail(container: HTMLElement, { openStream, onReady, onClosed }: ConnectionOptions): () => void {
   let isReady = false;
   let isDisposed = false;
-  // After the handshake a view-only client sends only requests for the next frame, so delaying them sets the rate.
+  // After the handshake a view-only client asks for each frame, so delaying its messages sets the frame rate.
   const openSlowStream = (listener: StreamListener): GuestStream => {
     const stream = openStream(listener);
     const writeLater = (bytes: Uint8Array) => {
