@@ -101,7 +101,7 @@ export class ScriptedUsers {
     if (this.failingStudents.has(display_name)) return { saved, error: { code: 'insufficient_memory', message: 'not enough memory', details: { needed_mib: template.memory_mib, free_mib: 64 } } };
     if (planned?.host) {
       const built = buildInstance({ number: 0, host: 0, name: planned.name, mib: template.memory_mib });
-      const placement = { affinities: [], priority: 0, mobility: 'restart' as const, hint: null, pin: null, group: saved.user.group };
+      const placement = { affinities: [], priority: 0, mobility: 'live' as const, hint: null, pin: null, group: saved.user.group };
       this.host.update({ instances: [{ machine: planned.host, instance: { ...built, id: planned.id, spec: { ...built.spec, note: display_name, placement } } }] });
     }
     return { saved, error: null };
