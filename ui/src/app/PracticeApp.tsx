@@ -20,6 +20,7 @@ import { App } from './App';
 
 /** `onLeave` returns to the real pool. The standalone page has none. */
 export function PracticeApp({ onLeave }: { onLeave?: (() => void) | undefined }) {
+  const isOnLessonsPage = useSession().view(({ route }) => route.page === 'lessons');
   const headerActions = (
     <>
       <PracticeMark onLeave={onLeave} />
@@ -28,7 +29,7 @@ export function PracticeApp({ onLeave }: { onLeave?: (() => void) | undefined })
   );
   return (
     <LessonsProvider>
-      <App headerActions={headerActions} aside={<LessonPanel />} bottomBar={<PracticeBar />} dialog={<PracticeDialog />} />
+      <App headerActions={headerActions} aside={<LessonPanel />} bottomBar={!isOnLessonsPage && <PracticeBar />} dialog={<PracticeDialog />} />
       <ProgressDialogs />
       <FileDropOverlay />
     </LessonsProvider>

@@ -33,7 +33,7 @@ export interface StudentResult extends Submission {
 export function mergeSubmissions(submissions: readonly Submission[]): { results: StudentResult[]; skipped: SkippedFile[] } {
   const kept: Submission[] = [];
   const skipped: SkippedFile[] = [];
-  for (const submission of submissions.toSorted((a, b) => savedAt(b) - savedAt(a))) {
+  for (const submission of [...submissions].sort((a, b) => savedAt(b) - savedAt(a))) {
     const newer = kept.find((other) => hasSameOrigin(other, submission) && hasSameName(other, submission));
     if (!newer) {
       kept.push(submission);
@@ -85,8 +85,8 @@ export function formatResultsCsv(results: readonly StudentResult[], lessons: rea
     ...lessons.flatMap(({ id }) => perLesson.map((column) => `${id}: ${i18n.t(`lessons.column.${column}`)}`)),
     ...(['saved', 'file', 'notes'] as const).map((column) => i18n.t(`lessons.column.${column}`)),
   ];
-  const rows = results
-    .toSorted((a, b) => a.progress.name.localeCompare(b.progress.name, i18n.locale))
+  const rows = [...results]
+    .sort((a, b) => a.progress.name.localeCompare(b.progress.name, i18n.locale))
     .map(({ file, progress, grades, notes }) => {
       const total = totalGrades(grades.values());
       return [

@@ -69,7 +69,7 @@ export function ClassResults() {
             : i18n.join(results.length > 0 ? i18n.t('lessons.results.count', { count: results.length }) : undefined, unused.length > 0 ? i18n.t('lessons.results.unused', { count: unused.length }) : undefined)}
         </p>
       </Toolbar>
-      <Card>
+      <Card title={i18n.t('lessons.results.students')} hint={lessons.length > 0 ? i18n.t('lessons.results.key') : undefined}>
         <DataTable
           label={i18n.t('lessons.tab.results')}
           rows={results}

@@ -1,4 +1,4 @@
-import { useEffect, useState } from 'react';
+import { useState } from 'react';
 
 import { LANGUAGES } from '../../i18n';
 import { useI18n } from '../../i18n/useI18n';
@@ -6,18 +6,19 @@ import { Button } from '../../primitives/Button';
 import { Switch } from '../../primitives/Switch';
 import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
-import './projector.css';
+import { useLessons } from '../../session/lessons';
+import './modes.css';
+import { useFoldedDetails } from './useFoldedDetails';
+import { useRootAttribute } from './useRootAttribute';
 
 /** The language and projector switches, which a class needs without a detour through the settings. */
 export function ClassroomControls() {
   const { settings, toasts } = useSession();
   const i18n = useI18n();
   const [isProjecting, setProjecting] = useState(false);
-  useEffect(() => {
-    if (!isProjecting) return;
-    document.documentElement.toggleAttribute('data-projector', true);
-    return () => document.documentElement.removeAttribute('data-projector');
-  }, [isProjecting]);
+  useRootAttribute('data-projector', isProjecting);
+  const hasLesson = useLessons().player.store(({ active }) => active !== undefined);
+  useFoldedDetails(isProjecting || hasLesson);
   const other = LANGUAGES.find(({ tag }) => tag !== i18n.locale) ?? LANGUAGES[0];
   return (
     <>

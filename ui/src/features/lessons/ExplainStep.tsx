@@ -24,7 +24,9 @@ export function ExplainStep({ lesson, evaluation, predictions, next, onClose }: 
   const isPassed = evaluation.outcome === 'passed';
   return (
     <div>
-      <div className={styles.body}>
+      {/* It scrolls and has no control, so it must be focusable for keyboard users. */}
+      {/* eslint-disable-next-line jsx-a11y/no-noninteractive-tabindex */}
+      <div className={styles.body} tabIndex={0}>
         <h3 tabIndex={-1} data-passed={isPassed}>
           {i18n.t(isPassed ? 'lessons.passed' : 'lessons.not_passed')}
         </h3>

@@ -12,6 +12,7 @@ import { ExplainStep } from './ExplainStep';
 import styles from './LessonPanel.module.css';
 import { PredictStep } from './PredictStep';
 import { TryStep } from './TryStep';
+import { useRootAttribute } from './useRootAttribute';
 
 /** The lesson being played. It stays beside every page of the pool, since some goals need more than the map. */
 export function LessonPanel() {
@@ -30,6 +31,7 @@ function OpenLesson({ active }: { active: ActiveLesson }) {
   const record = recordOf(progress.store((state) => state.progress), entry.id);
   const predictions = validPredictions(lesson, record);
   const question = questionsOf(lesson)[predictions.length];
+  useRootAttribute('data-lesson');
 
   // Each step replaces the control that led to it, so keyboard and screen reader users continue from its start.
   const step = useRef<HTMLDivElement>(null);
@@ -44,7 +46,7 @@ function OpenLesson({ active }: { active: ActiveLesson }) {
     view.getState().navigate({ page: 'lessons' });
   };
   return (
-    <aside className={styles.panel} data-lesson-panel aria-label={i18n.t('lessons.panel')}>
+    <aside className={styles.panel} aria-label={i18n.t('lessons.panel')}>
       <header>
         <div>
           <small>{i18n.t('lessons.position', { number: entries.indexOf(entry) + 1, total: entries.length })}</small>

@@ -5,6 +5,9 @@ import { formatQuantity } from '../../domain/lessonFigures';
 import { useI18n } from '../../i18n/useI18n';
 import styles from './LessonText.module.css';
 
+/** A line must not break between a number and its unit. */
+const SPACE_BEFORE_UNIT = /(?<=\d) (?=(?:[MGT]iB|kWh|W|m?s|min)\b)/g;
+
 export function LessonText({ blocks }: { blocks: readonly Block[] }) {
   if (blocks.length === 0) return null;
   return (
@@ -81,7 +84,7 @@ function Span({ inline }: { inline: Inline }) {
   const { locale } = useI18n();
   switch (inline.kind) {
     case 'text':
-      return inline.text;
+      return inline.text.replace(SPACE_BEFORE_UNIT, '\u00A0');
     case 'code':
       return <code className={styles.code}>{inline.text}</code>;
     case 'strong':

@@ -142,6 +142,8 @@ export const lessons = {
   'lessons.pool.pauses': 'The clock pauses at {{times}}.',
   'lessons.pool.span': 'The lesson runs from {{start}} to {{end}}.',
 
+  'lessons.results.students': 'Students',
+  'lessons.results.key': 'The numbered columns are the lessons. A tick is a solution that passed its replay.',
   'lessons.results.add': 'Add progress files…',
   'lessons.results.export': 'Export CSV',
   'lessons.results.clear': 'Clear table',

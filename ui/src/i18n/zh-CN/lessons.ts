@@ -145,6 +145,8 @@ export const lessons: InWords<typeof english> = {
   'lessons.pool.pauses': '时间在 {{times}} 自动暂停。',
   'lessons.pool.span': '本课的模拟时间为 {{start}} 至 {{end}}。',
 
+  'lessons.results.students': '学生',
+  'lessons.results.key': '带编号的列对应各课。对勾表示其解法已通过重放验证。',
   'lessons.results.add': '添加进度文件…',
   'lessons.results.export': '导出 CSV',
   'lessons.results.clear': '清空表格',

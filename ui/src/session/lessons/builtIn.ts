@@ -7,5 +7,5 @@ const FILES = import.meta.glob<string>('../../../../host-runner/practice/lessons
 /** The lessons that ship with Millpond, in the order of their file names. */
 export const BUILT_IN_LESSONS: readonly LessonSource[] = Object.entries(FILES)
   .filter(([path]) => !path.endsWith(TRANSLATION_SUFFIX))
-  .toSorted(([a], [b]) => a.localeCompare(b))
+  .sort(([a], [b]) => a.localeCompare(b))
   .map(([path, lesson]) => ({ lesson, translation: FILES[path.replace(/\.md$/, TRANSLATION_SUFFIX)] ?? null }));

@@ -57,6 +57,11 @@ function createLessons(practice: PracticeController, { view, toasts }: Pick<Sess
     if (active && !entries.includes(active.entry)) player.close();
   });
 
+  // A toast may offer to open an instance of the pool that has just been replaced.
+  player.store.subscribe(({ active }, previous) => {
+    if (active?.entry !== previous.active?.entry) toasts.setState({ toasts: [] });
+  });
+
   const replaceProgress = (replacement?: Progress) => {
     player.close();
     progress.replace(replacement);
