@@ -10,6 +10,9 @@ use super::yaml::{self, Node};
 /// Maximum size of a lesson or a translation.
 pub const FILE_KIB_MAX: usize = 128;
 
+/// Word processors and input methods insert these, but neither YAML nor Markdown takes them for spaces.
+const TYPOGRAPHIC_SPACES: [char; 3] = ['\u{a0}', '\u{202f}', '\u{3000}'];
+
 /// The two parts of a file, which have their mistakes independently.
 pub(super) struct Parts {
     pub(super) front_matter: Result<Node, Mistake>,
@@ -30,7 +33,7 @@ pub(super) fn read(content: &FileContent) -> Result<Parts, Mistake> {
     let closing = loop {
         match lines.next() {
             Some((number, line)) if is_fence(line) => break number,
-            Some((_, line)) => front_matter.extend(line.chars().map(plain_space)),
+            Some((_, line)) => front_matter.push_str(line),
             None => return Err(MistakeKind::NoFrontMatter.at(opening)),
         }
     };
@@ -41,7 +44,7 @@ pub(super) fn read(content: &FileContent) -> Result<Parts, Mistake> {
     })
 }
 
-/// Returns the text with `\n` as its only line break.
+/// Returns the text with plain spaces and line breaks.
 fn decode(content: &FileContent) -> Result<String, Mistake> {
     let bytes = match content {
         FileContent::Text(text) => text.as_bytes(),
@@ -70,14 +73,6 @@ fn decode(content: &FileContent) -> Result<String, Mistake> {
         .find(|(_, line)| line.contains(is_forbidden))
     {
         Some((number, _)) => Err(MistakeKind::NotText.at(number)),
-        None => Ok(text),
-    }
-}
-
-/// Word processors and input methods insert spaces that YAML does not take for spaces.
-fn plain_space(character: char) -> char {
-    match character {
-        '\u{a0}' | '\u{202f}' | '\u{3000}' => ' ',
-        other => other,
+        None => Ok(text.replace(TYPOGRAPHIC_SPACES, " ")),
     }
 }

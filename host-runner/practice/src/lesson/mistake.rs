@@ -36,7 +36,7 @@ pub struct Mistake {
 pub enum MistakeKind {
     #[error("the file is larger than {max_kib} KiB")]
     TooLarge { max_kib: usize },
-    #[error("the file is not UTF-8 or UTF-16 text; save it as UTF-8")]
+    #[error("the file is not UTF-8 or UTF-16 text, or has a control character; save it as plain UTF-8 text")]
     NotText,
     #[error("a lesson starts with its settings between two lines of ---")]
     NoFrontMatter,

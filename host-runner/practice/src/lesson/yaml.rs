@@ -9,6 +9,9 @@ use super::names::{self, unknown};
 
 const DEPTH_MAX: usize = 8;
 const ENTRIES_MAX: usize = 200;
+/// Stands in for `!` while parsing, so that no text is a tag. Lessons have no use for tags, and libyaml-safer 0.3
+/// panics on one that is followed by a comma, as in `[!a, b]`.
+const MASKED_EXCLAMATION_MARK: &str = "\u{fdd0}";
 
 #[derive(Debug)]
 pub(super) struct Node {
@@ -161,6 +164,7 @@ impl<'a> Fields<'a> {
 
 /// Loads the first document of `text`, which ends with a line break and starts on line `first_line` of its file.
 pub(super) fn load(text: &str, first_line: u32) -> Result<Node, Mistake> {
+    let text = text.replace('!', MASKED_EXCLAMATION_MARK);
     let mut parser = Parser::new();
     parser.set_input(text.as_bytes());
     let mut loader = Loader { parser, first_line };
@@ -207,7 +211,9 @@ impl Loader<'_> {
             return Err(MistakeKind::TooDeep { max: DEPTH_MAX }.at(line));
         }
         let value = match event.data {
-            EventData::Scalar { value, .. } => Value::Scalar(value.trim().to_owned()),
+            EventData::Scalar { value, .. } => {
+                Value::Scalar(value.trim().replace(MASKED_EXCLAMATION_MARK, "!"))
+            }
             EventData::SequenceStart { .. } => Value::List(self.load_children(depth, ENTRIES_MAX)?),
             EventData::MappingStart { .. } => {
                 Value::Mapping(pair(self.load_children(depth, 2 * ENTRIES_MAX)?)?)

@@ -20,6 +20,7 @@ fn encodings_and_typing_habits_give_the_same_lesson() {
         LESSON.replace('\n', " \n"),
         LESSON.trim_end().to_owned(),
         edit(LESSON, "  atlas: {threads", "\u{a0}\u{a0}Atlas: {Threads"),
+        LESSON.replace(' ', "\u{a0}"),
         edit(LESSON, "at_least", "at least"),
         edit(LESSON, "1 GiB", "1024MB"),
         edit(LESSON, "- [x]", "- [X]"),
@@ -46,6 +47,16 @@ fn links_become_text_and_wrapped_chinese_gets_no_space() {
         text: "见this (javascript:x) page".to_owned(),
     }];
     assert_eq!(parse(&text).steps[2].body, [Block::Paragraph { content }]);
+}
+
+#[test]
+fn exclamation_mark_is_text_and_not_a_tag() {
+    assert_eq!(
+        parse(&edit(LESSON, "Make room", "!Make room!")).title,
+        "!Make room!"
+    );
+    let mistakes = check(&source(&edit(LESSON, "[create,", "[!create,"), None)).mistakes;
+    assert!(mistakes[0].message.starts_with("unknown control `!create`"));
 }
 
 const FRAGMENTS: [&str; 36] = [
