@@ -52,13 +52,21 @@ impl PoolSetup {
     }
 
     /// Returns a pool of 12 hosts and 100 instances with all automation enabled.
+    ///
+    /// The hosts have twice the demo's memory and disk, so that CPU limits the consolidation. Where memory does,
+    /// the rebalancer's N+1 check rejects most migrations, and a day takes two to five times as long.
     pub fn benchmark() -> Self {
         let automation = Automation {
             high_availability: true,
             rebalancing: true,
             power_saving: true,
         };
-        mixed_pool(&HOSTS, 98, automation)
+        let mut setup = mixed_pool(&HOSTS, 98, automation);
+        for host in &mut setup.hosts {
+            host.memory_mib *= 2;
+            host.disk_mib *= 2;
+        }
+        setup
     }
 }
 
