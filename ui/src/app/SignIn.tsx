@@ -31,7 +31,10 @@ export function SignIn({ initial, settings, onSignedIn }: SignInProps) {
     if (isBusy || key.trim() === '') return;
     setBusy(true);
     const next = await signInWithKey(key);
-    if (next === undefined) return onSignedIn();
+    if (next === undefined) {
+      onSignedIn();
+      return;
+    }
     setState({ failure: next, key });
     setBusy(false);
   };

@@ -10,5 +10,10 @@ const STORAGE_KEY = 'millpond.settings';
 export async function loadBrowserSettings(): Promise<SettingsController> {
   const initial = { ...DEFAULT_SETTINGS, ...(JSON.parse(localStorage.getItem(STORAGE_KEY) ?? '{}') as Partial<Settings>) };
   await initI18n(resolveLanguage(initial.language, navigator.languages));
-  return createSettingsController((settings) => Promise.resolve(localStorage.setItem(STORAGE_KEY, JSON.stringify(settings))), initial);
+  return createSettingsController(save, initial);
+}
+
+function save(settings: Settings): Promise<void> {
+  localStorage.setItem(STORAGE_KEY, JSON.stringify(settings));
+  return Promise.resolve();
 }

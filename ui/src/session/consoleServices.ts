@@ -22,7 +22,8 @@ export interface FocusRequest {
 export interface ConsoleServices {
   readonly platform: Pick<Platform, 'openStream' | 'setFullscreen'>;
   readonly settings: SettingsStore;
-  readonly setFontSize: (px: number) => void;
+  /** `null` restores the default size. */
+  readonly setFontSize: (px: number | null) => void;
   readonly focusRequest: FocusRequest;
 }
 
