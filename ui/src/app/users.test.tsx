@@ -32,7 +32,7 @@ async function open(route: Route, students: readonly string[] = [], script: Part
   const saved = await act(() => enrollSampleClass(stage.platform, students));
   stage.platform.commands.length = 0;
   act(() => session.view.getState().navigate(route));
-  const sent = <Name extends Command['name']>(name: Name) => stage.platform.commands.filter((command) => command.name === name).map(({ args }) => args);
+  const sent = (name: Command['name']) => stage.platform.commands.filter((command) => command.name === name).map(({ args }) => args);
   /** Clicks a button once it is enabled. */
   const press = async (name: string) => {
     await waitFor(() => expect(screen.getByRole('button', { name })).not.toHaveAttribute('aria-disabled', 'true'));
@@ -67,9 +67,10 @@ it('creates a class, retries only the student who failed, and prints every slip'
   expect(sent('student_enroll')).toHaveLength(4);
   expect(sent('user_secret_issue')).toEqual([]);
 
-  vi.stubGlobal('print', vi.fn());
+  const print = vi.fn();
+  vi.stubGlobal('print', print);
   await press('Print 3 slips');
-  expect(window.print).toHaveBeenCalledOnce();
+  expect(print).toHaveBeenCalledOnce();
   const slips = screen.getAllByRole('article', { hidden: true });
   expect(slips).toHaveLength(3);
   expect(slips[1]).toHaveTextContent(/^Alan Turing Linux 101Openhttps:\/\/192\.168\.1\.10:4170Access key\S+Valid through June 30, 2999/);

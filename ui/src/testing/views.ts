@@ -150,16 +150,6 @@ export const VIEWS: Readonly<Record<string, View>> = {
       await waitForElement('dialog ol');
     },
   },
-  'users, with a class': { scene: 'office', open: (stage) => showSampleClass(stage, { page: 'users' }, 'main table') },
-  'class': { scene: 'office', open: (stage) => showSampleClass(stage, { page: 'users', id: SAMPLE_CLASS }, 'main [role="tabpanel"] table') },
-  'class, screens': { scene: 'office', open: (stage) => showSampleClass(stage, { page: 'users', id: SAMPLE_CLASS, tab: 'screens' }, 'main [data-tile]') },
-  'class, access slips': {
-    scene: 'office',
-    open: async ({ session, platform }) => {
-      const issued = await Promise.all((await enrollSampleClass(platform)).map(({ user }) => platform.call('user_secret_issue', { id: user.id })));
-      await showDialog(session, { kind: 'access_slips', issued });
-    },
-  },
   'pool, all templates': { scene: 'stack_capacity', open: () => clickAndWait('main nav [aria-expanded]', 'main nav h3') },
   'pool, simulate menu': { scene: 'rack', open: () => clickAndWait('main [aria-haspopup="menu"]', '[role="menu"]') },
   'automatic rebalancing': { scene: 'services', open: ({ session }) => showDialog(session, { kind: 'automation' }) },
@@ -570,6 +560,17 @@ export const VIEWS: Readonly<Record<string, View>> = {
       const action = { label: { key: 'recycle_bin.restore' } as const, run: () => undefined };
       show({ kind: 'said', message: { key: 'bulk.delete.done', values: { count: 1 } } }, { action, durationMs: 600_000 });
       await waitForElement('[role="alert"]');
+    },
+  },
+  // These come last, because they add 30 instances to their scene.
+  'users, with a class': { scene: 'office', open: (stage) => showSampleClass(stage, { page: 'users' }, 'main table') },
+  'class': { scene: 'office', open: (stage) => showSampleClass(stage, { page: 'users', id: SAMPLE_CLASS }, 'main [role="tabpanel"] table') },
+  'class, screens': { scene: 'office', open: (stage) => showSampleClass(stage, { page: 'users', id: SAMPLE_CLASS, tab: 'screens' }, 'main [data-tile]') },
+  'class, access slips': {
+    scene: 'office',
+    open: async ({ session, platform }) => {
+      const issued = await Promise.all((await enrollSampleClass(platform)).map(({ user }) => platform.call('user_secret_issue', { id: user.id })));
+      await showDialog(session, { kind: 'access_slips', issued });
     },
   },
 };
