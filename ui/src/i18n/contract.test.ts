@@ -64,6 +64,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   Refusal: (reason) => (reason === 'feature_missing' ? [] : [`refusal.${reason}`]),
   // `running` is displayed as either the `booting` or the `ready` phase and has no message of its own.
   RunState: (state) => (state === 'running' ? ['phase.booting', 'phase.ready'] : [`phase.${state}`, `blocked.${state}`]),
+  RosterProblem: (problem) => [`classes.roster.${problem}`],
   ScalingReason: (reason) => [`services.why.${reason}`],
   ScsiController: (controller) => [`hardware.scsi.${controller}`],
   TaskAction: (action) => [`task.${action}`, `task.${action}.named`],
@@ -74,6 +75,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   TermName: (term) => [`placement.term.${term}`, `placement.term.${term}.detail`, `placement.reason.${term}`],
   ThemeChoice: (theme) => [`top.theme.${theme}`],
   TokenRight: (right) => [`tokens.rights.${right}`],
+  UserRole: (role) => [`users.role.${role}`],
   VmFormat: (format) => [`import.format.${format}`],
 
   AddHostOutcome: 'each variant is a dialog step',
@@ -99,6 +101,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   PoolEdit: 'built by the form, which has its own labels',
   Problem: 'handled exhaustively in domain/health',
   RecoveryStatus: 'handled exhaustively in domain/plans',
+  RosterFile: 'handled case by case in the roster field',
   RuleConflict: 'handled exhaustively in domain/batch',
   SnapshotAction: 'each variant is a button with its own label',
   Solver: 'displayed as whether the plan is proven optimal',
@@ -111,6 +114,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   UninstallOutcome: 'each variant is a dialog step',
   UploadOutcome: 'handled case by case in the upload store',
   ViewMode: 'stored in the settings; not displayed',
+  WithheldSetting: 'user data has its own control; the type checker covers the keys of the rest',
 };
 
 const CONTRACT_PATH = join(dirname(fileURLToPath(import.meta.url)), '../api/generated/contract.ts');
