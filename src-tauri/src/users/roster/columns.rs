@@ -77,6 +77,11 @@ impl Layout {
                 if separator == ' ' && (identifiers.is_empty() || line.is_ascii()) {
                     continue;
                 }
+                if let NameColumns::Full(column) = name
+                    && recurs_in_other_rows(text, separator, &header, column)
+                {
+                    continue;
+                }
                 let known = identifiers.len()
                     + if matches!(name, NameColumns::Full(_)) {
                         1
@@ -227,6 +232,14 @@ pub(super) fn split_rows(text: &str, separator: char) -> Vec<Row> {
     rows.into_iter()
         .filter(|row| row.iter().any(|cell| !cell.is_empty()))
         .collect()
+}
+
+/// Returns whether a cell of `row` is a value rather than a title, as "Student" is in a column of roles.
+fn recurs_in_other_rows(text: &str, separator: char, row: &Row, column: usize) -> bool {
+    let lines = text.lines().take(HEADER_LINES_MAX);
+    let mut rows = lines.flat_map(|line| split_rows(line, separator));
+    let is_title = |other: &Row| other.iter().filter(|cell| !cell.is_empty()).count() == 1;
+    rows.any(|other| other != *row && !is_title(&other) && cell(&other, column) == cell(row, column))
 }
 
 /// Returns whether `text` is the title of a column of identifiers, as found above a list that has no names.
