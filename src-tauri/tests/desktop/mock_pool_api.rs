@@ -37,6 +37,10 @@ async fn handle(
         return response;
     }
     *request.uri_mut() = path.parse().expect("valid path");
+    // The extensions contain this route's path parameter, which `routes` would count with its own.
+    let upgrade = hyper::upgrade::on(&mut request);
+    request.extensions_mut().clear();
+    request.extensions_mut().insert(upgrade);
     let Ok(response) = TowerToHyperService::new(routes).call(request).await;
     response
 }
