@@ -14,7 +14,7 @@ pub use self::load_history::{HostLoad, InstanceLoad, LoadHistory};
 use crate::Pool;
 use crate::inventory::{HostState, Inventory, InventoryError, Mobility};
 use crate::plans::{
-    BalanceOptions, ConsolidateOptions, Plan, PowerChange, balance_greedily, consolidate_for_power,
+    BalanceOptions, ConsolidateOptions, Plan, PowerChange, balance, balance_greedily, consolidate_for_power,
 };
 use crate::state::Demand;
 
@@ -37,6 +37,15 @@ pub enum PowerSavingAction {
     Suspend(Box<Plan>),
 }
 
+/// How thoroughly to search for a rebalancing plan.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RebalancingSearch {
+    /// The same search as for a plan that a user requests.
+    Thorough,
+    /// Only single migrations and swaps, for a simulation that plans many times per second.
+    Greedy,
+}
+
 /// Returns whether a plan that started at `plan_started_at_s` still holds back automatic plans.
 pub fn is_cooling_down(plan_started_at_s: i64, now_s: i64) -> bool {
     now_s.saturating_sub(plan_started_at_s) < PLAN_COOLDOWN_S
@@ -49,6 +58,7 @@ pub fn is_cooling_down(plan_started_at_s: i64, now_s: i64) -> bool {
 pub fn plan_rebalancing(
     mut inventory: Inventory,
     history: &LoadHistory,
+    search: RebalancingSearch,
     now_s: i64,
 ) -> Result<Option<Plan>, InventoryError> {
     apply_history(&mut inventory, history);
@@ -56,7 +66,12 @@ pub fn plan_rebalancing(
         moves_max: PLAN_MIGRATIONS_MAX,
         ..BalanceOptions::default()
     };
-    Ok(balance_greedily(&Pool::new(&inventory, now_s)?, &options))
+    let pool = Pool::new(&inventory, now_s)?;
+    let plan = match search {
+        RebalancingSearch::Thorough => balance(&pool, &options).ok(),
+        RebalancingSearch::Greedy => balance_greedily(&pool, &options),
+    };
+    Ok(plan.filter(|plan| !plan.steps.is_empty()))
 }
 
 /// Decides which hosts to wake or suspend, if any. The inventory includes the suspended hosts.

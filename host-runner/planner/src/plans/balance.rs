@@ -52,15 +52,14 @@ pub fn balance(pool: &Pool, options: &BalanceOptions) -> Result<Plan, PlanError>
     Ok(plan_balance(pool, options)?.plan)
 }
 
-/// Plans like [`balance`], but quickly enough to run every minute: it tries only single migrations and swaps,
-/// and does not explain what it leaves out. Returns `None` if there is nothing to migrate.
+/// Plans like [`balance`], but much faster: it tries only single migrations and swaps,
+/// and does not explain what it leaves out. Returns `None` if the pool needs no balancing.
 pub(crate) fn balance_greedily(pool: &Pool, options: &BalanceOptions) -> Option<Plan> {
     let search = HeuristicSearch {
         options,
         may_anneal: false,
     };
-    let plan = needs_balancing(pool, options).then(|| search.plan(pool).plan);
-    plan.filter(|plan| !plan.steps.is_empty())
+    needs_balancing(pool, options).then(|| search.plan(pool).plan)
 }
 
 /// Computes a balancing plan and the resulting pool.

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use planner::automation::{
-    EVALUATION_INTERVAL, HostLoad, InstanceLoad, PowerSavingAction, is_cooling_down, plan_power_saving,
-    plan_rebalancing,
+    EVALUATION_INTERVAL, HostLoad, InstanceLoad, PowerSavingAction, RebalancingSearch, is_cooling_down,
+    plan_power_saving, plan_rebalancing,
 };
 use planner::inventory::{HostState, Inventory};
 use uuid::Uuid;
@@ -135,7 +135,12 @@ impl PracticePool {
     /// Starts migrations that balance the load, and returns whether it did.
     fn rebalance(&mut self) -> bool {
         let inventory = self.inventory_of(|state| matches!(state, HostState::Ready | HostState::Draining));
-        let Ok(Some(plan)) = plan_rebalancing(inventory, &self.history, self.now_s.into()) else {
+        let Ok(Some(plan)) = plan_rebalancing(
+            inventory,
+            &self.history,
+            RebalancingSearch::Greedy,
+            self.now_s.into(),
+        ) else {
             return false;
         };
         self.execute_automatic_plan(&plan, Cause::Rebalancing);

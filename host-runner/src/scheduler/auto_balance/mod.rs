@@ -252,7 +252,8 @@ fn automatic_request(plan: &Plan) -> Option<ExecutePlan> {
 
 /// Plans live migrations that balance the load. Returns `None` if none is worthwhile.
 fn plan_rebalancing(snapshots: &[HostSnapshot], history: &LoadHistory, now_s: i64) -> Option<ExecutePlan> {
-    let plan = automation::plan_rebalancing(automation_inventory(snapshots), history, now_s)
+    let search = automation::RebalancingSearch::Thorough;
+    let plan = automation::plan_rebalancing(automation_inventory(snapshots), history, search, now_s)
         .inspect_err(|error| tracing::warn!(%error, "cannot plan the rebalancing"))
         .ok()??;
     automatic_request(&plan)
