@@ -1,4 +1,4 @@
-//! The built-in pools: the one that a new user sees first, and the benchmark's.
+//! The example pool, which a new user sees first.
 
 use crate::limits::TIME_MAX_S;
 use crate::pool::daily_level;
@@ -10,12 +10,13 @@ use crate::{PoolSetup, Seconds};
 
 const GIB: u32 = 1_024;
 const SERVICE_NAME: &str = "shop";
+const INSTANCES: usize = 38;
 const TRAFFIC_STEP_S: usize = 1_800;
 
 /// Name, threads, memory in GiB, disk in GiB, and watts when idle and at full load.
 type HostModel = (&'static str, u32, u32, u32, f64, f64);
 
-const HOSTS: [HostModel; 12] = [
+const HOSTS: [HostModel; 10] = [
     ("atlas", 32, 128, 2_000, 110.0, 340.0),
     ("borea", 32, 128, 2_000, 110.0, 340.0),
     ("cygnus", 24, 96, 2_000, 90.0, 260.0),
@@ -26,13 +27,11 @@ const HOSTS: [HostModel; 12] = [
     ("hydra", 12, 48, 1_000, 45.0, 120.0),
     ("indus", 8, 32, 500, 20.0, 65.0),
     ("juno", 8, 32, 500, 20.0, 65.0),
-    ("kepler", 32, 128, 2_000, 110.0, 340.0),
-    ("lyra", 32, 128, 2_000, 110.0, 340.0),
 ];
 
-/// Templates, in the order in which instances are created from them.
+/// Templates, in the order in which instances are created from them. Short names fit on the map.
 const INSTANCE_MIX: [&str; 11] = [
-    "web", "desktop", "database", "small", "build", "web", "desktop", "small", "batch", "web", "small",
+    "web", "vdi", "db", "dev", "ci", "web", "vdi", "dev", "job", "web", "dev",
 ];
 
 /// Replicas are kept on the first hosts, which stay awake anyway as voters of the cluster store.
@@ -41,64 +40,38 @@ const REPLICA_HOSTS: usize = 3;
 impl PoolSetup {
     /// Returns a pool of ten mixed hosts on a working morning, with 38 instances, an autoscaling service and HA.
     pub fn demo() -> Self {
-        let automation = Automation {
-            high_availability: true,
-            ..Automation::default()
-        };
+        let hosts =
+            HOSTS.iter().map(
+                |&(name, threads, memory_gib, disk_gib, idle_watts, full_watts)| HostConfig {
+                    name: name.to_owned(),
+                    threads,
+                    memory_mib: memory_gib * GIB,
+                    disk_mib: disk_gib * GIB,
+                    idle_watts,
+                    full_watts,
+                },
+            );
+        let hosts: Vec<HostConfig> = hosts.collect();
         Self {
+            seed: 1,
             start_s: 8 * 3_600,
-            ..mixed_pool(&HOSTS[..10], 38, automation)
-        }
-    }
-
-    /// Returns a pool of 12 hosts and 100 instances with all automation enabled.
-    ///
-    /// The hosts have twice the demo's memory and disk, so that CPU limits the consolidation. Where memory does,
-    /// the rebalancer's N+1 check rejects most migrations, and a day takes two to five times as long.
-    pub fn benchmark() -> Self {
-        let automation = Automation {
-            high_availability: true,
-            rebalancing: true,
-            power_saving: true,
-        };
-        let mut setup = mixed_pool(&HOSTS, 98, automation);
-        for host in &mut setup.hosts {
-            host.memory_mib *= 2;
-            host.disk_mib *= 2;
-        }
-        setup
-    }
-}
-
-fn mixed_pool(models: &[HostModel], instances: usize, automation: Automation) -> PoolSetup {
-    let hosts =
-        models.iter().map(
-            |&(name, threads, memory_gib, disk_gib, idle_watts, full_watts)| HostConfig {
-                name: name.to_owned(),
-                threads,
-                memory_mib: memory_gib * GIB,
-                disk_mib: disk_gib * GIB,
-                idle_watts,
-                full_watts,
+            instances: initial_instances(&hosts, INSTANCES),
+            hosts,
+            templates: templates(),
+            services: vec![ServiceConfig {
+                name: SERVICE_NAME.to_owned(),
+                template: template(SERVICE_NAME, 2, 2, 10, Load::Constant { percent: 2.0 }),
+                members_min: 2,
+                members_max: 10,
+                cpu_percent: Some(60),
+            }],
+            traffic: vec![daily_traffic()],
+            automation: Automation {
+                high_availability: true,
+                ..Automation::default()
             },
-        );
-    let hosts: Vec<HostConfig> = hosts.collect();
-    PoolSetup {
-        seed: 1,
-        start_s: 0,
-        instances: initial_instances(&hosts, instances),
-        hosts,
-        templates: templates(),
-        services: vec![ServiceConfig {
-            name: SERVICE_NAME.to_owned(),
-            template: template(SERVICE_NAME, 2, 2, 10, Load::Constant { percent: 2.0 }),
-            members_min: 2,
-            members_max: 10,
-            cpu_percent: Some(60),
-        }],
-        traffic: vec![daily_traffic()],
-        automation,
-        schedule: Vec::new(),
+            schedule: Vec::new(),
+        }
     }
 }
 
@@ -126,12 +99,12 @@ fn templates() -> Vec<InstanceTemplate> {
         high_percent: 95.0,
     };
     vec![
-        template("small", 1, 2, 10, Load::Constant { percent: 10.0 }),
+        template("dev", 1, 2, 10, Load::Constant { percent: 10.0 }),
         template("web", 2, 4, 20, daily(10.0, 70.0, 14.0)),
-        template("desktop", 4, 8, 40, daily(2.0, 45.0, 11.0)),
-        template("database", 4, 16, 100, daily(20.0, 65.0, 15.0)),
-        template("build", 4, 8, 40, bursts),
-        template("batch", 4, 8, 40, daily(5.0, 90.0, 2.0)),
+        template("vdi", 4, 8, 40, daily(2.0, 45.0, 11.0)),
+        template("db", 4, 16, 100, daily(20.0, 65.0, 15.0)),
+        template("ci", 4, 8, 40, bursts),
+        template("job", 4, 8, 40, daily(5.0, 90.0, 2.0)),
     ]
 }
 
@@ -149,7 +122,7 @@ fn initial_instances(hosts: &[HostConfig], count: usize) -> Vec<InitialInstance>
         allocated_mib[host] += memory_mib;
         let replica_host = (host + 1 + position % (REPLICA_HOSTS - 1)) % REPLICA_HOSTS;
         let every_minutes = match name {
-            "database" => Some(5),
+            "db" => Some(5),
             "web" => Some(15),
             _ => None,
         };

@@ -13,7 +13,7 @@ const DAY = { hosts: 12, instances: 100, seconds: 86_400 };
 const browser = await launchChromium();
 try {
   console.log(`bench practice_file_mib ${(statSync(FILE).size / 2 ** 20).toFixed(2)} MiB`);
-  await report('practice_start_ms', (page) => measureStart(page, FILE.href, '[data-machine-id]'));
+  await report('practice_start_ms', (page) => measureStart(page, `${FILE.href}#/pool`, '[data-machine-id]'));
   await report('empty_page_start_ms', (page) => measureStart(page, 'data:text/html,<p>', 'p'));
   await report('practice_day_ms', (page) => page.evaluate(simulateDay, { base64: readFileSync(MODULE, 'base64'), ...DAY }));
 } finally {

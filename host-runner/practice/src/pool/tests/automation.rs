@@ -91,9 +91,3 @@ fn demo_pool_scales_and_survives_any_host_failure() {
         );
     }
 }
-
-#[test]
-fn benchmark_pool_has_its_stated_size() {
-    let snapshot = PracticePool::new(&PoolSetup::benchmark()).unwrap().snapshot();
-    assert_eq!((snapshot.hosts.len(), snapshot.instances.len()), (12, 100));
-}
