@@ -33,7 +33,6 @@ export async function mountApp(platform: Platform, app: ReactNode = <App />): Pr
       unmount = undefined;
     },
   };
-  screen.show();
   const stopPractice = watchPracticeRequests(session, screen);
   return {
     ...session,

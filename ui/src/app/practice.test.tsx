@@ -82,7 +82,7 @@ describe('the practice pool', () => {
 });
 
 describe('“Practice” in the app', () => {
-  async function clickPractice() {
+  async function openApp() {
     const root = Object.assign(document.createElement('div'), { id: 'root' });
     document.body.append(root);
     const platform = new ScriptedPlatform({ pool: SCENES['one']?.() ?? { version: 1, machines: [], instances: [] } });
@@ -91,8 +91,30 @@ describe('“Practice” in the app', () => {
       act(session.dispose);
       root.remove();
     });
-    await userEvent.click(button('Practice'));
+    return { platform, session };
   }
+
+  async function clickPractice() {
+    const opened = await openApp();
+    await userEvent.click(button('Practice'));
+    return opened;
+  }
+
+  it('stays in the practice pool across a reload', async () => {
+    const { session } = await clickPractice();
+    await screen.findByText('Practice pool: simulated');
+    act(session.dispose);
+    await openApp();
+    expect(screen.queryByRole('button', { name: 'Practice' })).toBeNull();
+    expect(await screen.findByText('Practice pool: simulated')).toBeInTheDocument();
+  });
+
+  it('keeps a dropped file from the hidden real pool', async () => {
+    const { platform, session } = await clickPractice();
+    await screen.findByText('Practice pool: simulated');
+    act(() => platform.emit({ kind: 'file_dropped', path: '/home/ada/disk.qcow2', x: 0, y: 0 }));
+    expect(session.view.getState().dialog).toBeUndefined();
+  });
 
   it('opens the practice pool and leads back', async () => {
     await clickPractice();

@@ -3,6 +3,9 @@
 import type { Session } from '../session';
 import { showCommandError } from '../session/instances';
 
+/** Remembered for the tab, because a reload must not put real hosts where the user expects simulated ones. */
+const OPEN_KEY = 'millpond.practice-open';
+
 /** Shows or hides the real pool's UI. */
 export interface Screen {
   readonly show: () => void;
@@ -10,8 +13,8 @@ export interface Screen {
 }
 
 /**
- * Opens the practice pool whenever the user asks for it. The real session keeps running meanwhile, so that its uploads
- * and notifications continue. Returns a function that closes the practice pool and stops watching.
+ * Shows the real pool, or the practice pool while the user wants it. The real session keeps running meanwhile, so that
+ * its uploads and notifications continue. Returns a function that closes the practice pool and stops watching.
  */
 export function watchPracticeRequests(session: Session, screen: Screen): () => void {
   const { showPractice } = session.view.getState();
@@ -42,6 +45,7 @@ export function watchPracticeRequests(session: Session, screen: Screen): () => v
 
   const unsubscribe = session.view.subscribe(({ isPracticeOpen }, previous) => {
     if (isPracticeOpen === previous.isPracticeOpen) return;
+    rememberOpen(isPracticeOpen);
     if (!isPracticeOpen) close();
     else
       open().catch((thrown: unknown) => {
@@ -49,8 +53,26 @@ export function watchPracticeRequests(session: Session, screen: Screen): () => v
         showPractice(false);
       });
   });
+  if (session.platform.practice === undefined && wasOpen()) showPractice(true);
+  else screen.show();
   return () => {
     unsubscribe();
     practice?.dispose();
   };
+}
+
+function wasOpen(): boolean {
+  try {
+    return sessionStorage.getItem(OPEN_KEY) === 'true';
+  } catch {
+    return false;
+  }
+}
+
+function rememberOpen(isOpen: boolean): void {
+  try {
+    sessionStorage.setItem(OPEN_KEY, String(isOpen));
+  } catch {
+    // The browser denies storage, so a reload returns to the real pool.
+  }
 }

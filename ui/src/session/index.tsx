@@ -128,7 +128,9 @@ export function startSession(platform: Platform, settings: Settings, initialStat
   const uploads = createUploadController({ platform, pool: feed.store, toasts });
   const installProgress = create<{ readonly status: InstallStatus | undefined }>(() => ({ status: undefined }));
   const handleFileDrop = (path: string, instanceId: string | undefined) => {
-    const { dialog, openDialog } = view.getState();
+    const { dialog, openDialog, isPracticeOpen } = view.getState();
+    // The file was dropped on the practice pool, which hides this one.
+    if (isPracticeOpen) return;
     // Do not replace an open dialog, which would discard the user's input.
     if (dialog && dialog.kind !== 'add_image' && dialog.kind !== 'import_source') return;
     if (instanceId !== undefined && !dialog) void uploads.start(instanceId, path);

@@ -5,6 +5,7 @@ import { cleanup, configure } from '@testing-library/react';
 import { afterEach, vi } from 'vitest';
 
 afterEach(cleanup);
+afterEach(() => sessionStorage.clear());
 
 // Panels are loaded lazily, which can be slow on a busy computer.
 configure({ asyncUtilTimeout: 20_000 });
