@@ -3,7 +3,7 @@
 import { act, cleanup, fireEvent, screen, waitFor, within } from '@testing-library/react';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 
-import type { Progress } from '../domain/lessonProgress';
+import { emptyProgress, PROGRESS_FORMAT, type Progress } from '../domain/lessonProgress';
 import { BUILT_IN_LESSONS } from '../session/lessons/builtIn';
 import { downloadFile } from '../session/lessons/files';
 import type * as Files from '../session/lessons/files';
@@ -70,6 +70,18 @@ async function openLessons() {
 }
 
 describe('a lesson', () => {
+  it('ends without saving when another tab switches to another student', async () => {
+    const { predict, migrate } = await openLessons();
+    await predict();
+    migrate('small-1', 'borea');
+    const next = JSON.stringify(emptyProgress('next-student', new Date()));
+    localStorage.setItem(PROGRESS_FORMAT, next);
+    fireEvent(window, new StorageEvent('storage', { key: PROGRESS_FORMAT, newValue: next }));
+    fireEvent(window, new Event('pagehide'));
+    expect(screen.queryByRole('complementary', { name: 'Lesson' })).toBeNull();
+    expect(localStorage.getItem(PROGRESS_FORMAT)).toBe(next);
+  });
+
   it('locks the pool until the prediction, and gives the verdict only after the try', async () => {
     const { practice, user, solve } = await openLessons();
     await user.click(await button(`Start lesson: ${FIRST_TITLE}`));

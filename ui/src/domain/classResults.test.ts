@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { mergeSubmissions, type Submission } from './classResults';
+import type { LessonStatus } from './lessonGrades';
 import { emptyProgress } from './lessonProgress';
 
 function submission(file: string, name: string, origin: string, minute = 0): Submission {
@@ -14,6 +15,22 @@ describe('mergeSubmissions', () => {
     expect(skipped).toEqual([
       { file: 'copy', problem: { key: 'lessons.file.duplicate', values: { other: 'new' } } },
       { file: 'old', problem: { key: 'lessons.file.superseded', values: { other: 'new' } } },
+    ]);
+  });
+
+  it('adds the lessons that a student completed only on another computer', () => {
+    const save = (file: string, minute: number, statuses: Record<string, LessonStatus>): Submission => ({
+      ...submission(file, 'Li Lei', 'a', minute),
+      grades: new Map(Object.entries(statuses).map(([id, status]) => [id, { status, predictionsAnswered: 1, predictionsCorrect: 1, failedTries: minute }])),
+    });
+    const home = save('home', 1, { one: 'completed', two: 'completed', three: 'not_started' });
+    const school = save('school', 2, { one: 'completed', two: 'started', three: 'completed' });
+    const { results, skipped } = mergeSubmissions([home, school]);
+    expect(skipped).toEqual([]);
+    expect(results.flatMap(({ grades }) => [...grades].map(([id, { status, failedTries }]) => `${id} ${status} ${failedTries}`))).toEqual([
+      'one completed 2',
+      'two completed 1',
+      'three completed 2',
     ]);
   });
 

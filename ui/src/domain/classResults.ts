@@ -27,8 +27,9 @@ export interface StudentResult extends Submission {
 }
 
 /**
- * Returns one result per student. Of several saves by one student, the newest counts. Files that share only the name
- * may come from namesakes, and files that share only the origin from a shared computer, so those are kept and flagged.
+ * Returns one result per student. Of several saves by one student, the newest counts, except for lessons in which an
+ * older one got further: the student may have worked on two computers. Files that share only the name may come from
+ * namesakes, and files that share only the origin from a shared computer, so those are kept and flagged.
  */
 export function mergeSubmissions(submissions: readonly Submission[]): { results: StudentResult[]; skipped: SkippedFile[] } {
   const kept: Submission[] = [];
@@ -39,10 +40,19 @@ export function mergeSubmissions(submissions: readonly Submission[]): { results:
       kept.push(submission);
       continue;
     }
+    const furtherGrades = [...submission.grades].filter(([id, grade]) => rankOf(grade) > rankOf(newer.grades.get(id)));
+    if (furtherGrades.length > 0) {
+      kept[kept.indexOf(newer)] = { ...newer, grades: new Map([...newer.grades, ...furtherGrades]) };
+      continue;
+    }
     const key = savedAt(newer) === savedAt(submission) ? 'lessons.file.duplicate' : 'lessons.file.superseded';
     skipped.push({ file: submission.file, problem: { key, values: { other: newer.file } } });
   }
   return { results: kept.map((submission) => ({ ...submission, notes: listNotes(submission, kept) })), skipped };
+}
+
+function rankOf(grade: LessonGrade | undefined): number {
+  return { not_started: 0, started: 1, unverified: 1, completed: 2 }[grade?.status ?? 'not_started'];
 }
 
 function savedAt({ progress }: Submission): number {

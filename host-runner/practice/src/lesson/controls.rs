@@ -67,9 +67,19 @@ impl Lesson {
         let own = self.setup.templates.iter().find(|own| own.name == used.name);
         own.is_some_and(|own| {
             own.boot_s == used.boot_s
+                && !self.impersonates(own, used)
                 && (size(own) == size(used) || self.allows_kind("resize_instance"))
                 && (own.load == used.load || self.allows_kind("set_load"))
         })
+    }
+
+    /// Returns whether `used` joins the group by which a goal would select the instances of another template.
+    fn impersonates(&self, own: &InstanceTemplate, used: &InstanceTemplate) -> bool {
+        let is_other_template = |group: &String| {
+            let mut templates = self.setup.templates.iter();
+            *group != own.name && templates.any(|template| template.name == *group)
+        };
+        used.group != own.group && used.group.as_ref().is_some_and(is_other_template)
     }
 }
 

@@ -117,6 +117,12 @@ export function createLessonPlayer(practice: PracticeController, progress: Progr
     if (active?.phase === 'try') progress.updateRecord(active.entry.id, { attempt: practice.recording() });
   };
 
+  const abandon = () => {
+    if (!store.getState().active) return;
+    store.setState({ active: undefined });
+    practice.startSandbox();
+  };
+
   const revealHint = ({ entry, hints }: ActiveLesson, refusal: ActionError | null): RevealedHint[] => {
     const shown = hints.map(({ index }) => index);
     const editions = LANGUAGES.map(({ tag }) => [tag, practice.request('lesson_hint', { source: editionFor(entry, tag).source, shown, refusal })] as const);
@@ -191,17 +197,20 @@ export function createLessonPlayer(practice: PracticeController, progress: Progr
     },
     saveAttempt,
     close: () => {
-      if (!store.getState().active) return;
       saveAttempt();
-      store.setState({ active: undefined });
-      practice.startSandbox();
+      abandon();
     },
     connect: () => {
       const unsubscribe = practice.store.subscribe(followPool);
+      // Another tab has switched to another student, who must not be credited with this run.
+      const stopFollowingProgress = progress.store.subscribe((state, previous) => {
+        if (state.progress.origin !== previous.progress.origin) abandon();
+      });
       i18next.on('languageChanged', restrict);
       window.addEventListener('pagehide', saveAttempt);
       return () => {
         unsubscribe();
+        stopFollowingProgress();
         i18next.off('languageChanged', restrict);
         window.removeEventListener('pagehide', saveAttempt);
       };
