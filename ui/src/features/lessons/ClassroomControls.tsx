@@ -3,10 +3,10 @@ import { useState } from 'react';
 import { LANGUAGES } from '../../i18n';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
-import { Switch } from '../../primitives/Switch';
 import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
 import { useLessons } from '../../session/lessons';
+import styles from './Lessons.module.css';
 import './modes.css';
 import { useFoldedDetails } from './useFoldedDetails';
 import { useRootAttribute } from './useRootAttribute';
@@ -22,7 +22,9 @@ export function ClassroomControls() {
   const other = LANGUAGES.find(({ tag }) => tag !== i18n.locale) ?? LANGUAGES[0];
   return (
     <>
-      <Switch label={i18n.t('lessons.projector')} title={i18n.t('lessons.projector.help')} checked={isProjecting} onChange={setProjecting} />
+      <Button kind={isProjecting ? 'primary' : 'quiet'} icon="screen" title={i18n.t('lessons.projector.help')} aria-pressed={isProjecting} onClick={() => setProjecting(!isProjecting)}>
+        <span className={styles.wideOnly}>{i18n.t('lessons.projector')}</span>
+      </Button>
       <Button kind="quiet" lang={other.tag} onClick={() => void settings.update({ language: other.tag }).catch((thrown: unknown) => showCommandError(toasts, thrown))}>
         {other.name}
       </Button>
