@@ -16,7 +16,10 @@ const FIRST_LESSON = BUILT_IN_LESSONS[0] as { lesson: string; translation: strin
 
 const TIMED_LESSON = FIRST_LESSON.lesson.replace('id: one-host', 'id: timed').replace(FIRST_TITLE, 'Against the clock').replace('minutes: 10', 'start: 10:00\npause: [10:30]\nend: 11:00');
 
-beforeEach(() => localStorage.clear());
+beforeEach(() => {
+  localStorage.clear();
+  sessionStorage.clear();
+});
 afterEach(() => vi.restoreAllMocks());
 
 const panel = () => within(screen.getByRole('complementary', { name: /^(Lesson|课程)$/ }));
@@ -160,8 +163,8 @@ describe('progress', () => {
     await before.predict();
     before.migrate('small-1', 'borea');
     const { practice, user } = await openLessons();
-    await user.click(await button(`Continue lesson: ${FIRST_TITLE}`));
     expect(practice.store.getState().actions).toMatchObject([{ action: { instance: 'small-1' } }]);
+    await user.click(await button(`Continue lesson: ${FIRST_TITLE}`));
     expect(await button('Restart try')).toBeVisible();
   });
 

@@ -14,6 +14,7 @@ import { downloadFile, readProgressFile } from './files';
 import { createGradebook, type Gradebook } from './gradebook';
 import { createLessonPlayer, type LessonPlayer } from './player';
 import { createProgressKeeper, type ProgressKeeper } from './progress';
+import { readStored, writeStored } from './storage';
 
 export type LessonDialog =
   | { readonly kind: 'save' | 'clear' }
@@ -40,6 +41,8 @@ export interface Lessons {
   readonly connect: () => () => void;
 }
 
+/** Holds the ID of the lesson being played, so that a reload returns to it. */
+const OPEN_LESSON_KEY = 'millpond-open-lesson';
 const LESSON_FILE_NAME = /\.(?:md|markdown|txt)$/i;
 
 function createLessons(practice: PracticeController, { view, toasts }: Pick<Session, 'view' | 'toasts'>): Lessons {
@@ -57,9 +60,11 @@ function createLessons(practice: PracticeController, { view, toasts }: Pick<Sess
     if (active && !entries.includes(active.entry)) player.close();
   });
 
-  // A toast may offer to open an instance of the pool that has just been replaced.
   player.store.subscribe(({ active }, previous) => {
-    if (active?.entry !== previous.active?.entry) toasts.setState({ toasts: [] });
+    if (active?.entry === previous.active?.entry) return;
+    writeStored(OPEN_LESSON_KEY, active?.entry.id ?? '', 'sessionStorage');
+    // A toast may offer to open an instance of the pool that has just been replaced.
+    toasts.setState({ toasts: [] });
   });
 
   const replaceProgress = (replacement?: Progress) => {
@@ -113,6 +118,8 @@ function createLessons(practice: PracticeController, { view, toasts }: Pick<Sess
     },
     connect: () => {
       const disconnects = [player.connect(), progress.connect()];
+      const interrupted = catalogue.find(readStored(OPEN_LESSON_KEY, 'sessionStorage') ?? '');
+      if (interrupted && !player.store.getState().active) player.open(interrupted);
       return () => disconnects.forEach((disconnect) => disconnect());
     },
   };
