@@ -113,7 +113,21 @@ fn recording_that_bypasses_the_lesson_does_not_pass() {
     let stop = Action::StopInstance {
         instance: "small-1".to_owned(),
     };
+    let mut small_as_big = lesson
+        .setup
+        .templates
+        .iter()
+        .find(|template| template.name == "small")
+        .unwrap()
+        .clone();
+    small_as_big.group = Some("big".to_owned());
+    let disguise = Action::CreateInstance {
+        template: small_as_big,
+        name: None,
+        host: None,
+    };
     for actions in [
+        vec![disguise],
         vec![create_big(&lesson, 1024)],
         vec![stop, create_big(&lesson, 3072)],
     ] {
