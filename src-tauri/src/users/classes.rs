@@ -51,9 +51,17 @@ pub(crate) async fn preview(
             .pool()
             .read(|view| view.instance_names().map(str::to_owned).collect()),
     };
-    let to_student = |RosterEntry { name, display_name }| {
+    let members: Vec<&str> = directory
+        .members(&class.name)
+        .map(|user| user.spec.display_name.as_str())
+        .collect();
+    let to_student = |entry: &RosterEntry| {
+        let display_name = roster
+            .recognize(entry, &members)
+            .unwrap_or(&entry.display_name)
+            .to_owned();
         let member = find_member(&directory, &class.name, &display_name);
-        let user_name = member.map_or_else(|| names.claim_user(&name), |user| user.spec.name.clone());
+        let user_name = member.map_or_else(|| names.claim_user(&entry.name), |user| user.spec.name.clone());
         let needs_instance = member.is_none_or(|user| owned_instances(app, user).is_empty());
         Student {
             instance: needs_instance.then(|| StudentInstance {
@@ -61,13 +69,13 @@ pub(crate) async fn preview(
                 name: names.claim_instance(&user_name, &class.name),
                 host: None,
             }),
-            is_namesake: name != display_name,
+            is_namesake: entry.is_namesake,
             is_member: member.is_some(),
             user_name,
             display_name,
         }
     };
-    let mut students: Vec<Student> = roster.students.into_iter().map(to_student).collect();
+    let mut students: Vec<Student> = roster.students.iter().map(to_student).collect();
     let (spec, withheld) = student_spec::derive(class);
     let refusal = place(app, spec, &mut students).await?;
     Ok(ClassPreview::Read(ClassPlan {
@@ -109,7 +117,8 @@ async fn place(
     }
 }
 
-/// Creates a student's user and instance, unless they exist.
+/// Creates a student's user and instance, unless they exist. A member keeps their end date and quota, which may
+/// have been extended.
 pub(crate) async fn enroll(
     app: &App,
     context: &RequestContext,

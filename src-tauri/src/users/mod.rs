@@ -76,8 +76,8 @@ pub(crate) async fn issue_secret(
     Ok(saved)
 }
 
-/// Removes a user. Their instances are deleted first, so that after a failure the user remains and the command
-/// can be repeated.
+/// Removes a user. Their instances are deleted first, so that after a failure the user remains, without access, and
+/// the command can be repeated.
 pub(crate) async fn remove(
     app: &App,
     context: &RequestContext,
@@ -85,11 +85,13 @@ pub(crate) async fn remove(
     delete_instances: bool,
 ) -> Result<(), AppError> {
     let directory = Directory::open(app, context).await?;
-    let user = directory.users.iter().find(|user| user.id == id);
-    let doomed = user
-        .filter(|_| delete_instances)
-        .map(|user| owned_instances(app, user));
-    for (host, instance) in doomed.unwrap_or_default() {
+    let mut doomed = Vec::new();
+    if delete_instances && let Some(user) = directory.users.iter().find(|user| user.id == id) {
+        // A secret that nobody is given ends the access now, even if an instance cannot be deleted.
+        issue_secret(app, context, id).await?;
+        doomed = owned_instances(app, user);
+    }
+    for (host, instance) in doomed {
         match instances::perform(app, context, host, instance, InstanceAction::Delete).await {
             Err(error) if error.to_api().code != ErrorCode::InstanceNotFound => return Err(error),
             _ => {}

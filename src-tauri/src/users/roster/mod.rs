@@ -36,8 +36,10 @@ pub(super) struct Roster {
 pub(super) struct RosterEntry {
     /// The name as listed.
     pub(super) name: String,
-    /// The name, followed by a student number or a count if an earlier student has the same name.
+    /// The name, followed by the student's identifier, or else by a count if an earlier student has the same name.
     pub(super) display_name: String,
+    /// Whether an earlier student has the same name.
+    pub(super) is_namesake: bool,
 }
 
 /// Parses a roster.
@@ -46,6 +48,7 @@ pub(super) fn parse(text: &str) -> Result<Roster, RosterProblem> {
     let mut roster = Roster::default();
     let mut identified = HashSet::new();
     let mut display_names = HashSet::new();
+    let mut names = HashSet::new();
     for (source, person) in read_people(&text)? {
         let person = person.filter(|person| !is_identifier_title(&person.name));
         let Some(Person { name, identifier }) = person else {
@@ -67,7 +70,12 @@ pub(super) fn parse(text: &str) -> Result<Roster, RosterProblem> {
             return Err(RosterProblem::TooManyStudents { max: STUDENTS_MAX });
         }
         let display_name = unique_display_name(&name, identifier.as_deref(), &mut display_names);
-        roster.students.push(RosterEntry { name, display_name });
+        let is_namesake = !names.insert(normalize(&name));
+        roster.students.push(RosterEntry {
+            name,
+            display_name,
+            is_namesake,
+        });
     }
     if roster.students.is_empty() {
         return Err(RosterProblem::NoNames);
@@ -123,15 +131,43 @@ fn list_items(text: &str) -> Vec<&str> {
     items.filter(|item| !person::is_list_marker(item)).collect()
 }
 
-/// Returns the first of `name`, `name (identifier)`, `name (2)`, `name (3)`… that is not in `taken`, and adds it.
+/// Returns a display name that is not in `taken`, and adds it. The identifier is part of it, so that a later roster
+/// can tell a student from a namesake.
 fn unique_display_name(name: &str, identifier: Option<&str>, taken: &mut HashSet<String>) -> String {
-    let identifier = identifier.map(|identifier| identifier.chars().take(NAME_CHARS_MAX / 2).collect());
-    let suffixes = identifier
-        .into_iter()
-        .chain((2..=STUDENTS_MAX + 1).map(|count| count.to_string()));
-    let mut candidates =
-        std::iter::once(name.to_owned()).chain(suffixes.map(|suffix| format!("{name} ({suffix})")));
+    let preferred = match identifier.filter(|identifier| *identifier != name) {
+        Some(identifier) => {
+            let shortened: String = identifier.chars().take(NAME_CHARS_MAX / 2).collect();
+            format!("{name} ({shortened})")
+        }
+        None => name.to_owned(),
+    };
+    let numbered = (2..=STUDENTS_MAX + 1).map(|count| format!("{name} ({count})"));
+    let mut candidates = std::iter::once(preferred).chain(numbered);
     candidates
         .find(|candidate| taken.insert(normalize(candidate)))
         .unwrap_or_else(|| name.to_owned())
+}
+
+impl Roster {
+    /// Returns which of a class's display names belongs to `entry`. If only one side has an identifier, the name
+    /// decides; two different identifiers are two students.
+    pub(super) fn recognize<'a>(&self, entry: &RosterEntry, members: &[&'a str]) -> Option<&'a str> {
+        let is_same = |a: &str, b: &str| normalize(a) == normalize(b);
+        if let Some(member) = members.iter().find(|member| is_same(member, &entry.display_name)) {
+            return Some(member);
+        }
+        let is_listed = |member: &str| {
+            self.students
+                .iter()
+                .any(|other| is_same(member, &other.display_name))
+        };
+        let has_name = |member: &str| {
+            let name = member.rsplit_once(" (").map_or(member, |(name, _)| name);
+            is_same(member, &entry.name) || is_same(name, &entry.display_name)
+        };
+        members
+            .iter()
+            .copied()
+            .find(|member| !entry.is_namesake && has_name(member) && !is_listed(member))
+    }
 }

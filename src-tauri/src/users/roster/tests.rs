@@ -7,6 +7,11 @@ fn names(text: &str) -> Vec<String> {
     let students = parse(text)
         .unwrap_or_else(|problem| panic!("{problem:?} for {text:?}"))
         .students;
+    students.into_iter().map(|entry| entry.name).collect()
+}
+
+fn display_names(text: &str) -> Vec<String> {
+    let students = parse(text).unwrap().students;
     students.into_iter().map(|entry| entry.display_name).collect()
 }
 
@@ -72,10 +77,29 @@ fn titles_and_totals_are_reported_as_skipped() {
 
 #[test]
 fn namesakes_are_told_apart_and_repeated_rows_are_skipped() {
-    assert_eq!(names("Ada\nada\nAda"), ["Ada", "ada (2)", "Ada (3)"]);
+    assert_eq!(display_names("Ada\nada\nAda"), ["Ada", "ada (2)", "Ada (3)"]);
     let text = "学号,姓名\n2024001,张伟\n2024017,张伟\n2024001,张伟";
-    assert_eq!(names(text), ["张伟", "张伟 (2024017)"]);
+    assert_eq!(display_names(text), ["张伟 (2024001)", "张伟 (2024017)"]);
     assert_eq!(parse(text).unwrap().skipped, ["2024001 张伟"]);
+}
+
+#[test]
+fn members_are_recognized_by_identifier_before_name() {
+    let members = ["Li Wei (1001)", "Ada"];
+    let recognize = |text: &str| -> Vec<Option<&str>> {
+        let roster = parse(text).unwrap();
+        roster
+            .students
+            .iter()
+            .map(|entry| roster.recognize(entry, &members))
+            .collect()
+    };
+    assert_eq!(recognize("Name,ID\nLi Wei,1002"), [None]);
+    assert_eq!(
+        recognize("Name,ID\nLi Wei,1002\nLi Wei,1001\nAda,7"),
+        [None, Some(members[0]), Some("Ada")]
+    );
+    assert_eq!(recognize("li wei\nLi Wei"), [Some(members[0]), None]);
 }
 
 #[test]
