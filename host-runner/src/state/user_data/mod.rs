@@ -202,6 +202,7 @@ mod tests {
             ("#cloud-config\na: !!binary YWJ\n", 2, "base64"),
             ("#cloud-config\na: *missing\n", 2, "alias"),
             ("#cloud-config\na: !Ref b\n", 2, "tag"),
+            ("#cloud-config\nruncmd:\n- [test, !, -f, x]\n", 3, "quotes"),
             ("#cloud-config\nexpiredate: 2030-02-30\n", 2, "date"),
             ("#cloud-config\na: \u{1b}[0m\n", 2, "U+001B"),
             ("#cloud-config-archive\na: b\n", 2, "list of parts"),

@@ -5,6 +5,7 @@
 //! their node, so nested aliases do not expand.
 
 use std::collections::HashMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::sync::LazyLock;
 
@@ -71,6 +72,7 @@ pub(super) fn load(text: &str) -> Result<Rc<Node>, UserDataError> {
         text,
         parser,
         anchors: HashMap::new(),
+        parsed_to_line: 1,
         tabs_checked_to: 0,
         flow_depth: 0,
     };
@@ -136,6 +138,7 @@ struct Loader<'a> {
     text: &'a str,
     parser: Parser<&'a [u8]>,
     anchors: HashMap<String, Rc<Node>>,
+    parsed_to_line: usize,
     tabs_checked_to: usize,
     /// Nesting depth of `[…]` and `{…}`.
     flow_depth: usize,
@@ -171,7 +174,16 @@ impl Loader<'_> {
     }
 
     fn parse_event(&mut self) -> Result<Event, UserDataError> {
-        self.parser.parse().map_err(|error| {
+        // libyaml-safer 0.3 panics on a tag that is followed by a comma, as in `[test, !, -f, x]`. The parser is
+        // not used again after an error.
+        let parsed = catch_unwind(AssertUnwindSafe(|| self.parser.parse())).map_err(|_| {
+            let message = "cannot parse the YAML from here on; put a value that starts with `!` in quotes";
+            error_at(self.parsed_to_line, message)
+        })?;
+        if let Ok(event) = &parsed {
+            self.parsed_to_line = line_of(event.end_mark);
+        }
+        parsed.map_err(|error| {
             let mark = error.problem_mark().unwrap_or_default();
             if self.text.as_bytes().get(offset_of(mark)) == Some(&b'\t') {
                 return tab_error(line_of(mark));
