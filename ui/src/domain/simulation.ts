@@ -49,7 +49,7 @@ export function scheduleMigrations(pool: Pool, migrations: readonly SimulatedMig
   let unscheduled: UnscheduledMigration[] = [];
   for (const migration of migrations) {
     const located = findInstance(pool, migration.instance);
-    const reason = located ? findObstacle(pool, located, migration.to) : 'simulation.left.gone';
+    const reason = located && findObstacle(pool, located, migration.to);
     if (reason !== undefined || !located) excluded.push({ ...migration, reason: reason ?? 'simulation.left.gone' });
     else unscheduled.push({ migration: { ...migration, from: located.host.id }, instance: located.instance });
   }
