@@ -1,5 +1,7 @@
 //! Generates the practice page's TypeScript bindings and checks that the committed file is up to date.
 
+#![expect(clippy::expect_used, reason = "helpers of tests")]
+
 mod bindings;
 
 use std::path::Path;
