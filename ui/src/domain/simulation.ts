@@ -49,8 +49,12 @@ export function scheduleMigrations(pool: Pool, migrations: readonly SimulatedMig
   let unscheduled: UnscheduledMigration[] = [];
   for (const migration of migrations) {
     const located = findInstance(pool, migration.instance);
-    const reason = located && findObstacle(pool, located, migration.to);
-    if (reason !== undefined || !located) excluded.push({ ...migration, reason: reason ?? 'simulation.left.gone' });
+    if (!located) {
+      excluded.push({ ...migration, reason: 'simulation.left.gone' });
+      continue;
+    }
+    const reason = findObstacle(pool, located, migration.to);
+    if (reason !== undefined) excluded.push({ ...migration, reason });
     else unscheduled.push({ migration: { ...migration, from: located.host.id }, instance: located.instance });
   }
   const capacity = createCapacityTracker(pool);
