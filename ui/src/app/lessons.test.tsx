@@ -4,12 +4,11 @@ import { act, cleanup, fireEvent, screen, waitFor, within } from '@testing-libra
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 
 import { emptyProgress, PROGRESS_FORMAT, type Progress } from '../domain/lessonProgress';
+import { downloadFile } from '../session/download';
 import { BUILT_IN_LESSONS } from '../session/lessons/builtIn';
-import { downloadFile } from '../session/lessons/files';
-import type * as Files from '../session/lessons/files';
 import { openPractice } from '../testing/openPractice';
 
-vi.mock('../session/lessons/files', async (importOriginal) => ({ ...(await importOriginal<typeof Files>()), downloadFile: vi.fn() }));
+vi.mock('../session/download', () => ({ downloadFile: vi.fn() }));
 
 const FIRST_TITLE = 'One instance, one host';
 const FIRST_LESSON = BUILT_IN_LESSONS[0] as { lesson: string; translation: string };
@@ -24,7 +23,7 @@ afterEach(() => vi.restoreAllMocks());
 
 const panel = () => within(screen.getByRole('complementary', { name: /^(Lesson|课程)$/ }));
 const button = (name: string | RegExp) => screen.findByRole('button', { name });
-const lastDownload = () => vi.mocked(downloadFile).mock.lastCall?.[2] ?? '';
+const lastDownload = () => vi.mocked(downloadFile).mock.lastCall?.[3] ?? '';
 
 /** The files of jsdom have no `arrayBuffer`. */
 function file(name: string, text: string, size = text.length): File {

@@ -5,9 +5,10 @@ import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Icon, type IconName } from '../../primitives/Icon';
 import { Card, EmptyState, Item, Items, Toolbar } from '../../primitives/Page';
+import { useSession } from '../../session';
+import { downloadFile } from '../../session/download';
 import { useLessons } from '../../session/lessons';
 import { editionFor } from '../../session/lessons/catalogue';
-import { downloadFile } from '../../session/lessons/files';
 import { FileButton } from './FileButton';
 import styles from './Lessons.module.css';
 import { SkippedFiles } from './SkippedFiles';
@@ -18,6 +19,7 @@ const STATUS_ICONS: Readonly<Record<LessonStatus, IconName>> = { completed: 'che
 
 /** The table of the students' files, and its export as CSV. */
 export function ClassResults() {
+  const { toasts } = useSession();
   const { catalogue, gradebook } = useLessons();
   const i18n = useI18n();
   const entries = catalogue.store((state) => state.entries);
@@ -52,7 +54,7 @@ export function ClassResults() {
   const actions = (
     <>
       <FileButton multiple primary={results.length === 0} label={i18n.t('lessons.results.add')} accept=".json" onFiles={gradebook.add} />
-      <Button kind="primary" icon="import" disabledReason={exportReason} onClick={() => downloadFile(CSV_FILE_NAME, 'text/csv', formatResultsCsv(results, lessons, i18n))}>
+      <Button kind="primary" icon="import" disabledReason={exportReason} onClick={() => downloadFile(toasts, CSV_FILE_NAME, 'text/csv', formatResultsCsv(results, lessons, i18n))}>
         {i18n.t('lessons.results.export')}
       </Button>
       <Button kind="quiet" disabledReason={unused.length > 0 && pending === 0 ? undefined : exportReason} onClick={gradebook.clear}>

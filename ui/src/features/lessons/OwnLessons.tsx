@@ -3,17 +3,20 @@ import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Card, EmptyState, Item, Items, Toolbar } from '../../primitives/Page';
 import { Actions } from '../../primitives/Panel';
+import { useSession } from '../../session';
+import { downloadFile } from '../../session/download';
 import { useLessons } from '../../session/lessons';
 import { BUILT_IN_LESSONS } from '../../session/lessons/builtIn';
 import { editionFor, type CatalogueEntry } from '../../session/lessons/catalogue';
 import type { LessonReport } from '../../session/lessons/checker';
-import { downloadFile } from '../../session/lessons/files';
+import type { ToastStore } from '../../session/toasts';
 import { FileButton } from './FileButton';
 import styles from './Lessons.module.css';
 import { SkippedFiles } from './SkippedFiles';
 
 /** Checks a teacher's lesson files, and lists the lessons that were opened from files. */
 export function OwnLessons() {
+  const { toasts } = useSession();
   const { catalogue, checker } = useLessons();
   const i18n = useI18n();
   const { reports, unreadable } = checker.store();
@@ -23,7 +26,7 @@ export function OwnLessons() {
   const actions = (
     <>
       <FileButton multiple primary label={i18n.t('lessons.own.open')} accept=".md,.markdown,.txt" onFiles={checker.check} />
-      <Button icon="import" onClick={downloadExample}>
+      <Button icon="import" onClick={() => downloadExample(toasts)}>
         {i18n.t('lessons.own.example')}
       </Button>
     </>
@@ -60,9 +63,9 @@ export function OwnLessons() {
 }
 
 /** Saves the first built-in lesson under another ID, so that it does not take that lesson's place. */
-function downloadExample() {
+function downloadExample(toasts: ToastStore) {
   const text = BUILT_IN_LESSONS[0]?.lesson;
-  if (typeof text === 'string') downloadFile('my-lesson.md', 'text/markdown', text.replace(/^id: .*/m, 'id: my-lesson'));
+  if (typeof text === 'string') downloadFile(toasts, 'my-lesson.md', 'text/markdown', text.replace(/^id: .*/m, 'id: my-lesson'));
 }
 
 function ReportCard({ report: { files, mistakes } }: { report: LessonReport }) {

@@ -32,6 +32,7 @@ export const practice = {
   'practice.undo.none': 'There is nothing to undo.',
   'practice.reset': 'Reset pool',
   'practice.reset.line': 'Discards all your actions and returns to the start.',
+  'practice.downloading': 'Saving {{file}} to your downloads.',
   'practice.recording.save': 'Save recording',
   'practice.recording.open': 'Open recording…',
   'practice.recording.failed': 'Cannot open {{file}}',

@@ -35,6 +35,7 @@ export const practice: InWords<typeof english> = {
   'practice.undo.none': '没有可撤销的操作。',
   'practice.reset': '重置资源池',
   'practice.reset.line': '丢弃所有操作并回到起点。',
+  'practice.downloading': '正在将 {{file}} 保存到下载文件夹。',
   'practice.recording.save': '保存记录',
   'practice.recording.open': '打开记录…',
   'practice.recording.failed': '无法打开 {{file}}',

@@ -1,10 +1,7 @@
-// Reads the files that the user drops or picks, and saves files as downloads.
+// Reads the files that the user drops or picks.
 
 import type { Message } from '../../domain/message';
 import { parseProgressFile, PROGRESS_FILE_MAX_MIB, type ParsedProgress } from '../../domain/lessonProgress';
-
-/** The browser reads a download's URL after the click has returned. */
-const DOWNLOAD_URL_LIFETIME_MS = 60_000;
 
 type FileBytes = { readonly bytes: Uint8Array; readonly problem?: undefined } | { readonly bytes?: undefined; readonly problem: Message };
 
@@ -21,12 +18,4 @@ export async function readFile(file: File, maxMib: number): Promise<FileBytes> {
 export async function readProgressFile(file: File): Promise<ParsedProgress> {
   const { bytes, problem } = await readFile(file, PROGRESS_FILE_MAX_MIB);
   return bytes ? parseProgressFile(bytes) : { problem };
-}
-
-export function downloadFile(name: string, type: string, text: string): void {
-  const link = document.createElement('a');
-  link.href = URL.createObjectURL(new Blob([text], { type }));
-  link.download = name;
-  link.click();
-  setTimeout(() => URL.revokeObjectURL(link.href), DOWNLOAD_URL_LIFETIME_MS);
 }

@@ -6,11 +6,12 @@ import { create, type StoreApi, type UseBoundStore } from 'zustand';
 import { useSession, type Session } from '..';
 import { progressFileName, type Progress } from '../../domain/lessonProgress';
 import type { PracticeController } from '../../platform';
+import { downloadFile } from '../download';
 import { usePractice } from '../usePractice';
 import { BUILT_IN_LESSONS } from './builtIn';
 import { createLessonCatalogue, type CatalogueEntry, type LessonCatalogue } from './catalogue';
 import { createLessonChecker, type LessonChecker } from './checker';
-import { downloadFile, readProgressFile } from './files';
+import { readProgressFile } from './files';
 import { createGradebook, type Gradebook } from './gradebook';
 import { createLessonPlayer, type LessonPlayer } from './player';
 import { createProgressKeeper, type ProgressKeeper } from './progress';
@@ -95,7 +96,7 @@ function createLessons(practice: PracticeController, { view, toasts }: Pick<Sess
     saveProgress: () => {
       player.saveAttempt();
       const saved = progress.store.getState().progress;
-      downloadFile(progressFileName(saved), 'application/json', `${JSON.stringify(saved)}\n`);
+      downloadFile(toasts, progressFileName(saved), 'application/json', `${JSON.stringify(saved)}\n`);
     },
     openProgress,
     replaceProgress,
