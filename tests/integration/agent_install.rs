@@ -417,7 +417,8 @@ async fn concurrent_installs_from_two_desktops_start_one_agent() {
         agents.push(host.info.expect("host info is available").id);
     }
     assert_eq!(agents[0], agents[1], "both desktops must see the same host");
-    // Poll, because a child of the agent looks like a second agent between fork and exec.
+    // Poll, because a child of the agent looks like a second agent between fork and exec. A desktop
+    // may also be connected through a `host-runner connect` relay, which is not an agent.
     let mut agents = String::new();
     let single_agent = wait_until_async("exactly one agent is running", INSTALL_TIMEOUT, async || {
         agents = fixture.exec(
@@ -427,7 +428,8 @@ async fn concurrent_installs_from_two_desktops_start_one_agent() {
               [ "$(readlink "$process/ns/mnt")" != "$own" ] || echo "$process $(tr '\0' ' ' <"$process/cmdline")"
             done"#,
         );
-        (agents.lines().count() == 1).then_some(())
+        let serving = agents.lines().filter(|process| process.contains(" serve"));
+        (serving.count() == 1).then_some(())
     });
     let single_agent = single_agent.await;
     single_agent.unwrap_or_else(|err| panic!("{err}; agent processes: {agents}"));
