@@ -716,6 +716,7 @@ fn build_entry(
         replica_host: replica.machine,
         replicated_at: replica.taken_at,
         every_minutes: job.settings.every_minutes,
+        in_sync: None,
         ownership_epoch: record.intent.epoch.max(ownership_epoch),
         failed_host: failed_host.filter(|_| entry.is_some_and(|entry| entry.value.owner == owner)),
     }

@@ -101,6 +101,7 @@ fn protected(number: u128, memory_mib: u32) -> Instance {
     let replication = InstanceReplication {
         machine: agent_id(1),
         every_minutes: 15,
+        sync: None,
         failover: true,
         is_guarded: true,
         taken_at: Some(seconds_ago(REPLICA_AGE_S)),

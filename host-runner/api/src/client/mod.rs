@@ -40,6 +40,7 @@ mod hardware;
 mod host_admin;
 mod http;
 mod metrics;
+mod mirror;
 mod ownership;
 mod plans;
 mod pool;

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Allows for scanning a replica's files and for a disk that has to spin up.
-const REPLICA_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const REPLICA_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Client {
     /// Enables replication of an instance's disks to another host: `PUT /v1/instances/{id}/copy`. The first

@@ -109,8 +109,8 @@ pub use replication::{
     InstanceMigration, InstancePresence, InstanceReplication, MigrateInstance, MigrationChannel,
     MigrationPhase, MigrationReadiness, MissingFile, MissingFiles, OfferedFile, OfferedImage,
     PrepareMigration, PromoteReplica, PromoteReplicaOptions, REPLICATION_MINUTES_DEFAULT,
-    REPLICATION_MINUTES_MAX, ReplicaChunk, ReplicaLocation, ReplicaOffer, ReplicationConfig, SharedFiles,
-    StoredReplica,
+    REPLICATION_MINUTES_MAX, REPLICATION_SYNCHRONOUS, ReplicaChunk, ReplicaLocation, ReplicaOffer,
+    ReplicationConfig, SharedFiles, StartMirror, StoredReplica, SyncState,
 };
 pub use schedule::{SCHEDULE_INTERVAL_HOURS_MAX, Schedule, ScheduleError};
 pub use service::{

@@ -14,13 +14,17 @@ pub const REPLICATION_MINUTES_DEFAULT: u32 = 15;
 /// Maximum replication interval, in minutes (one week).
 pub const REPLICATION_MINUTES_MAX: u32 = 7 * 24 * 60;
 
+/// The interval that selects synchronous replication.
+pub const REPLICATION_SYNCHRONOUS: u32 = 0;
+
 /// Replication settings of an instance. Body of `PUT /v1/instances/{id}/copy`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 #[schema(as = KeepCopy)]
 pub struct ReplicationConfig {
     /// ID of the host that stores the replica. It must be a peer on the cluster network.
     pub machine: Uuid,
-    /// Replication interval, in minutes: 1 to 10,080.
+    /// Replication interval, in minutes: 1 to 10,080. 0 selects synchronous replication, which requires
+    /// `failover` and QEMU.
     #[serde(default = "default_interval_minutes")]
     #[schema(required = false)]
     pub every_minutes: u32,
@@ -29,6 +33,28 @@ pub struct ReplicationConfig {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     pub failover: bool,
+}
+
+impl ReplicationConfig {
+    /// Returns whether each write reaches the replica before the guest sees it complete.
+    pub fn is_synchronous(&self) -> bool {
+        self.every_minutes == REPLICATION_SYNCHRONOUS
+    }
+}
+
+/// State of a running instance's synchronous replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
+#[serde(rename_all = "snake_case")]
+pub enum SyncState {
+    /// The replica has every acknowledged write. HA fails over only to such a replica.
+    InSync,
+    /// The replica is catching up.
+    Resynchronizing,
+    /// The replica lacks writes, and the last attempt to catch up failed.
+    Stale,
+    /// A value added in a newer version.
+    #[serde(other)]
+    Unknown,
 }
 
 fn default_interval_minutes() -> u32 {
@@ -41,8 +67,12 @@ fn default_interval_minutes() -> u32 {
 pub struct InstanceReplication {
     /// ID of the host that stores the replica.
     pub machine: Uuid,
-    /// Replication interval, in minutes.
+    /// Replication interval, in minutes. 0 means synchronous.
     pub every_minutes: u32,
+    /// State of a synchronous replica. Absent with an interval, and while the instance is not running.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub sync: Option<SyncState>,
     /// Whether HA is requested: the replica's host should start the instance if this host fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[ts(as = "Option<bool>", optional)]
@@ -53,7 +83,8 @@ pub struct InstanceReplication {
     #[ts(as = "Option<bool>", optional)]
     #[schema(required = false)]
     pub is_guarded: bool,
-    /// Point in time of the replica's data. Absent until the first replica is complete.
+    /// Point in time of the replica's data, or of a synchronous replica's last checkpoint. Absent until the
+    /// first replica is complete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub taken_at: Option<Timestamp>,
@@ -72,6 +103,11 @@ pub struct InstanceReplication {
 }
 
 impl InstanceReplication {
+    /// Returns whether replication is synchronous, whatever the replica's current state.
+    pub fn is_synchronous(&self) -> bool {
+        self.every_minutes == REPLICATION_SYNCHRONOUS
+    }
+
     /// Returns the replica that a failover would start from, or `None` if no replica is complete yet.
     pub fn complete_replica(&self) -> Option<ReplicaLocation> {
         let host = self.machine;
@@ -330,6 +366,15 @@ impl MigrationChannel {
             Self::Memory => "memory",
         }
     }
+}
+
+/// Asks a replica's host to accept the writes of a running guest on top of its replica.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StartMirror {
+    /// ID of the host that runs the guest.
+    pub from: Uuid,
+    /// The layer below each disk's top layer. They must be those of the replica's checkpoint.
+    pub layers: Vec<String>,
 }
 
 /// The destination's response to a replica offer. The replica is complete once no files are missing.

@@ -29,14 +29,30 @@ pub struct HaInstance<T> {
     /// The time of the replica's checkpoint.
     #[serde(rename = "copied_at")]
     pub replicated_at: T,
-    /// The replication interval.
+    /// The replication interval. 0 means synchronous.
     pub every_minutes: u32,
+    /// The mirror through which a synchronous replica has received every acknowledged write. `None` while the
+    /// replica is stale. An older agent that rewrites the entry drops this member, which errs on the safe side.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub in_sync: Option<Uuid>,
     /// The ownership epoch, as recorded by the owner. A host with a higher one takes precedence.
     #[serde(rename = "moves", default)]
     pub ownership_epoch: u32,
     /// The host that failed, while the instance is waiting to start from its replica.
     #[serde(rename = "lost", default, skip_serializing_if = "Option::is_none")]
     pub failed_host: Option<Uuid>,
+}
+
+impl<T> HaInstance<T> {
+    /// Returns whether a failover must keep every acknowledged write.
+    pub fn is_synchronous(&self) -> bool {
+        self.every_minutes == 0
+    }
+
+    /// Returns whether the replica is synchronous but may lack acknowledged writes. Only a person may start it.
+    pub fn is_replica_stale(&self) -> bool {
+        self.is_synchronous() && self.in_sync.is_none()
+    }
 }
 
 /// A value in the cluster store, with its etcd revision.

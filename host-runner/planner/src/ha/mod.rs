@@ -265,7 +265,7 @@ pub fn lost_writes_s(copied_at_ms: i64, failed_at_ms: i64) -> u32 {
 }
 
 /// Chooses the next owner of a failed host's instance: its replica host, or else its previous owner if that
-/// is back and the replica was never started.
+/// is back and the replica was never started. A synchronous instance goes only to a host that has all its writes.
 fn choose_next_owner<T: Clone>(
     entry: &HaInstance<T>,
     state: &ClusterState<T>,
@@ -276,12 +276,16 @@ fn choose_next_owner<T: Clone>(
         let epoch = *state.epochs.get(&host).filter(|_| is_candidate)?;
         Some(HaOwner { host, epoch })
     };
-    if let Some(owner) = owner(entry.replica_host) {
+    if let Some(owner) = owner(entry.replica_host).filter(|_| !entry.is_replica_stale()) {
         return Some(HaInstance {
             owner,
             failed_host: Some(entry.owner.host),
             ..entry.clone()
         });
+    }
+    if entry.in_sync.is_some() {
+        // The replica's host may have started the guest, and acknowledged writes, before it failed.
+        return None;
     }
     Some(HaInstance {
         owner: owner(entry.failed_host?)?,

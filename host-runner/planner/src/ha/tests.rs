@@ -430,6 +430,7 @@ fn ha_entry(owner: HaOwner, replica_host: Uuid, ownership_epoch: u32) -> HaInsta
         replica_host,
         replicated_at: (),
         every_minutes: 15,
+        in_sync: None,
         ownership_epoch,
         failed_host: None,
     }
@@ -583,4 +584,33 @@ fn only_newer_stale_read_starts_failover_delay() {
         tracker.age(host_id(0), second(10))
     };
     assert_eq!([6, 5, 4].map(age_after), [8, 3, 3].map(second));
+}
+
+#[test]
+fn synchronous_instance_goes_only_to_a_host_with_all_its_writes() {
+    let [owner, replica] = [0, 1].map(|host| HaOwner {
+        host: host_id(host),
+        epoch: 1,
+    });
+    let state = ClusterState {
+        epochs: [owner, replica].map(|host| (host.host, host.epoch)).into(),
+        ..ClusterState::default()
+    };
+    let stale = HaInstance {
+        every_minutes: 0,
+        ..ha_entry(owner, replica.host, 0)
+    };
+    assert_eq!(choose_next_owner(&stale, &state, &[replica.host]), None);
+
+    let in_sync = HaInstance {
+        in_sync: Some(Uuid::from_u128(7)),
+        ..stale
+    };
+    let failed_over = choose_next_owner(&in_sync, &state, &[replica.host]).unwrap();
+    assert_eq!(
+        (failed_over.owner, failed_over.in_sync),
+        (replica, in_sync.in_sync)
+    );
+    // The replica's host fails too, and the former owner returns.
+    assert_eq!(choose_next_owner(&failed_over, &state, &[owner.host]), None);
 }

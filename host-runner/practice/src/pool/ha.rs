@@ -249,6 +249,7 @@ fn reconcile_instance(store: &mut ClusterStore, id: InstanceId, instance: &mut I
                     replica_host,
                     replicated_at,
                     every_minutes: replica.every_minutes,
+                    in_sync: None,
                     ownership_epoch: 0,
                     failed_host: None,
                 };

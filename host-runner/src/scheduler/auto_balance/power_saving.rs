@@ -105,6 +105,7 @@ mod tests {
         first.instances[0].copy = Some(Box::new(api::InstanceReplication {
             machine: Uuid::from_u128(1),
             every_minutes: 15,
+            sync: None,
             failover: false,
             is_guarded: false,
             taken_at: None,

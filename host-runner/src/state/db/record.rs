@@ -752,6 +752,7 @@ impl InstanceRecord {
             .map(|replication| InstanceReplication {
                 machine: replication.settings.machine,
                 every_minutes: replication.settings.every_minutes,
+                sync: None,
                 failover: replication.settings.failover,
                 is_guarded: self.intent.ha_protected && self.runtime.is_ha_registered,
                 taken_at: replication.taken_at,
