@@ -288,6 +288,14 @@ impl Contract1Response for BackupJobSet {
     fn to_contract_1(_answer: &mut Value) {}
 }
 
+impl Contract1Response for crate::RestoreTest {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
+impl Contract1Response for crate::RestoreTestScheduleSet {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
 impl Contract1Response for BackupRun {
     fn to_contract_1(_answer: &mut Value) {}
 }

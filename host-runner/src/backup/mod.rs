@@ -261,6 +261,7 @@ impl BackupManager {
                 is_late: is_host_job_late || is_job_late,
                 is_left_out: is_excluded,
                 problem: problem.filter(|_| !is_excluded),
+                restore_test: None,
             }
         };
         let registry = &self.instances.registry;

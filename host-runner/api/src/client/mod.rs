@@ -45,6 +45,7 @@ mod ownership;
 mod plans;
 mod pool;
 mod replication;
+mod restore_tests;
 mod retry;
 mod services;
 mod sse;

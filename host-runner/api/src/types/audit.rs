@@ -76,6 +76,10 @@ pub enum AuditAction {
     BackupJobRun,
     /// Merge another host's backup jobs.
     BackupJobsMerge,
+    /// Start a restore test.
+    RestoreTestStart,
+    /// Set, disable or merge restore test schedules.
+    RestoreTestSchedule,
     /// Execute a plan.
     PlanBegin,
     /// Pause or resume a plan.

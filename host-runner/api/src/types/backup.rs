@@ -99,6 +99,10 @@ pub struct InstanceBackup {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub problem: Option<ApiError>,
+    /// The state of its restore tests. Absent if the agent predates them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub restore_test: Option<super::RestoreTestStatus>,
 }
 
 /// Progress of a running backup or restore.

@@ -246,6 +246,10 @@ pub struct BackupJobStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub last_run: Option<BackupRun>,
+    /// The job's restore tests. Absent if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub restore_tests: Option<super::JobRestoreTests>,
     /// Why this host cannot use the job's target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]

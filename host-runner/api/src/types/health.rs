@@ -94,6 +94,18 @@ pub enum Problem {
         /// The path of the settings file.
         file: String,
     },
+    /// The last restore test of an instance has failed. `GET /v1/backups` has the cause.
+    RestoreTestFailed {
+        /// Instance ID.
+        id: Uuid,
+        /// Instance name.
+        name: String,
+    },
+    /// Instances have missed two scheduled restore tests in a row.
+    RestoreTestsOverdue {
+        /// The names of the instances.
+        instances: Vec<String>,
+    },
     /// A state file could not be read. The agent renamed it and continues without its content.
     StateFileDamaged {
         /// The path of the renamed file. Removing the file clears the problem.
@@ -167,11 +179,12 @@ impl Problem {
             | Self::ReplicationFailing { host: name, .. }
             | Self::ReplicationLate { host: name, .. }
             | Self::StorageLost { storage: name } => name.clone(),
-            Self::InstanceFailed { id, .. } => id.to_string(),
+            Self::InstanceFailed { id, .. } | Self::RestoreTestFailed { id, .. } => id.to_string(),
             Self::HaUnavailable { cause, .. } => format!("{cause:?}"),
             Self::MemoryPressure { .. }
             | Self::ClockUnset
             | Self::RestartPending
+            | Self::RestoreTestsOverdue { .. }
             | Self::LedgerDamaged { .. }
             | Self::AgentErrors { .. }
             | Self::Unknown => String::new(),

@@ -27,6 +27,7 @@ mod placement;
 mod plan;
 mod pool;
 mod replication;
+mod restore_test;
 pub mod schedule;
 mod service;
 mod stack;
@@ -111,6 +112,10 @@ pub use replication::{
     PrepareMigration, PromoteReplica, PromoteReplicaOptions, REPLICATION_MINUTES_DEFAULT,
     REPLICATION_MINUTES_MAX, REPLICATION_SYNCHRONOUS, ReplicaChunk, ReplicaLocation, ReplicaOffer,
     ReplicationConfig, SharedFiles, StartMirror, StoredReplica, SyncState,
+};
+pub use restore_test::{
+    JobRestoreTests, RESTORE_TEST_BOOT_TIMEOUT_S_MAX, RestoreTest, RestoreTestOutcome, RestoreTestSchedule,
+    RestoreTestScheduleSet, RestoreTestStatus, StartRestoreTest,
 };
 pub use schedule::{SCHEDULE_INTERVAL_HOURS_MAX, Schedule, ScheduleError};
 pub use service::{

@@ -37,6 +37,8 @@ pub enum TaskKind {
     Backup,
     /// Restore an instance from a backup.
     Restore,
+    /// Restore an instance's newest backup, boot it without a network, and discard it.
+    RestoreTest,
     /// Take a scheduled snapshot of an instance.
     Snapshot,
     /// Execute a plan.
@@ -109,6 +111,8 @@ pub enum TaskStepKind {
     CopyDisks,
     /// Copy the memory of a running guest.
     CopyMemory,
+    /// Boot a guest and wait until it is ready.
+    Boot,
     /// Shut the guest down and copy the remaining disk data.
     ShutDown,
     /// Transfer ownership to the destination host.

@@ -124,6 +124,10 @@ fn summary(problem: &Problem) -> String {
         Problem::BackupsStay { .. } => "old backups cannot be pruned".to_owned(),
         Problem::BackupsDamaged { .. } => "the backup repository is damaged".to_owned(),
         Problem::BackupSettingsUnreadable { .. } => "the backup settings are unreadable".to_owned(),
+        Problem::RestoreTestFailed { name, .. } => {
+            format!("the restore test of {} has failed", sanitize(name))
+        }
+        Problem::RestoreTestsOverdue { .. } => "restore tests are overdue".to_owned(),
         Problem::StateFileDamaged { .. } => "a state file is damaged".to_owned(),
         Problem::LedgerDamaged { .. } => "the instance database is damaged".to_owned(),
         Problem::AgentErrors { .. } => "the agent has logged errors".to_owned(),
@@ -184,6 +188,12 @@ fn describe_problem(problem: &Problem) -> String {
         ),
         Problem::BackupSettingsUnreadable { file } => {
             format!("Backups are suspended. The desktop app shows how to recover {}.", sanitize(file))
+        }
+        Problem::RestoreTestFailed { .. } => {
+            "Its newest backup may be unusable. The instance's Backups tab in the desktop app shows the cause.".to_owned()
+        }
+        Problem::RestoreTestsOverdue { instances } => {
+            format!("Affected: {}. The Backups page in the desktop app shows the cause.", list_names(instances))
         }
         Problem::StateFileDamaged { file } => format!(
             "The agent renamed it to {} and is running without it. Reconfigure the settings it contained, then delete that file.",
