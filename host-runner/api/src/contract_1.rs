@@ -495,7 +495,9 @@ fn downgrade_error_code(code: ErrorCode) -> ErrorCode {
         | ErrorCode::ImportFailed
         | ErrorCode::QuotaExceeded
         | ErrorCode::ExportFailed => ErrorCode::WrongState,
-        ErrorCode::TaskNotFound | ErrorCode::UserNotFound => ErrorCode::NoSuchEndpoint,
+        ErrorCode::TaskNotFound | ErrorCode::BackupSessionNotFound | ErrorCode::UserNotFound => {
+            ErrorCode::NoSuchEndpoint
+        }
         ErrorCode::SnapshotNotFound => ErrorCode::InstanceNotFound,
         ErrorCode::NoImage | ErrorCode::DownloadFailed => ErrorCode::ImageNotFound,
         ErrorCode::StorageUnfit => ErrorCode::MalformedRequest,

@@ -31,6 +31,8 @@ pub enum ErrorCode {
     SnapshotNotFound,
     /// No task has this ID. Details: `id`.
     TaskNotFound,
+    /// The backup is not open for browsing: its session was closed, or has expired.
+    BackupSessionNotFound,
     /// No image has this name. Details: `image`.
     ImageNotFound,
     /// The image's files are missing or corrupt. Details: `image`, `file`, `remedy`.
@@ -156,6 +158,7 @@ impl ErrorCode {
             | Self::InstanceNotFound
             | Self::SnapshotNotFound
             | Self::TaskNotFound
+            | Self::BackupSessionNotFound
             | Self::UserNotFound
             | Self::ImageNotFound
             | Self::MachineNotFound => 404,

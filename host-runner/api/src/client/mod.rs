@@ -27,6 +27,7 @@
 //! ```
 
 mod audit;
+mod backup_files;
 mod backup_jobs;
 mod backups;
 mod connector;
@@ -67,6 +68,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+pub use backup_files::BackupSave;
 #[cfg(unix)]
 pub use connector::LocalConnector;
 pub use connector::{BoxedStream, Connector, Duplex};

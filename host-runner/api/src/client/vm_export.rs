@@ -23,7 +23,7 @@ use crate::{
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Time after which a step of a download starts no further chunk.
-const STEP_DURATION: Duration = Duration::from_secs(1);
+pub(super) const STEP_DURATION: Duration = Duration::from_secs(1);
 const ATTEMPTS: u32 = 5;
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
@@ -267,15 +267,15 @@ impl ExportDownload {
     }
 }
 
-fn retry() -> Retry {
+pub(super) fn retry() -> Retry {
     Retry::attempts(ATTEMPTS, RETRY_DELAY)
 }
 
-fn is_transient(error: &ClientError) -> bool {
+pub(super) fn is_transient(error: &ClientError) -> bool {
     error.is_timeout() || matches!(error, ClientError::Broken { .. })
 }
 
-fn local_error(path: &Path) -> impl FnOnce(io::Error) -> ApiError + use<> {
+pub(super) fn local_error(path: &Path) -> impl FnOnce(io::Error) -> ApiError + use<> {
     let path = path.display().to_string();
     move |err| {
         ApiError::new(ErrorCode::BadLocalFile, format!("cannot write {path}: {err}")).with("path", path)

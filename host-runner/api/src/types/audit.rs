@@ -64,6 +64,10 @@ pub enum AuditAction {
     BackupsFind,
     /// Restore from a backup.
     BackupsRestore,
+    /// Open a backup to browse its files.
+    BackupBrowse,
+    /// Download a file or a folder from a backup.
+    BackupDownload,
     /// Check the backup repository.
     BackupsCheck,
     /// Remove damaged backups.

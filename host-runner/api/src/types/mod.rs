@@ -5,6 +5,7 @@
 
 mod audit;
 mod backup;
+mod backup_files;
 mod backup_job;
 mod bounds;
 mod cluster_network;
@@ -45,6 +46,11 @@ pub use backup::{
     BACKUP_INTERVAL_HOURS_MAX, BACKUP_RETENTION_MAX, BackupConfig, BackupInfo, BackupLocation,
     BackupProgress, BackupStatus, DesktopTemplates, FailedRestore, HostedRepository, InstanceBackup,
     RecoveryKey, RepositoryCheck, RepositoryDamage, RestoreAllResponse, RestoreBackup, RestoreRequest,
+};
+pub use backup_files::{
+    BACKUP_CHUNK_BYTES, BackupChunk, BackupDownload, BackupEntry, BackupEntryKind, BackupListing,
+    BackupListingQuery, BackupSaveProgress, BackupSession, BackupVolume, OpenBackup, StartBackupDownload,
+    VolumeObstacle,
 };
 pub use backup_job::{
     BACKUP_JOB_NAME_CHARS_MAX, BACKUP_JOBS_MAX, BACKUP_SELECTION_MAX, BackupDestination, BackupJob,

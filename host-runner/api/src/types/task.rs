@@ -37,6 +37,8 @@ pub enum TaskKind {
     Backup,
     /// Restore an instance from a backup.
     Restore,
+    /// Open a backup to browse its files.
+    BackupBrowse,
     /// Restore an instance's newest backup, boot it without a network, and discard it.
     RestoreTest,
     /// Take a scheduled snapshot of an instance.
@@ -105,6 +107,8 @@ pub enum TaskStepKind {
     Verify,
     /// Import a disk as an image.
     Import,
+    /// Start the temporary VM that reads the file systems of a backup.
+    StartAppliance,
     /// Take a snapshot of the disks.
     Snapshot,
     /// Copy disk data.

@@ -180,7 +180,13 @@ impl TaskEntry {
         let is_handing_over = (task.steps.last()).is_some_and(|step| step.kind == TaskStepKind::HandOver);
         task.can_cancel = task.state == TaskState::Running
             && match task.kind {
-                ImageDownload | ImageUpload | ImageSave | Backup | Plan | TaskKind::VmExport => true,
+                ImageDownload
+                | ImageUpload
+                | ImageSave
+                | Backup
+                | Plan
+                | TaskKind::BackupBrowse
+                | TaskKind::VmExport => true,
                 // A handover can be abandoned only while the destination does not respond.
                 Migration => !is_handing_over || task.error.is_some(),
                 // Once the instance is being created, there is nothing left to undo.
