@@ -490,6 +490,7 @@ fn downgrade_error_code(code: ErrorCode) -> ErrorCode {
         ErrorCode::GuestPanicked => ErrorCode::EngineFailed,
         ErrorCode::NoNetwork => ErrorCode::NoEngine,
         ErrorCode::CopyFailed
+        | ErrorCode::DiskMoveFailed
         | ErrorCode::MayRunElsewhere
         | ErrorCode::BackupFailed
         | ErrorCode::ImportFailed

@@ -111,6 +111,9 @@ pub enum ErrorCode {
     StorageUnfit,
     /// The storage pool still holds instance disks. Details: `storage`, `instances` (names).
     StorageInUse,
+    /// A disk cannot be moved, or a disk move prevents the action. Details: `why` (`in_progress`, `has_snapshots`,
+    /// `needs_qemu`, `shared_with_replica`, `too_busy`, `needs_restart` or `too_many_layers`).
+    DiskMoveFailed,
     /// The notification could not be delivered.
     NotificationFailed,
     /// The host cannot perform the power action.
@@ -178,6 +181,7 @@ impl ErrorCode {
             | Self::AnotherAgent
             | Self::StorageLost
             | Self::StorageInUse
+            | Self::DiskMoveFailed
             | Self::PowerFailed
             | Self::LinkFailed
             | Self::NoNetwork

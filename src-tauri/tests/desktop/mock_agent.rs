@@ -756,6 +756,7 @@ pub fn new_instance(id: Uuid, request: CreateInstance) -> Instance {
         reset_of: None,
         snapshot_schedule: None,
         pending_hardware: None,
+        disk_move: None,
         macs: Vec::new(),
         machine_type: None,
         cpu_model: None,

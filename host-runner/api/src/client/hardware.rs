@@ -4,7 +4,7 @@ use hyper::Method;
 use uuid::Uuid;
 
 use super::{Client, ClientError, RequestContext, build_call};
-use crate::{HardwareConfig, Instance};
+use crate::{HardwareConfig, Instance, MoveDisk};
 
 impl Client {
     /// Sets an instance's hardware: `PUT /v1/instances/{id}/hardware`. What a running guest cannot take over
@@ -21,6 +21,21 @@ impl Client {
     ) -> Result<Instance, ClientError> {
         let path = format!("/v1/instances/{instance}/hardware");
         let call = build_call("change an instance's hardware", Method::PUT, path, Some(config))?;
+        self.call_json(context, call).await
+    }
+
+    /// Starts moving a disk to another storage pool: `POST /v1/instances/{id}/disk-move`. Idempotent.
+    ///
+    /// # Errors
+    /// Fails with [`DiskMoveFailed`](crate::ErrorCode::DiskMoveFailed) if the disk cannot be moved there.
+    pub async fn move_disk(
+        &self,
+        context: &RequestContext,
+        instance: Uuid,
+        body: &MoveDisk,
+    ) -> Result<Instance, ClientError> {
+        let path = format!("/v1/instances/{instance}/disk-move");
+        let call = build_call("move a disk", Method::POST, path, Some(body))?;
         self.call_json(context, call).await
     }
 

@@ -107,7 +107,7 @@ impl NetworkLimit {
 pub struct DiskSpec {
     /// Disk size.
     pub size_mib: Mib,
-    /// Name of the storage pool, which cannot be changed later. Defaults to the host's default storage pool.
+    /// Name of the storage pool, which only a disk move can change. Defaults to the host's default storage pool.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub storage: Option<String>,
@@ -736,6 +736,10 @@ pub struct Instance {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub pending_hardware: Option<Box<HardwareConfig>>,
+    /// The disk that is being moved to another storage pool, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub disk_move: Option<Box<super::DiskMoveStatus>>,
     /// MAC address of each NIC, in order. Older agents omit it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[ts(as = "Option<Vec<String>>", optional)]

@@ -10,6 +10,7 @@ mod backup_job;
 mod bounds;
 mod cluster_network;
 mod device;
+mod disk_move;
 mod disk_snapshot;
 mod download;
 mod event;
@@ -63,6 +64,7 @@ pub use cluster_network::{
     PeerState, RemoteInstance, VirtualIpPort,
 };
 pub use device::{DeviceBus, DeviceObstacle, DeviceRequest, HostDevice, SharedFolder, SharedFolderMount};
+pub use disk_move::{DiskMoveStatus, MoveDisk};
 pub use disk_snapshot::{
     CloneInstance, Consistency, DISK_SNAPSHOT_NAME_CHARS_MAX, DISK_SNAPSHOTS_MAX, DiskSnapshot,
     SCHEDULED_SNAPSHOTS_MAX, SnapshotPolicy, SnapshotScheduleStatus, TakeSnapshot,

@@ -29,6 +29,8 @@ pub enum TaskKind {
     ImageSave,
     /// Copy an image to the disk of a new instance.
     DiskCopy,
+    /// Move a disk to another storage pool.
+    DiskMove,
     /// Replicate an instance. Periodic runs become a task only if they fail.
     Replication,
     /// Migrate an instance. The task is on the source host.
@@ -113,6 +115,10 @@ pub enum TaskStepKind {
     Snapshot,
     /// Copy disk data.
     CopyDisks,
+    /// Switch an instance over to the copy of its disk.
+    SwitchDisk,
+    /// Remove the copy of a disk that is no longer needed.
+    RemoveCopy,
     /// Copy the memory of a running guest.
     CopyMemory,
     /// Boot a guest and wait until it is ready.

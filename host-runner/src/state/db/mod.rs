@@ -4,6 +4,7 @@
 //! connection is enough, since the agent is the only writer and serves reads from memory.
 
 mod corruption;
+mod disk_move;
 mod record;
 mod reserve;
 mod row;
@@ -19,6 +20,7 @@ use sqlx::sqlite::{SqliteConnectOptions, SqlitePool, SqlitePoolOptions, SqliteSy
 use sqlx::{ConnectOptions as _, Connection as _};
 use uuid::Uuid;
 
+pub use disk_move::{DiskMove, DiskMovePhase};
 pub use record::{
     DiskDisposition, GuestCapabilities, HardwareShape, IncomingMigration, InstanceIntent, InstanceRecord,
     InstanceStatus, LaunchRecord, MigrationState, ReinstallOrigin, ReplicationJob, RuntimeState, SnapshotJob,

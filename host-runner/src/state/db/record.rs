@@ -42,6 +42,9 @@ pub struct InstanceIntent {
     /// The previous disk specs, while a request to grow or add disks is pending.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disks_before: Option<Vec<DiskSpec>>,
+    /// The move of a disk to another storage pool, until its leftovers are removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_move: Option<Box<super::DiskMove>>,
     /// Ownership epoch. Every migration, failover and restore increments it.
     #[serde(rename = "moves", default)]
     pub epoch: u32,
@@ -292,6 +295,7 @@ impl InstanceIntent {
             deleting: false,
             rollback_to: None,
             disks_before: None,
+            disk_move: None,
             epoch: 0,
             lineage: Lineage::default(),
             replication: None,
@@ -827,6 +831,7 @@ impl InstanceRecord {
             macs: (self.macs.iter().take(self.spec.networks.len()))
                 .map(MacAddress::to_string)
                 .collect(),
+            disk_move: (self.active_disk_move()).map(|disk_move| Box::new(disk_move.to_api())),
             machine_type: self.pinned_qemu_setting("machine"),
             cpu_model: self.pinned_cpu_model(),
             snapshots: (self.snapshots.iter())
