@@ -296,6 +296,22 @@ impl Contract1Response for crate::RestoreTestScheduleSet {
     fn to_contract_1(_answer: &mut Value) {}
 }
 
+impl Contract1Response for crate::RemoteTargetList {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
+impl Contract1Response for crate::RemoteTargetSet {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
+impl Contract1Response for crate::RemoteTargetKey {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
+impl Contract1Response for crate::RemoteTargetTest {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
 impl Contract1Response for BackupRun {
     fn to_contract_1(_answer: &mut Value) {}
 }

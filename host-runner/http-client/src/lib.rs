@@ -11,6 +11,7 @@ use reqwest::{Client, ClientBuilder};
 use url::Url;
 
 pub use failure::RequestFailure;
+pub use proxy::proxy_environment;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 

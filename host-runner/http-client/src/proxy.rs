@@ -16,17 +16,48 @@ const PROXY_VARIABLES: [&str; 3] = ["https_proxy", "all_proxy", "http_proxy"];
 /// Returns the proxies in [`ENVIRONMENT_FILE`]. Returns none if the process environment names a proxy,
 /// because `reqwest` applies that one automatically.
 pub(crate) fn system_proxies() -> Vec<Proxy> {
+    proxies(&file_settings())
+}
+
+/// Returns the environment variables that make a child process use the same proxies as this crate's clients.
+pub fn proxy_environment() -> Vec<(&'static str, String)> {
+    let mut settings = file_settings();
+    let inherited = ["all_proxy", "ALL_PROXY"].into_iter().flat_map(std::env::var);
+    settings.extend(inherited.map(|address| ("all_proxy".to_owned(), address)));
+    let is_inherited = |name: &str| {
+        std::env::var_os(name).is_some() || std::env::var_os(name.to_ascii_uppercase()).is_some()
+    };
+    let mut variables = child_variables(&settings);
+    variables.retain(|(name, _)| !is_inherited(name));
+    variables
+}
+
+/// Spells out `all_proxy`, which programs written in Go ignore.
+fn child_variables(settings: &BTreeMap<String, String>) -> Vec<(&'static str, String)> {
+    let address = |name: &str| settings.get(name).or(settings.get("all_proxy"));
+    let variables = [
+        ("https_proxy", address("https_proxy")),
+        ("http_proxy", address("http_proxy")),
+        ("no_proxy", settings.get("no_proxy")),
+    ];
+    let variables = variables.into_iter();
+    variables
+        .filter_map(|(name, value)| Some((name, value?.clone())))
+        .collect()
+}
+
+fn file_settings() -> BTreeMap<String, String> {
     let is_set_in_environment = PROXY_VARIABLES.iter().any(|name| {
         std::env::var_os(name).is_some() || std::env::var_os(name.to_ascii_uppercase()).is_some()
     });
     if is_set_in_environment || !Path::new(ENVIRONMENT_FILE).exists() {
-        return Vec::new();
+        return BTreeMap::new();
     }
     match std::fs::read_to_string(ENVIRONMENT_FILE) {
-        Ok(text) => proxies(&parse_environment(&text)),
+        Ok(text) => parse_environment(&text),
         Err(error) => {
             tracing::warn!(%error, "cannot read proxy settings from {ENVIRONMENT_FILE}");
-            Vec::new()
+            BTreeMap::new()
         }
     }
 }
@@ -70,6 +101,16 @@ fn proxies(settings: &BTreeMap<String, String>) -> Vec<Proxy> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn child_process_gets_the_catch_all_proxy_for_each_scheme_without_one() {
+        let settings = parse_environment("all_proxy=http://all\nhttp_proxy=http://plain\nPATH=/bin");
+        let expected = [("https_proxy", "http://all"), ("http_proxy", "http://plain")];
+        assert_eq!(
+            child_variables(&settings),
+            expected.map(|(name, value)| (name, value.to_owned()))
+        );
+    }
 
     #[test]
     fn proxy_is_parsed_from_environment_file() {

@@ -170,6 +170,7 @@ impl BackupManager {
                 .read(|history| history.of_job(job.id).into_iter().next().cloned()),
             restore_tests: None,
             problem: self.target_problem(&job),
+            offsite: None,
             job,
         };
         self.jobs().jobs.into_iter().map(status).collect()

@@ -289,6 +289,7 @@ impl BackupManager {
                 .map(|error| error.to_api()),
             keep: settings.config,
             jobs: Some(self.job_statuses()),
+            remote_targets: None,
             target: target.map(|target| target.destination),
             work: restore.or_else(|| lock(&self.backup_progress).clone()),
             problem: failed_restores.last().map(|last| last.problem.clone()),

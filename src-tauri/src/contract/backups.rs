@@ -2,7 +2,7 @@
 
 use api::{
     ApiError, BackupJobSpec, BackupLocation, BackupRetention, BackupRun, BackupSelection, BackupStatus,
-    RestoreRequest,
+    OffsiteCopy, RemoteTargetKey, RemoteTargetTest, RestoreRequest, SetRemoteTarget,
 };
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
@@ -60,6 +60,21 @@ pub enum BackupAction {
     RunJob { id: Uuid },
     /// Lists the host's part of a job's runs.
     ListRuns { id: Uuid },
+    /// Creates or changes a remote target of the pool.
+    SaveTarget { id: Uuid, target: Box<SetRemoteTarget> },
+    /// Deletes a remote target of the pool and retains its backups.
+    DeleteTarget { id: Uuid },
+    /// Tests the host's connection to a remote target, without saving the settings.
+    TestTarget { id: Uuid, target: Box<SetRemoteTarget> },
+    /// Returns the public key of an SFTP target, which need not exist yet.
+    GetTargetKey { id: Uuid },
+    /// Sets the off-site copy of a job, or disables it.
+    SetOffsiteCopy {
+        job: Uuid,
+        #[serde(default)]
+        #[ts(optional)]
+        copy: Option<OffsiteCopy>,
+    },
     /// Verifies all data in the repository and repairs any damage.
     Check,
     /// Removes backups that cannot be restored.
@@ -107,6 +122,12 @@ pub struct BackupActionResult {
     /// The runs that were listed, newest first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub runs: Option<Vec<BackupRun>>,
+    /// The result of a connection test.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub target_test: Option<RemoteTargetTest>,
+    /// The public key of an SFTP target.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub target_key: Option<RemoteTargetKey>,
     /// Set when an entire pool is being restored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restored: Option<RestoredPool>,

@@ -8,12 +8,15 @@ use api::{ApiError, BackupJob, BackupJobSet, BackupStatus};
 use futures::future::join_all;
 use uuid::Uuid;
 
+use super::backup_targets;
 use crate::app::App;
 use crate::contract::HostOutcome;
 use crate::error::AppError;
 
-/// Updates the hosts whose jobs are out of date.
+/// Updates the hosts whose jobs or remote targets are out of date.
 pub(crate) async fn sync(app: &App, context: &RequestContext, hosts: &[Uuid]) {
+    // The targets go first, because the jobs refer to them.
+    backup_targets::sync(app, context, hosts).await;
     let copies = fetch_copies(app, context, hosts).await;
     let merged = &merge(&copies);
     let outdated = copies
@@ -44,7 +47,12 @@ pub(super) async fn push_to_all(
     is_relevant: impl Fn(&BackupJob) -> bool,
 ) -> Vec<HostOutcome> {
     let results = join_all(hosts.iter().map(|host| push(app, context, *host, jobs))).await;
+    let is_remote = |job: &BackupJob| is_relevant(job) && job.spec.target.remote_target().is_some();
+    let needs_remote_targets = jobs.jobs.iter().any(is_remote);
     let target_problem = |status: BackupStatus| -> Option<ApiError> {
+        if needs_remote_targets && status.remote_targets.is_none() {
+            return Some(backup_targets::agent_too_old());
+        }
         let mut relevant = status.jobs?.into_iter().filter(|status| is_relevant(&status.job));
         relevant.find_map(|status| status.problem)
     };

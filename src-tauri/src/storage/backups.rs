@@ -10,7 +10,7 @@ use api::{BackupConfig, BackupInfo, BackupJobSpec, BackupLocation, DesktopTempla
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::backup_jobs;
+use super::{backup_jobs, backup_targets};
 use crate::app::App;
 use crate::clock;
 use crate::cluster::pool_sync::pool_members;
@@ -68,6 +68,22 @@ pub(crate) async fn perform(
                 ..BackupActionResult::default()
             });
         }
+        BackupAction::SaveTarget { id, target } => {
+            let change = client.set_remote_target(context, id, &target);
+            return backup_targets::change(app, context, host, change).await;
+        }
+        BackupAction::DeleteTarget { id } => {
+            let change = client.delete_remote_target(context, id);
+            return backup_targets::change(app, context, host, change).await;
+        }
+        BackupAction::SetOffsiteCopy { job, copy } => {
+            let change = client.set_offsite_copy(context, job, copy.as_ref());
+            return backup_targets::change(app, context, host, change).await;
+        }
+        BackupAction::TestTarget { id, target } => {
+            return backup_targets::test(app, context, host, id, &target).await;
+        }
+        BackupAction::GetTargetKey { id } => return backup_targets::key(app, context, host, id).await,
         BackupAction::Retry => client.retry_backups(context).await,
         BackupAction::Disable => client.disable_backups(context).await,
         BackupAction::Run => client.run_backups(context).await,

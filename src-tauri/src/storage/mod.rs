@@ -1,6 +1,7 @@
 //! Storage pools, backups, images and templates.
 
 pub(crate) mod backup_jobs;
+pub(crate) mod backup_targets;
 pub(crate) mod backups;
 pub mod images;
 pub(crate) mod pools;

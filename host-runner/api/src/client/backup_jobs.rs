@@ -98,7 +98,7 @@ impl Client {
     }
 
     /// Sends a change, which can make the host set up a backup target before it responds.
-    async fn change_backup_jobs(
+    pub(super) async fn change_backup_jobs(
         &self,
         context: &RequestContext,
         call: ApiCall,

@@ -29,6 +29,7 @@
 mod audit;
 mod backup_files;
 mod backup_jobs;
+mod backup_targets;
 mod backups;
 mod connector;
 mod context;

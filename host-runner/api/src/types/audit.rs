@@ -80,6 +80,16 @@ pub enum AuditAction {
     BackupJobRun,
     /// Merge another host's backup jobs.
     BackupJobsMerge,
+    /// Create or change a remote backup target.
+    BackupTargetSet,
+    /// Delete a remote backup target.
+    BackupTargetDelete,
+    /// Test the connection to a remote backup target.
+    BackupTargetTest,
+    /// Exchange the remote backup targets and their secrets with another host.
+    BackupTargetsExchange,
+    /// Set or disable the off-site copy of a backup job.
+    OffsiteCopySet,
     /// Start a restore test.
     RestoreTestStart,
     /// Set, disable or merge restore test schedules.

@@ -140,6 +140,10 @@ pub struct BackupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub jobs: Option<Vec<BackupJobStatus>>,
+    /// The pool's remote targets. Absent if the agent predates them and off-site copies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub remote_targets: Option<Vec<crate::RemoteTarget>>,
     /// Where the host writes its backups. Absent if it has no target, or if the agent predates jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
@@ -223,7 +227,7 @@ pub struct RepositoryDamage {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 #[schema(as = BackupPlace)]
 pub struct BackupLocation {
-    /// Directory that contains the backups of one or more hosts.
+    /// Directory that contains the backups of one or more hosts, or `target:ID` for a remote target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub folder: Option<String>,

@@ -30,10 +30,11 @@ pub struct BackupRetention {
     pub monthly: u32,
 }
 
-/// Where backups are written: a directory, or a host.
+/// Where backups are written: a directory, a remote target, or a host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 pub struct BackupDestination {
-    /// Directory on each host, where another disk or a network share is mounted. Empty if the target is a host.
+    /// Directory on each host, where another disk or a network share is mounted, or `target:ID` for a remote
+    /// target. Empty if the target is a host.
     #[serde(default)]
     #[schema(required = false)]
     pub folder: String,
@@ -250,6 +251,10 @@ pub struct BackupJobStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub restore_tests: Option<super::JobRestoreTests>,
+    /// The job's off-site copy, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub offsite: Option<crate::OffsiteCopyStatus>,
     /// Why this host cannot use the job's target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]

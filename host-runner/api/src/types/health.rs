@@ -89,6 +89,20 @@ pub enum Problem {
         /// Number of backups known to be unrestorable.
         backups: u32,
     },
+    /// The off-site copy of a backup job keeps failing. `GET /v1/backups` has the cause.
+    OffsiteCopyFailing {
+        /// Name of the job.
+        job: String,
+        /// The off-site target.
+        target: String,
+    },
+    /// Backups of a job have been waiting for their off-site copy for more than a day.
+    OffsiteCopyLate {
+        /// Name of the job.
+        job: String,
+        /// The off-site target.
+        target: String,
+    },
     /// The backup settings cannot be read, so no backups are made. `GET /v1/backups` has the cause.
     BackupSettingsUnreadable {
         /// The path of the settings file.
@@ -172,6 +186,8 @@ impl Problem {
             | Self::StateFileDamaged { file: name }
             | Self::BackupsLate { folder: name, .. }
             | Self::BackupsStay { folder: name }
+            | Self::OffsiteCopyFailing { job: name, .. }
+            | Self::OffsiteCopyLate { job: name, .. }
             | Self::BackupsDamaged { folder: name, .. }
             | Self::DiskFilling { folder: name, .. }
             | Self::FilesystemDamaged { device: name }

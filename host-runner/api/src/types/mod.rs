@@ -7,6 +7,7 @@ mod audit;
 mod backup;
 mod backup_files;
 mod backup_job;
+mod backup_target;
 mod bounds;
 mod cluster_network;
 mod device;
@@ -57,6 +58,12 @@ pub use backup_job::{
     BACKUP_JOB_NAME_CHARS_MAX, BACKUP_JOBS_MAX, BACKUP_SELECTION_MAX, BackupDestination, BackupJob,
     BackupJobSet, BackupJobSpec, BackupJobStatus, BackupRetention, BackupRun, BackupRunResult,
     BackupSelection, DeletedBackupJob, RecoveryKeyRotation, SetBackupJob,
+};
+pub use backup_target::{
+    DeletedRemoteTarget, OffsiteCopy, OffsiteCopyRecord, OffsiteCopyStatus, PresentedHostKey,
+    REMOTE_TARGETS_MAX, RemoteTarget, RemoteTargetFailure, RemoteTargetFault, RemoteTargetKey,
+    RemoteTargetList, RemoteTargetRecord, RemoteTargetSet, RemoteTargetSpec, RemoteTargetTest, S3Bucket,
+    SetRemoteTarget, SftpFolder,
 };
 pub use bounds::{Bounds, SPEC_BOUNDS, STOP_DEADLINE_MS, SpecBounds};
 pub use cluster_network::{

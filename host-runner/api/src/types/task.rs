@@ -41,6 +41,8 @@ pub enum TaskKind {
     Restore,
     /// Open a backup to browse its files.
     BackupBrowse,
+    /// Copy the backups of a job to its off-site target.
+    OffsiteCopy,
     /// Restore an instance's newest backup, boot it without a network, and discard it.
     RestoreTest,
     /// Take a scheduled snapshot of an instance.

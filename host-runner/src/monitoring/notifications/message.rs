@@ -122,6 +122,10 @@ fn summary(problem: &Problem) -> String {
         Problem::InstanceFailed { name, .. } => format!("{} has failed", sanitize(name)),
         Problem::BackupsLate { .. } => "backups are overdue".to_owned(),
         Problem::BackupsStay { .. } => "old backups cannot be pruned".to_owned(),
+        Problem::OffsiteCopyFailing { job, .. } => {
+            format!("the off-site copy of {} is failing", sanitize(job))
+        }
+        Problem::OffsiteCopyLate { job, .. } => format!("the off-site copy of {} is late", sanitize(job)),
         Problem::BackupsDamaged { .. } => "the backup repository is damaged".to_owned(),
         Problem::BackupSettingsUnreadable { .. } => "the backup settings are unreadable".to_owned(),
         Problem::RestoreTestFailed { name, .. } => {
@@ -178,6 +182,13 @@ fn describe_problem(problem: &Problem) -> String {
         Problem::BackupsStay { folder } => {
             format!("They are using up space in {}. See the desktop app for the cause.", sanitize(folder))
         }
+        Problem::OffsiteCopyFailing { target, .. } => {
+            format!("The copy in {} is not being updated. See the desktop app for the cause.", sanitize(target))
+        }
+        Problem::OffsiteCopyLate { target, .. } => format!(
+            "Backups have been waiting for more than a day to be copied to {}. Check the connection and the bandwidth limit.",
+            sanitize(target)
+        ),
         Problem::BackupsDamaged { folder, backups: 0 } => format!(
             "Check the disk behind {}. The desktop app shows restic's error and the repair status.",
             sanitize(folder)

@@ -1,0 +1,99 @@
+//! Changes the pool's remote backup targets and off-site copies, and relays them between the connected hosts.
+//!
+//! The app is the only path to hosts outside the cluster network. The targets' secrets pass through its memory, and
+//! reach neither its files nor the UI.
+
+use api::client::{ClientError, RequestContext};
+use api::{ApiError, BackupStatus, ErrorCode, RemoteTargetSet, SetRemoteTarget};
+use futures::future::join_all;
+use uuid::Uuid;
+
+use crate::app::App;
+use crate::cluster::pool_sync::pool_members;
+use crate::contract::BackupActionResult;
+use crate::error::AppError;
+
+/// Makes the hosts that respond agree on the targets. Secrets are exchanged only if they differ.
+pub(super) async fn sync(app: &App, context: &RequestContext, hosts: &[Uuid]) {
+    let requests = hosts.iter().map(|host| fetch_revision(app, context, *host));
+    let revisions: Vec<(Uuid, String)> = join_all(requests).await.into_iter().flatten().collect();
+    if revisions.windows(2).all(|pair| pair[0].1 == pair[1].1) {
+        return;
+    }
+    // The last host of the way out has merged all copies, and the way back takes the result to the others.
+    let mut order: Vec<Uuid> = revisions.iter().map(|(host, _)| *host).collect();
+    order.extend(revisions.iter().rev().skip(1).map(|(host, _)| *host));
+    let mut merged = RemoteTargetSet::default();
+    for host in order {
+        let Ok(client) = app.hosts().client(host) else {
+            continue;
+        };
+        match client.exchange_remote_targets(context, &merged).await {
+            Ok(targets) => merged = targets,
+            Err(error) => tracing::warn!(%host, %error, "cannot update the host's backup targets"),
+        }
+    }
+}
+
+async fn fetch_revision(app: &App, context: &RequestContext, host: Uuid) -> Option<(Uuid, String)> {
+    let client = app.hosts().client(host).ok()?;
+    Some((host, client.remote_targets(context).await.ok()?.revision))
+}
+
+/// Sends a change to `host`, and copies it to the other hosts of its pool.
+pub(super) async fn change(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+    request: impl Future<Output = Result<BackupStatus, ClientError>>,
+) -> Result<BackupActionResult, AppError> {
+    let members = pool_members(app, host);
+    // The change must be based on the latest version, to win over it.
+    sync(app, context, &members).await;
+    let status = request.await.map_err(|err| app.agent_error(host, err))?;
+    sync(app, context, &members).await;
+    Ok(BackupActionResult {
+        backups: Some(status),
+        ..BackupActionResult::default()
+    })
+}
+
+/// Tests the connection from `host` to a target.
+pub(super) async fn test(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+    id: Uuid,
+    target: &SetRemoteTarget,
+) -> Result<BackupActionResult, AppError> {
+    let client = app.hosts().client(host)?;
+    let test = client.test_remote_target(context, id, target).await;
+    Ok(BackupActionResult {
+        target_test: Some(test.map_err(|err| app.agent_error(host, err))?),
+        ..BackupActionResult::default()
+    })
+}
+
+/// Returns the public key of an SFTP target.
+pub(super) async fn key(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+    id: Uuid,
+) -> Result<BackupActionResult, AppError> {
+    let client = app.hosts().client(host)?;
+    let key = client.remote_target_key(context, id).await;
+    Ok(BackupActionResult {
+        target_key: Some(key.map_err(|err| app.agent_error(host, err))?),
+        ..BackupActionResult::default()
+    })
+}
+
+/// Returns the outcome for a host that ignores a job, because it does not know the job's kind of target.
+pub(super) fn agent_too_old() -> ApiError {
+    ApiError::new(
+        ErrorCode::BackupFailed,
+        "cannot back up to an S3 or SFTP target: this host's agent is too old, and keeps to the job's previous \
+         target, if it had one; upgrade the agent",
+    )
+}
