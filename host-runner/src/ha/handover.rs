@@ -10,6 +10,7 @@ use super::cluster_state::{instance_key, parse_cluster_state};
 use super::quorum_heartbeat::HeartbeatStatus;
 use crate::cluster::etcd::{StoreError, StoreStatus, TxnCondition, TxnWrite};
 use crate::replication::{HaCoordinator, ReplicationError};
+use crate::state::db::Mirror;
 
 /// Attempts to delete an HA entry that the source is updating concurrently.
 const RELEASE_ATTEMPTS: u32 = 3;
@@ -79,7 +80,9 @@ impl HaCoordinator for HaManager {
                     ack.state.heartbeats.contains_key(&host)
                         && ack.tracker.age(host, ack.read_at) < FAILOVER_DELAY
                 };
-                if heartbeat.is_some() && entry.replica_host != this_host && is_up(entry.replica_host) {
+                let will_fail_over =
+                    heartbeat.is_some() && !entry.is_replica_stale() && is_up(entry.replica_host);
+                if will_fail_over && entry.replica_host != this_host {
                     let host = self.replication.host_name(entry.replica_host);
                     return Err(ReplicationError::FailoverPending { host });
                 }
@@ -89,5 +92,13 @@ impl HaCoordinator for HaManager {
                 return Ok(());
             }
         }
+    }
+
+    async fn record_in_sync(&self, id: Uuid, mirror: Mirror) -> Result<(), ReplicationError> {
+        self.put_in_sync(id, mirror).await
+    }
+
+    async fn record_stale(&self, id: Uuid) -> Result<(), ReplicationError> {
+        self.put_stale(id).await
     }
 }

@@ -12,6 +12,7 @@
 mod cluster_state;
 mod handover;
 mod quorum_heartbeat;
+mod sync_state;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -409,20 +410,18 @@ impl HaManager {
             }
             let is_local =
                 |record: &InstanceRecord| record.intent.superseded_by.is_none() && !record.is_incoming();
-            if self
-                .instances
-                .registry
-                .get(*id)
-                .await
-                .as_ref()
-                .is_some_and(is_local)
-            {
-                let others = members.iter().filter(|host| **host != ack.local.host);
-                let mut reachable = others.filter(|host| !assessment.unreachable.contains(host));
-                let replica_host = reachable.next().copied().unwrap_or(failed_host);
-                if self.resume_replication(*id, &entry.value, replica_host).await {
+            if let Some(record) = self.instances.registry.get(*id).await.filter(is_local) {
+                let others = members.iter().copied().filter(|host| *host != ack.local.host);
+                let reachable: Vec<Uuid> = others
+                    .filter(|host| !assessment.unreachable.contains(host))
+                    .collect();
+                if self
+                    .resume_replication(&record, &entry.value, &reachable, failed_host)
+                    .await
+                {
                     let settled = HaInstance {
                         failed_host: None,
+                        in_sync: None,
                         ..entry.value.clone()
                     };
                     ack.put_entry(*id, Some(entry.revision), &settled).await?;
@@ -455,6 +454,8 @@ impl HaManager {
             failed_host,
             failed_at: Timestamp::from_unix_ms(failed_at_ms).unwrap_or_else(now),
             epoch: entry.value.ownership_epoch,
+            is_synchronous: entry.value.is_synchronous(),
+            in_sync: entry.value.in_sync,
         };
         tracing::warn!(instance = %id, name = entry.value.name, %failed_host, "host failed; starting the instance here from its replica");
         let Err(error) = self.replication.promote_for_failover(id, failover).await else {
@@ -487,21 +488,29 @@ impl HaManager {
         Ok(())
     }
 
-    /// Re-enables replication to `replica_host` after a failover consumed the replica. Returns whether
-    /// replication is enabled.
-    async fn resume_replication(&self, id: Uuid, entry: &HaInstance, replica_host: Uuid) -> bool {
-        let is_replicated = |record: InstanceRecord| record.intent.replication.is_some();
-        if self.instances.registry.get(id).await.is_some_and(is_replicated) {
+    /// Re-enables replication after a failover consumed the replica: to one of the `reachable` hosts, or else to
+    /// the failed host when it returns. Returns whether replication is enabled.
+    async fn resume_replication(
+        &self,
+        record: &InstanceRecord,
+        entry: &HaInstance,
+        reachable: &[Uuid],
+        failed_host: Uuid,
+    ) -> bool {
+        if record.intent.replication.is_some() {
             return true;
         }
         let settings = ReplicationConfig {
-            machine: replica_host,
+            machine: failed_host,
             every_minutes: entry.every_minutes,
             failover: true,
         };
-        let result = self.replication.enable_replication(id, settings).await;
+        let result = self
+            .replication
+            .resume_replication(record, reachable, settings)
+            .await;
         if let Err(error) = &result {
-            tracing::warn!(instance = %id, %error, "cannot re-enable replication after failover");
+            tracing::warn!(instance = %record.id, %error, "cannot re-enable replication after failover");
         }
         result.is_ok()
     }
@@ -710,13 +719,17 @@ fn build_entry(
     let (ownership_epoch, failed_host) = entry.map_or((0, None), |entry| {
         (entry.value.ownership_epoch, entry.value.failed_host)
     });
+    // Only the mirror's own task sets this. It is kept for as long as it describes that mirror.
+    let mirror = (record.intent.mirror).filter(|mirror| mirror.host == replica.machine);
+    let in_sync = entry.and_then(|entry| entry.value.in_sync);
+    let in_sync = in_sync.filter(|id| mirror.is_some_and(|mirror| mirror.id == *id));
     HaInstance {
         name: record.spec.name.clone(),
         owner,
         replica_host: replica.machine,
         replicated_at: replica.taken_at,
         every_minutes: job.settings.every_minutes,
-        in_sync: None,
+        in_sync,
         ownership_epoch: record.intent.epoch.max(ownership_epoch),
         failed_host: failed_host.filter(|_| entry.is_some_and(|entry| entry.value.owner == owner)),
     }

@@ -92,8 +92,28 @@ pub async fn adopt_replica(
         },
     );
     match added.await {
-        Ok((record, _)) => Ok(record),
+        Ok((record, _)) => {
+            // An incoming instance may yet become a replica again.
+            if metadata.mirror.is_some() && !record.is_incoming() {
+                remove_mirror_names(&instances.files, &record).await;
+            }
+            Ok(record)
+        }
         Err(error) => Err(instances.admission.with_image_details(error).await.into()),
+    }
+}
+
+/// Removes a mirror's names for the top layers of an instance that this host has taken over. They would keep the
+/// layers from being merged.
+pub async fn remove_mirror_names(files: &InstanceFiles, record: &InstanceRecord) {
+    let (files, id, specs) = (files.clone(), record.id, record.spec.disks.clone());
+    let remove = move || {
+        let mut disks =
+            (specs.iter().enumerate()).filter_map(|(index, spec)| files.disk(id, index, spec).ok());
+        disks.try_for_each(|disk| disk.remove_mirror())
+    };
+    if let Ok(Err(error)) = spawn_blocking_thread(remove).await {
+        tracing::warn!(instance = %id, %error, "cannot remove a mirror's files");
     }
 }
 
@@ -238,7 +258,9 @@ fn prepare_instance_dir(
     let dir = &layout.dir;
     for (index, disk) in record.spec.disks.iter().enumerate() {
         let local_disk = layout.disk(index);
-        if let Some(owner_dir) = current.dirs.get(&index) {
+        if current.uses_mirror && index < metadata.offer.sealed.len() {
+            local_disk.switch_to_mirror()?;
+        } else if let Some(owner_dir) = current.dirs.get(&index) {
             let owner_disk = Disk::in_dir(owner_dir, index);
             local_disk.copy_from(&owner_disk)?;
             let snapshots = record

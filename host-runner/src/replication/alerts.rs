@@ -85,7 +85,7 @@ fn is_late(record: &InstanceRecord, job: &ReplicationJob, now: Timestamp) -> boo
     let Some(replica) = record.failover_replica() else {
         return false;
     };
-    let interval_ms = i64::from(job.settings.every_minutes) * 60_000;
+    let interval_ms = job.interval_ms();
     let overdue_ms = now.unix_ms() - replica.taken_at.unix_ms() - interval_ms;
     // A large transfer takes time, so it is late only once the next replication is also due.
     let is_sending = record.runtime.sent_percent.is_some();

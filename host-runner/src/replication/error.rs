@@ -4,6 +4,7 @@ use api::client::ClientError;
 use api::{ApiError, ErrorCode, Mib, REPLICATION_MINUTES_MAX};
 use uuid::Uuid;
 
+use super::mirror::GateFault;
 use crate::compute::error::InstanceError;
 use crate::hypervisor::HypervisorError;
 use crate::state::db::InstanceDbError;
@@ -38,11 +39,37 @@ pub enum ReplicationError {
     #[error("the other host's agent does not support this instance's hardware settings; upgrade that agent")]
     HardwareUnsupported,
     /// The replication interval is out of range.
-    #[error("the replication interval must be 1 to {REPLICATION_MINUTES_MAX} minutes, not {minutes}")]
+    #[error(
+        "the replication interval must be 1 to {REPLICATION_MINUTES_MAX} minutes, not {minutes}; \
+         0 means synchronous, and requires failover"
+    )]
     InvalidInterval {
         /// The requested interval.
         minutes: u32,
     },
+    /// The instance cannot be replicated synchronously.
+    #[error("cannot replicate synchronously: {reason}; {remedy}")]
+    MirrorUnsupported {
+        /// The cause, as a clause.
+        reason: String,
+        /// Suggested fix.
+        remedy: &'static str,
+    },
+    /// A write of the guest did not reach its synchronous replica.
+    #[error("the synchronous replica is stale: {0}")]
+    MirrorBroken(#[from] GateFault),
+    /// The replica's host has another mirror or checkpoint than the owner expects.
+    #[error("the synchronous replica was replaced or deleted")]
+    MirrorReplaced,
+    /// The cluster store did not record the state of a synchronous replica.
+    #[error("cannot record the synchronous replica's state in the cluster store: {reason}")]
+    SyncStateNotRecorded {
+        /// The cause.
+        reason: String,
+    },
+    /// HA was asked to start a synchronous replica that may lack acknowledged writes.
+    #[error("its synchronous replica may lack writes; wait for its host, or fail over manually")]
+    StaleReplica,
     /// This host has no usable replica of the instance.
     #[error("no complete replica of instance {id} on this host")]
     NoReplica {
@@ -225,7 +252,14 @@ impl ReplicationError {
             Self::NoResponse(error) => {
                 ApiError::new(ErrorCode::Unreachable, format!("{message}: {}", error.to_api()))
             }
+            Self::MirrorUnsupported { remedy, .. } => {
+                ApiError::new(ErrorCode::CopyFailed, message).with("remedy", *remedy)
+            }
             Self::SameHost
+            | Self::MirrorBroken(_)
+            | Self::MirrorReplaced
+            | Self::SyncStateNotRecorded { .. }
+            | Self::StaleReplica
             | Self::HardwareUnsupported
             | Self::InstanceIsLocal { .. }
             | Self::StopTimeout

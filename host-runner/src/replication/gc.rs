@@ -121,10 +121,15 @@ impl ReplicationManager {
         tracing::warn!(instance = %id, taken_at = %metadata.offer.taken_at, "a replica has writes that the instance lacks; keeping it as a stopped instance");
         // The reconciler assigns a superseded instance a new ID and name.
         (record.intent.superseded_by, record.intent.replication) = (Some(owner), None);
+        self.exports.stop(id).await?;
+        let current = CurrentDisks {
+            uses_mirror: metadata.complete_mirror().is_some(),
+            ..CurrentDisks::default()
+        };
         Box::pin(adopt_replica(
             &self.instances,
             &self.replicas,
-            (metadata, CurrentDisks::default()),
+            (metadata, current),
             record,
             false,
         ))

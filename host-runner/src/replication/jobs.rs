@@ -10,6 +10,7 @@ use api::{
 };
 use uuid::Uuid;
 
+use super::mirror::can_start_mirror;
 use super::ownership::OwnershipSurvey;
 use super::ownership_exchange::PEER_TIMEOUT;
 use super::{ReplicationError, ReplicationManager, check_transferable, release_internal_snapshots};
@@ -59,18 +60,52 @@ impl ReplicationManager {
     ///
     /// # Errors
     /// Fails if the interval is out of range, the instance does not exist or has no disk, or the host is not
-    /// on the cluster network.
+    /// on the cluster network. Synchronous replication has [further requirements](Self::check_can_mirror).
     pub async fn enable_replication(
         &self,
         id: Uuid,
         settings: ReplicationConfig,
     ) -> Result<Instance, ReplicationError> {
-        if !(1..=REPLICATION_MINUTES_MAX).contains(&settings.every_minutes) {
-            return Err(ReplicationError::InvalidInterval {
-                minutes: settings.every_minutes,
-            });
+        let minutes = settings.every_minutes;
+        if minutes > REPLICATION_MINUTES_MAX || (settings.is_synchronous() && !settings.failover) {
+            return Err(ReplicationError::InvalidInterval { minutes });
         }
         self.check_destination(settings.machine)?;
+        if settings.is_synchronous() {
+            self.check_can_mirror(id, settings.machine).await?;
+        }
+        self.set_replication(id, settings).await
+    }
+
+    /// Re-enables replication after a failover has consumed the replica. The new replica goes to the first of
+    /// `candidates` that could run the instance, which rules out a small witness, or else to `settings.machine`.
+    pub async fn resume_replication(
+        &self,
+        record: &InstanceRecord,
+        candidates: &[Uuid],
+        mut settings: ReplicationConfig,
+    ) -> Result<Instance, ReplicationError> {
+        let is_synchronous = settings.is_synchronous();
+        let can_store = |host: Uuid| async move {
+            let peer = self.client(host)?.snapshot(&RequestContext::generate()).await?;
+            if is_synchronous {
+                self.check_mirror_host(record.id, &record.spec, host).await?;
+            }
+            Ok::<_, ReplicationError>(peer.host.memory_offered_mib >= record.spec.memory_mib)
+        };
+        let checks = (candidates.iter()).map(|host| tokio::time::timeout(PEER_TIMEOUT, can_store(*host)));
+        let mut checked = candidates.iter().zip(futures::future::join_all(checks).await);
+        if let Some((host, _)) = checked.find(|(_, check)| matches!(check, Ok(Ok(true)))) {
+            settings.machine = *host;
+        }
+        self.set_replication(record.id, settings).await
+    }
+
+    async fn set_replication(
+        &self,
+        id: Uuid,
+        settings: ReplicationConfig,
+    ) -> Result<Instance, ReplicationError> {
         let mut incomplete_on = None;
         let instance = self.instances.update_intent(id, |current, _| {
             check_transferable(current)?;
@@ -142,11 +177,17 @@ impl ReplicationManager {
             // The disks do not exist yet.
             return;
         }
+        if record.intent.mirror.is_some() && record.mirror_in_sync().is_none() {
+            // A checkpoint would interrupt a mirror that is catching up, and must follow one that is ending.
+            return;
+        }
         let status = self.statuses().get(&record.id).cloned().unwrap_or_default();
         let result = match &status.failure {
             Some(failure) if Instant::now() < failure.retry_at => return,
             Some(_) => self.replicate(record, job).await,
-            None if is_due(record, job, job.taken_at, now()) => self.replicate(record, job).await,
+            None if can_start_mirror(record) || is_due(record, job, job.taken_at, now()) => {
+                self.replicate(record, job).await
+            }
             None if status
                 .verified_at
                 .is_some_and(|at| at.elapsed() < VERIFY_INTERVAL) =>
@@ -172,8 +213,13 @@ impl ReplicationManager {
             obsolete = job.previous.take().map(|previous| previous.machine);
         };
         self.update_job(id, host, finish).await;
-        self.statuses().entry(id).or_default().failure = None;
         self.release_replicas(obsolete, id);
+        if can_start_mirror(record) {
+            // A run of failures ends only when the mirror is in sync.
+            self.request_mirror(id, host).await;
+        } else {
+            self.statuses().entry(id).or_default().failure = None;
+        }
         Ok(())
     }
 
@@ -318,7 +364,7 @@ fn is_due(
     taken_at: Option<Timestamp>,
     now: Timestamp,
 ) -> bool {
-    let interval_ms = i64::from(job.settings.every_minutes) * 60_000;
+    let interval_ms = job.interval_ms();
     // A timestamp in the future means that the clock was set back.
     let has_expired = |taken_at: Timestamp| (now.unix_ms() - taken_at.unix_ms()).abs() >= interval_ms;
     job.is_due || job.generation != record.generation || taken_at.is_none_or(has_expired)

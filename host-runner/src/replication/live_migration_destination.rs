@@ -17,7 +17,9 @@ use tokio::net::UnixStream;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::adoption::{adopt_replica, inherit_replication, invalid_manifest, record_from_replica};
+use super::adoption::{
+    adopt_replica, inherit_replication, invalid_manifest, record_from_replica, remove_mirror_names,
+};
 use super::cpu_compatibility::MigrationCpus;
 use super::shared_storage::CurrentDisks;
 use super::{RETRY_INTERVAL, ReplicationError, ReplicationManager};
@@ -43,7 +45,8 @@ impl ReplicationManager {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts a hypervisor to receive the guest of an instance whose replica is on this host.
+    /// Starts a hypervisor to receive the guest of an instance whose replica is on this host. With `mirror`,
+    /// the guest gets that mirror's disks, so the source sends none.
     ///
     /// # Errors
     /// Fails if this host cannot admit the instance, or if its replica is of a different checkpoint.
@@ -51,6 +54,7 @@ impl ReplicationManager {
         &self,
         id: Uuid,
         request: PrepareMigration,
+        mirror: Option<Uuid>,
     ) -> Result<MigrationReadiness, ReplicationError> {
         if let Some(source_launch) = self.pending_memory_load(id, request.memory).await {
             return self.wait_for_memory_load(id, &source_launch).await;
@@ -76,7 +80,7 @@ impl ReplicationManager {
                 ..MigrationReadiness::default()
             });
         }
-        let source_launch = match self.register_incoming(id, &request).await? {
+        let source_launch = match self.register_incoming(id, &request, mirror).await? {
             Ok(source_launch) => source_launch,
             Err(obstacle) => return incompatible(obstacle),
         };
@@ -85,7 +89,7 @@ impl ReplicationManager {
         }
         let ready = tokio::time::timeout(
             HYPERVISOR_READY_TIMEOUT,
-            self.wait_for_hypervisor(id, &source_launch),
+            self.wait_for_hypervisor(id, &source_launch, mirror.is_none()),
         )
         .await;
         let timed_out = || {
@@ -145,18 +149,22 @@ impl ReplicationManager {
         id: Uuid,
         source_launch: &LaunchRecord,
     ) -> Result<MigrationReadiness, ReplicationError> {
-        let obstacle =
-            match tokio::time::timeout(MEMORY_LOAD_WAIT, self.wait_for_hypervisor(id, source_launch)).await {
-                Ok(Ok(Ok(_))) => return Ok(MigrationReadiness::default()),
-                Ok(Ok(Err(obstacle))) => obstacle,
-                Ok(Err(error)) => return Err(error),
-                Err(_) => {
-                    return Ok(MigrationReadiness {
-                        is_starting: true,
-                        ..MigrationReadiness::default()
-                    });
-                }
-            };
+        let obstacle = match tokio::time::timeout(
+            MEMORY_LOAD_WAIT,
+            self.wait_for_hypervisor(id, source_launch, false),
+        )
+        .await
+        {
+            Ok(Ok(Ok(_))) => return Ok(MigrationReadiness::default()),
+            Ok(Ok(Err(obstacle))) => obstacle,
+            Ok(Err(error)) => return Err(error),
+            Err(_) => {
+                return Ok(MigrationReadiness {
+                    is_starting: true,
+                    ..MigrationReadiness::default()
+                });
+            }
+        };
         self.abort_incoming(id).await?;
         Ok(MigrationReadiness {
             obstacle: Some(obstacle),
@@ -170,6 +178,7 @@ impl ReplicationManager {
         &self,
         id: Uuid,
         request: &PrepareMigration,
+        mirror: Option<Uuid>,
     ) -> Result<Result<LaunchRecord, String>, ReplicationError> {
         let lock = self.replicas.lock_replica(id).await;
         let metadata = self
@@ -177,6 +186,13 @@ impl ReplicationManager {
             .get(id)
             .filter(|metadata| metadata.offer.sealed == request.sealed);
         let metadata = metadata.ok_or(ReplicationError::NoReplica { id })?;
+        if mirror.is_some() && mirror != metadata.complete_mirror() {
+            return Err(ReplicationError::MirrorReplaced);
+        }
+        let current = CurrentDisks {
+            uses_mirror: mirror.is_some(),
+            ..CurrentDisks::default()
+        };
         let mut record = record_from_replica(&metadata, true).ok_or_else(invalid_manifest)?;
         let Some(source_launch) = record.launch.clone() else {
             return Ok(Err("the replica has no launch record".to_owned()));
@@ -198,7 +214,7 @@ impl ReplicationManager {
         let adopted = adopt_replica(
             &self.instances,
             &self.replicas,
-            (&metadata, CurrentDisks::default()),
+            (&metadata, current),
             record,
             true,
         )
@@ -220,6 +236,7 @@ impl ReplicationManager {
         &self,
         id: Uuid,
         source_launch: &LaunchRecord,
+        receives_disks: bool,
     ) -> Result<Result<Option<MigrationDestination>, String>, ReplicationError> {
         loop {
             let record = self.instances.registry.get(id).await;
@@ -241,7 +258,11 @@ impl ReplicationManager {
                 if record.intent.resume_from.is_some() {
                     return Ok(Ok(None));
                 }
-                let disks = record.spec.disks.len();
+                let disks = if receives_disks {
+                    record.spec.disks.len()
+                } else {
+                    0
+                };
                 return Ok(Ok(Some(
                     MigrationDestination::listen(&self.instances.files, id, disks).await?,
                 )));
@@ -328,7 +349,8 @@ impl ReplicationManager {
             Some(mut destination) => destination.is_complete().await.unwrap_or(false),
             None => has_memory,
         };
-        if !is_complete {
+        // The guest is about to write to the files that a mirror's exports have open.
+        if !is_complete || self.exports.stop(id).await.is_err() {
             self.abort_incoming(id).await?;
             return Err(ReplicationError::IncompleteGuestState);
         }
@@ -345,6 +367,7 @@ impl ReplicationManager {
         });
         let record = committed.await?.ok_or(ReplicationError::IncompleteGuestState)?;
         self.instances.reconciler.wake(id);
+        remove_mirror_names(&self.instances.files, &record).await;
         self.wake.notify_one();
         tracing::info!(instance = %id, name = record.spec.name, "incoming live migration completed");
         Ok(record.to_api())

@@ -4,23 +4,23 @@
 //! and then pre-copies memory, both through streams that the agents proxy over the cluster network. Once
 //! memory converges the guest pauses, and the handover is persisted before the destination takes over.
 
-use std::os::linux::net::SocketAddrExt as _;
-use std::os::unix::net::{SocketAddr, UnixListener as StdListener, UnixStream as StdStream};
+use std::os::unix::net::UnixStream as StdStream;
 use std::time::{Duration, Instant};
 
 use api::client::{Client, ClientError, GuestStream, RequestContext};
 use api::{ErrorCode, HypervisorKind, MigrationChannel, MigrationPhase, PrepareMigration};
 use tokio::io::copy_bidirectional_with_sizes;
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::UnixStream;
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
+use super::guest_socket::GuestListener;
 use super::{ReplicationError, ReplicationManager};
 use crate::compute::error::InstanceError;
 use crate::hypervisor::HypervisorError;
 use crate::hypervisor::qemu::{MigrationSource, PhaseProgress};
 use crate::network::has_lan_nic;
-use crate::state::db::{InstanceRecord, MigrationState};
+use crate::state::db::{InstanceRecord, MigrationState, Mirror};
 use crate::storage::disks::DiskFile;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::FileError;
@@ -47,7 +47,7 @@ pub enum MigrationOutcome {
     ReplicaStale,
     /// The guest needs an offline migration, for the given reason.
     Unsupported(String),
-    /// The request was withdrawn or changed; the guest keeps running on the source.
+    /// The request was withdrawn or changed, or must be tried again; the guest keeps running on the source.
     Cancelled,
 }
 
@@ -56,6 +56,8 @@ enum MigrationAbort {
     Cancelled,
     /// The guest dirties data faster than it can be sent.
     NotConverging,
+    /// The synchronous replica that the destination was to use lacks writes.
+    MirrorBroken,
     Failed(ReplicationError),
 }
 
@@ -116,7 +118,19 @@ impl ReplicationManager {
         if hypervisor == Some(HypervisorKind::Microvm) {
             return self.migrate_suspended(record, migration).await;
         }
-        let Some(layers) = self.replicated_backing_layers(record).await? else {
+        let mirror = record.mirror_to(migration.destination);
+        let layers = match mirror {
+            Some(_) => record
+                .replicated_checkpoint()
+                .map(|checkpoint| checkpoint.layers.clone()),
+            None if record.intent.mirror.is_some() => {
+                // The mirror is ending, and its jobs still occupy the disks.
+                tokio::time::sleep(PROGRESS_POLL_INTERVAL).await;
+                return Ok(MigrationOutcome::Cancelled);
+            }
+            None => self.replicated_backing_layers(record).await?,
+        };
+        let Some(layers) = layers else {
             return Ok(MigrationOutcome::ReplicaStale);
         };
         let Some(mut source) = MigrationSource::prepare(&self.instances.files, id).await? else {
@@ -130,9 +144,15 @@ impl ReplicationManager {
             return unsupported("the destination's agent is too old for the guest's virtual hardware");
         }
         let request = self.build_prepare_request(record, layers).await?;
-        let readiness = client
-            .prepare_incoming_migration(&RequestContext::generate(), id, &request)
-            .await;
+        let context = RequestContext::generate();
+        let readiness = match mirror {
+            Some(mirror) => {
+                client
+                    .prepare_mirrored_migration(&context, id, mirror.id, &request)
+                    .await
+            }
+            None => client.prepare_incoming_migration(&context, id, &request).await,
+        };
         match readiness {
             Ok(readiness) => {
                 if let Some(obstacle) = readiness.obstacle {
@@ -144,7 +164,10 @@ impl ReplicationManager {
             }
             Err(error) => return Err(error.into()),
         }
-        let reason = match self.transfer_guest(&client, record, migration, &mut source).await {
+        let reason = match self
+            .transfer_guest(&client, record, (migration, mirror), &mut source)
+            .await
+        {
             Ok(proxies) => return Ok(MigrationOutcome::Transferred(proxies)),
             Err(reason) => reason,
         };
@@ -154,6 +177,7 @@ impl ReplicationManager {
         }
         match reason {
             MigrationAbort::Cancelled => Ok(MigrationOutcome::Cancelled),
+            MigrationAbort::MirrorBroken => Ok(MigrationOutcome::ReplicaStale),
             MigrationAbort::NotConverging => {
                 unsupported("the guest writes faster than the network can transfer")
             }
@@ -180,7 +204,7 @@ impl ReplicationManager {
     }
 
     /// Returns the layer beneath each disk's top layer, or `None` if the destination does not have them.
-    async fn replicated_backing_layers(
+    pub(super) async fn replicated_backing_layers(
         &self,
         record: &InstanceRecord,
     ) -> Result<Option<Vec<String>>, ReplicationError> {
@@ -203,27 +227,32 @@ impl ReplicationManager {
         Ok(backing.filter(is_replicated))
     }
 
-    /// Mirrors the disks, transfers memory and device state, and records the handover.
+    /// Mirrors the disks, transfers memory and device state, and records the handover. The disks need no
+    /// transfer if the destination has them through synchronous replication's `mirror`.
     async fn transfer_guest(
         &self,
         client: &Client,
         record: &InstanceRecord,
-        migration: &MigrationState,
+        (migration, mirror): (&MigrationState, Option<Mirror>),
         source: &mut MigrationSource,
     ) -> Result<Vec<StreamProxy>, MigrationAbort> {
         let (id, context) = (record.id, RequestContext::generate());
         let mut proxies = Vec::new();
-        for index in 0..record.spec.disks.len() {
+        let disk_count = if mirror.is_some() {
+            0
+        } else {
+            record.spec.disks.len()
+        };
+        for index in 0..disk_count {
             let remote = client
                 .open_migration_stream(&context, id, MigrationChannel::Disk)
                 .await?;
-            let name = format!("millpond-guest-{}", Uuid::now_v7());
-            let listener = listen_abstract(&name)
-                .map_err(|err| qemu_control_error("listen for the disk mirror connection", err))?;
-            proxies.push(spawn_listener_proxy(listener, source.pid, remote));
+            let listener = GuestListener::bind(source.pid)?;
+            let name = listener.name().to_owned();
+            proxies.push(spawn_listener_proxy(listener, remote));
             source.start_disk_mirror(index, &name).await?;
         }
-        let (disks, memory) = ProgressRange::for_disks_and_memory(!record.spec.disks.is_empty());
+        let (disks, memory) = ProgressRange::for_disks_and_memory(disk_count > 0);
         self.wait_for_convergence(id, migration, source, disks, async |source| {
             source.disk_progress().await
         })
@@ -246,6 +275,9 @@ impl ReplicationManager {
         })
         .await?;
         // Downtime starts here: the guest is paused.
+        if mirror.is_some() && !self.mirrors.is_intact(id) {
+            return Err(MigrationAbort::MirrorBroken);
+        }
         let handover = self.record_handover(id, migration, None);
         let (mirrors_completed, is_handed_over) = tokio::join!(source.complete_disk_mirrors(), handover);
         let is_handed_over = is_handed_over?;
@@ -367,23 +399,12 @@ fn qemu_control_error(operation: &'static str, err: std::io::Error) -> Hyperviso
     }
 }
 
-/// Listens on an abstract socket, because QEMU may not open files and has no directory of its own.
-fn listen_abstract(name: &str) -> std::io::Result<UnixListener> {
-    let listener = StdListener::bind_addr(&SocketAddr::from_abstract_name(name)?)?;
-    listener.set_nonblocking(true)?;
-    UnixListener::from_std(listener)
-}
-
-/// Proxies the first connection from process `pid` to the destination. Any local process can connect to an
-/// abstract socket, so all other peers are dropped.
-fn spawn_listener_proxy(listener: UnixListener, pid: u32, remote: GuestStream) -> StreamProxy {
+/// Proxies QEMU's first connection to the destination.
+fn spawn_listener_proxy(listener: GuestListener, remote: GuestStream) -> StreamProxy {
     AbortOnDropHandle::new(tokio::spawn(async move {
-        while let Ok((local, _)) = listener.accept().await {
-            let peer = local.peer_cred().ok().and_then(|peer| peer.pid());
-            if peer.and_then(|peer| u32::try_from(peer).ok()) == Some(pid) {
-                drop(listener);
-                return proxy(local, remote).await;
-            }
+        if let Some(local) = listener.accept().await {
+            drop(listener);
+            proxy(local, remote).await;
         }
     }))
 }

@@ -207,7 +207,7 @@ impl ReplicationManager {
                     );
                 }
                 if record.may_be_running() {
-                    replicated_at = Some(self.precopy(id, destination).await?);
+                    replicated_at = Some(self.precopy(record, destination).await?);
                 }
                 let report = self
                     .fetch_report(destination, &record.claim(self.host_id()))
@@ -268,7 +268,18 @@ impl ReplicationManager {
     }
 
     /// Sends the disks while the guest runs. Returns the time of the checkpoint on the destination.
-    async fn precopy(&self, id: Uuid, destination: Uuid) -> Result<Timestamp, ReplicationError> {
+    async fn precopy(
+        &self,
+        record: &InstanceRecord,
+        destination: Uuid,
+    ) -> Result<Timestamp, ReplicationError> {
+        let id = record.id;
+        if let Some(checkpoint) = record.mirror_to(destination).and(record.replicated_checkpoint()) {
+            // The destination has the data. Offering its own checkpoint again updates the manifest.
+            return self
+                .send_snapshot(&self.client(destination)?, id, checkpoint.info.id)
+                .await;
+        }
         let started_at = Instant::now();
         let taken_at = self.send_checkpoint(id, destination).await?;
         if started_at.elapsed() > PRECOPY_REPEAT_THRESHOLD {

@@ -27,12 +27,14 @@ mod claims;
 mod cpu_compatibility;
 mod error;
 mod gc;
+mod guest_socket;
 mod images;
 mod jobs;
 mod live_migration_destination;
 mod live_migration_source;
 mod migration;
 mod migration_handover;
+mod mirror;
 mod ownership;
 mod ownership_exchange;
 mod promotion;
@@ -67,6 +69,7 @@ pub use self::transfer::PinnedCheckpoint;
 use self::alerts::{AlertContext, QUORUM_GRACE, find_problems};
 use self::claims::ClaimTable;
 use self::jobs::ReplicationStatus;
+use self::mirror::{ActiveExports, ActiveMirrors};
 use self::ownership::{OfferVerdict, evaluate_offer};
 use self::replica_metadata::ReplicaMetadata;
 use self::shared_storage::ManifestPublisher;
@@ -108,6 +111,10 @@ pub struct ReplicationManager {
     pub replicas: ReplicaStore,
     /// QEMU processes waiting for an incoming live migration, by instance.
     incoming_migrations: Mutex<BTreeMap<Uuid, MigrationDestination>>,
+    /// The mirrors of this host's synchronously replicated instances.
+    mirrors: ActiveMirrors,
+    /// The exports through which other hosts' mirrors write to their replicas.
+    exports: ActiveExports,
     /// Instances for which a replication or migration task is running.
     busy_instances: Mutex<BTreeSet<Uuid>>,
     /// The latest known owner of each instance.
@@ -136,6 +143,8 @@ impl ReplicationManager {
             network: Arc::clone(network),
             replicas,
             incoming_migrations: Mutex::default(),
+            mirrors: ActiveMirrors::default(),
+            exports: ActiveExports::default(),
             busy_instances: Mutex::default(),
             claims: Arc::new(ClaimTable::open(instances.files.agent_state_dir())),
             statuses: Mutex::default(),
@@ -354,6 +363,7 @@ impl ReplicationManager {
                     records.values().cloned().collect::<Vec<_>>()
                 };
                 let records = self.instances.registry.read(clone_all).await;
+                self.supervise_mirrors(&records, &cancel);
                 self.reconcile_all(&records, &cancel).await;
                 publisher.publish(&self.instances.files, &records);
                 if self.has_quorum() || !self.is_ha_enabled() {
@@ -363,6 +373,7 @@ impl ReplicationManager {
             }
         };
         tokio::join!(cancel.run_until_cancelled(reconcile), self.sync_claims(&cancel));
+        self.mirrors.wait_until_ended().await;
     }
 
     /// Publishes ownership claims, yields superseded instances, and spawns one task per instance with pending

@@ -27,7 +27,7 @@ use super::ownership::{OwnershipSurvey, find_live_owner, find_newer_replica, sta
 use super::replica_metadata::ReplicaMetadata;
 use super::shared_storage::{CurrentDisks, adopt_current_state, has_owner_stopped_writing};
 use super::{ReplicationError, ReplicationManager};
-use crate::state::db::InstanceRecord;
+use crate::state::db::{InstanceRecord, Mirror};
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock::now;
 
@@ -44,6 +44,12 @@ pub trait HaCoordinator: Debug + Send + Sync {
 
     /// Waits until the lease of the instance's owner has expired, if it has one.
     async fn wait_until_fenced(&self, id: Uuid) -> Result<(), ReplicationError>;
+
+    /// Allows HA to fail the instance over to `mirror`, which has every acknowledged write.
+    async fn record_in_sync(&self, id: Uuid, mirror: Mirror) -> Result<(), ReplicationError>;
+
+    /// Withdraws that permission. Only after this has succeeded may a write complete without the replica.
+    async fn record_stale(&self, id: Uuid) -> Result<(), ReplicationError>;
 }
 
 /// A failover that the cluster store has assigned to this host.
@@ -55,6 +61,10 @@ pub struct AssignedFailover {
     pub failed_at: Timestamp,
     /// The instance's ownership epoch in the cluster store.
     pub epoch: u32,
+    /// Whether the failover must keep every acknowledged write.
+    pub is_synchronous: bool,
+    /// The mirror that has them all, according to the cluster store.
+    pub in_sync: Option<Uuid>,
 }
 
 /// The reason for a promotion.
@@ -74,7 +84,7 @@ impl ReplicationManager {
         self.ha.get_or_init(|| ha);
     }
 
-    fn ha(&self) -> Option<Arc<dyn HaCoordinator>> {
+    pub(super) fn ha(&self) -> Option<Arc<dyn HaCoordinator>> {
         self.ha.get()?.upgrade()
     }
 
@@ -264,6 +274,7 @@ impl ReplicationManager {
                 move || adopt_current_state(&files, &metadata, &mut record).map(|current| (record, current));
             (record, current) = spawn_blocking_thread(adopt).await??;
         }
+        self.choose_mirror(id, &metadata, takeover, &mut current).await?;
         self.apply_takeover(&mut record, &metadata, takeover, current.is_complete);
         if let Takeover::Migration { source } = takeover {
             self.accept_handover(id, *source).await?;
@@ -289,6 +300,29 @@ impl ReplicationManager {
         Ok(record.to_api())
     }
 
+    /// Stops the replica's mirror from changing, and decides whether the instance starts from it.
+    async fn choose_mirror(
+        &self,
+        id: Uuid,
+        metadata: &ReplicaMetadata,
+        takeover: &Takeover,
+        current: &mut CurrentDisks,
+    ) -> Result<(), ReplicationError> {
+        self.exports.stop(id).await?;
+        let mirror = metadata.complete_mirror();
+        // The last checkpoint of an offline migration has every write, whereas the mirror may have broken earlier.
+        current.uses_mirror = mirror.is_some() && !matches!(takeover, Takeover::Migration { .. });
+        if let Takeover::Automatic(failover) = takeover
+            && failover.is_synchronous
+        {
+            if mirror.is_none() || mirror != failover.in_sync {
+                return Err(ReplicationError::StaleReplica);
+            }
+            current.is_complete = true;
+        }
+        Ok(())
+    }
+
     /// Sets the fields of `record` that depend on the kind of takeover.
     fn apply_takeover(
         &self,
@@ -298,13 +332,10 @@ impl ReplicationManager {
         has_all_writes: bool,
     ) {
         let (this_host, former_owner) = (self.host_id(), metadata.offer.from);
+        let data_time = self.replicas.data_time(record.id, metadata);
         let failover_record = |from, failed_at| {
             let at = now();
-            let replicated_at = if has_all_writes {
-                at
-            } else {
-                metadata.offer.taken_at
-            };
+            let replicated_at = if has_all_writes { at } else { data_time };
             FailoverRecord {
                 from,
                 at,

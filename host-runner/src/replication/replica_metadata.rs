@@ -26,6 +26,19 @@ pub struct ReplicaMetadata {
     /// Whether the replica was unpacked from a backup rather than sent by the owner.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_backup: bool,
+    /// The mirror whose top layers the replica has in addition to its checkpoint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mirror: Option<StoredMirror>,
+}
+
+/// The writes that synchronous replication has added to a replica.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredMirror {
+    pub id: Uuid,
+    /// The layer below each of its top layers, from the checkpoint at which it started.
+    pub layers: Vec<String>,
+    /// Whether it has caught up. From then on it has the disks as they were at its last write.
+    pub is_complete: bool,
 }
 
 impl ReplicaMetadata {
@@ -43,15 +56,27 @@ impl ReplicaMetadata {
         })
     }
 
-    /// Returns the layers of each disk that compaction must preserve: those of the checkpoint and of the
-    /// snapshots.
+    /// Returns the layers of each disk that compaction must preserve: those of the checkpoint, the
+    /// snapshots and the mirror.
     pub fn retained_layers(&self) -> Vec<Vec<String>> {
         let snapshots = self.manifest().map_or(Vec::new(), |manifest| manifest.snapshots);
         let layers_of_disk = |(index, layer): (usize, &String)| {
             let snapshots = snapshots.iter().filter_map(|snapshot| snapshot.layers.get(index));
-            snapshots.chain([layer]).cloned().collect()
+            let mirror = self.mirror.as_ref().and_then(|mirror| mirror.layers.get(index));
+            snapshots.chain([layer]).chain(mirror).cloned().collect()
         };
         self.offer.sealed.iter().enumerate().map(layers_of_disk).collect()
+    }
+
+    /// Returns the ID of the mirror, if its data can be started.
+    pub fn complete_mirror(&self) -> Option<Uuid> {
+        let mirror = self.mirror.as_ref()?;
+        mirror.is_complete.then_some(mirror.id)
+    }
+
+    /// Returns the mirror that the owner was running when it made the offer.
+    pub fn offered_mirror(&self) -> Option<Uuid> {
+        Some(self.manifest()?.into_record()?.intent.mirror?.id)
     }
 
     /// Returns the ID of the snapshot whose memory came with the replica, if any.

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use api::{Mib, MissingFile, MissingFiles, ReplicaChunk, ReplicaOffer, StoredReplica};
+use api::{Mib, MissingFile, MissingFiles, ReplicaChunk, ReplicaOffer, StoredReplica, Timestamp};
 use bytes::Bytes;
 use tokio::sync::OwnedMutexGuard;
 use uuid::Uuid;
@@ -118,6 +118,7 @@ impl ReplicaStore {
             offer,
             storages,
             is_backup: false,
+            mirror: None,
         })
     }
 
@@ -154,6 +155,19 @@ impl ReplicaStore {
         Some(metadata)
     }
 
+    /// Returns the point in time of a replica's newest data: its mirror's last write, or else its checkpoint.
+    pub fn data_time(&self, id: Uuid, metadata: &ReplicaMetadata) -> Timestamp {
+        let last_write = || {
+            metadata.complete_mirror()?;
+            let layout = ReplicaLayout::create(&self.files, id, &metadata.storages).ok()?;
+            let disks = (0..metadata.offer.sealed.len()).map(|index| layout.disk(index));
+            let written_at = disks.filter_map(|disk| disk.mirror_modified_at()).max()?;
+            let since_epoch = written_at.duration_since(std::time::UNIX_EPOCH).ok()?;
+            Timestamp::from_unix_ms(i64::try_from(since_epoch.as_millis()).ok()?)
+        };
+        last_write().unwrap_or_default().max(metadata.offer.taken_at)
+    }
+
     /// Lists the complete replicas, sorted by name.
     pub fn list(&self) -> Vec<StoredReplica> {
         let entries = fs::read_dir(self.files.replicas_dir())
@@ -168,7 +182,7 @@ impl ReplicaStore {
                     id,
                     spec: metadata.manifest()?.spec,
                     from: metadata.offer.from,
-                    taken_at: metadata.offer.taken_at,
+                    taken_at: self.data_time(id, &metadata),
                     occupied_mib: Mib::floor_from_bytes(disks::exclusive_bytes(&self.dir(id))),
                 })
             })
@@ -207,6 +221,7 @@ impl ReplicaStore {
             storages: vec![replica_storage_pool(&self.dir(id)); offer.sealed.len()],
             offer,
             is_backup: true,
+            mirror: None,
         };
         let layout = ReplicaLayout::create(&self.files, id, &metadata.storages)?;
         self.commit(id, metadata, &layout, local_files)
@@ -223,8 +238,15 @@ impl ReplicaStore {
     ) -> Result<(), ReplicationError> {
         local_files.import_image(&metadata.offer, layout.disk_dir(0))?;
         metadata.offer.image = None;
+        // A mirror is at least as new as any checkpoint that was taken while it ran.
+        let mirror = self.get(id).and_then(|current| current.mirror);
+        let offered = metadata.offered_mirror().filter(|_| !metadata.is_backup);
+        metadata.mirror = mirror.filter(|mirror| Some(mirror.id) == offered);
         layout.reset_top_layers(&metadata)?;
         self.save(id, &metadata)?;
+        if metadata.mirror.is_none() {
+            (0..metadata.offer.sealed.len()).try_for_each(|index| layout.disk(index).remove_mirror())?;
+        }
         Ok(layout.prune(&metadata, self.files.pool_dirs(&layout.dir).into_values())?)
     }
 

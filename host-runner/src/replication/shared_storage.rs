@@ -211,6 +211,8 @@ pub struct CurrentDisks {
     pub dirs: BTreeMap<usize, PathBuf>,
     /// Whether these are all the instance's disks, so that every write survives.
     pub is_complete: bool,
+    /// Whether the replica's own disks come from its mirror instead of its checkpoint.
+    pub uses_mirror: bool,
 }
 
 /// Updates `record`, which was built from a replica, with the state that its failed owner left on shared
@@ -291,7 +293,11 @@ fn merge_current_state(record: &mut InstanceRecord, locations: &[(PathBuf, Strin
             snapshot.info.memory_mib = None;
         }
     }
-    CurrentDisks { dirs, is_complete }
+    CurrentDisks {
+        dirs,
+        is_complete,
+        uses_mirror: false,
+    }
 }
 
 /// Reads the manifest in an owner's directory, if it is for this instance and no older than the replica's.

@@ -114,7 +114,7 @@ impl ReplicationManager {
             .map(|snapshot| snapshot.info.id)
     }
 
-    async fn send_snapshot(
+    pub(super) async fn send_snapshot(
         &self,
         client: &Client,
         id: Uuid,

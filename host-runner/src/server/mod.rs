@@ -29,6 +29,7 @@ mod listener;
 mod live_migration;
 mod log;
 mod metrics;
+mod mirrors;
 mod negotiation;
 mod notifications;
 mod openapi;
@@ -265,6 +266,10 @@ fn peer_endpoints() -> OpenApiRouter<ApiState> {
         ))
         .routes(routes!(live_migration::prepare, live_migration::complete))
         .routes(routes!(live_migration::open_stream))
+        .routes(routes!(mirrors::check_support))
+        .routes(routes!(mirrors::start, mirrors::complete))
+        .routes(routes!(mirrors::open_stream))
+        .routes(routes!(mirrors::prepare_migration))
         .routes(routes!(backup_jobs::list))
         .routes(routes!(hosted_backups::list))
         .routes(routes!(hosted_backups::cluster_metadata))

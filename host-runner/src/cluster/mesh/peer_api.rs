@@ -66,6 +66,7 @@ pub async fn serve_peers(
                 continue;
             }
         };
+        disable_nagle(&stream);
         let (handshake, routers, cancel) = (acceptor.accept(stream), routers.clone(), cancel.clone());
         let members = Arc::clone(&members);
         tokio::spawn(async move {
@@ -97,6 +98,14 @@ pub async fn serve_peers(
     }
 }
 
+/// Sends small messages without waiting for earlier ones to be acknowledged. A synchronously replicated write
+/// would otherwise wait for the peer's delayed ACK.
+fn disable_nagle(stream: &TcpStream) {
+    if let Err(error) = stream.set_nodelay(true) {
+        tracing::debug!(%error, "cannot set TCP_NODELAY on a peer connection");
+    }
+}
+
 /// Connects to another agent over the cluster network.
 #[derive(Debug, Clone)]
 pub struct PeerConnector {
@@ -111,6 +120,7 @@ impl Connector for PeerConnector {
     async fn open(&self) -> Result<BoxedStream, ClientError> {
         let connected = async {
             let stream = TcpStream::connect(self.address).await?;
+            disable_nagle(&stream);
             let name = ServerName::from(self.address.ip());
             TlsConnector::from(Arc::clone(&self.tls))
                 .connect(name, stream)

@@ -41,6 +41,9 @@ pub fn next_step(record: &InstanceRecord, guest: ObservedGuest, can_resize: bool
     if record.intent.deleting || record.is_incoming() {
         return None;
     }
+    if record.waits_for_mirror() {
+        return None;
+    }
     let is_stable = matches!(
         guest,
         ObservedGuest::Absent | ObservedGuest::Alive(GuestStatus::Running | GuestStatus::Paused)

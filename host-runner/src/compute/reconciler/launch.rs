@@ -73,7 +73,12 @@ impl GuestLauncher<'_> {
             return self.launch_for_resume(boot).await;
         }
         let started_by = boot.boot_method();
-        let chosen = context.hypervisors.select(&record.spec, started_by);
+        let mut spec = record.spec.clone();
+        if record.is_synchronous() && spec.hypervisor_needed() == HypervisorRequest::Auto {
+            // Only QEMU can mirror its disks.
+            spec.engine = HypervisorRequest::Qemu;
+        }
+        let chosen = context.hypervisors.select(&spec, started_by);
         let (mut hypervisor, mut choice) = chosen.map_err(|error| error.to_api())?;
         let mut failed = Vec::new();
         loop {
@@ -85,11 +90,9 @@ impl GuestLauncher<'_> {
             };
             let api_error = error.to_api();
             let reason = api_error.message.clone();
-            let fallback = (error.allows_fallback() && record.spec.engine.kind().is_none()).then(|| {
+            let fallback = (error.allows_fallback() && spec.engine.kind().is_none()).then(|| {
                 failed.push(FailedHypervisor { kind, reason });
-                context
-                    .hypervisors
-                    .select_excluding(&failed, &record.spec, started_by)
+                context.hypervisors.select_excluding(&failed, &spec, started_by)
             });
             match fallback {
                 Some(Ok(next)) => {

@@ -28,7 +28,7 @@ use crate::hypervisor::cgroups::CgroupTracker;
 use crate::hypervisor::console::replay::ReplayBuffer;
 use crate::hypervisor::console::{BootObservation, ConsoleHub};
 use crate::hypervisor::{Guest, GuestExitReason, GuestStatus, Hypervisor, HypervisorError};
-use crate::state::db::{GuestCapabilities, InstanceRecord};
+use crate::state::db::{GuestCapabilities, InstanceRecord, MirrorPhase};
 use crate::state::manifest::InstanceManifest;
 use crate::sys::clock;
 
@@ -191,6 +191,9 @@ impl InstanceWorker {
             decision = ReconcileDecision::start_blocked();
         } else if let Some(obstacle) = self.context.permits.start_blocker(&record) {
             self.start_blocker = Some(obstacle);
+            decision = ReconcileDecision::start_blocked();
+        } else if record.intent.mirror.is_some() {
+            // HA could otherwise fail over to a replica that lacks the new guest's writes.
             decision = ReconcileDecision::start_blocked();
         } else if record.needs_ownership_check(&self.context.boot_id) {
             let blocker = record.runtime.start_blocker.as_deref().cloned();
@@ -760,6 +763,11 @@ impl InstanceWorker {
 
     /// Resumes a guest that was paused for a migration or restored from saved memory.
     async fn resume(&mut self, record: &InstanceRecord) -> Result<(), ApiError> {
+        let latest = self.context.registry.get(self.id).await;
+        if latest.is_some_and(|latest| latest.runtime.mirror_phase == MirrorPhase::Copying) {
+            let message = "the guest is paused while its mirror starts";
+            return Err(ApiError::new(ErrorCode::WrongState, message));
+        }
         self.arm_fencing(record).await?;
         let has_migrated = record.intent.incoming_migration.is_some();
         if has_migrated && let Err(error) = self.context.network.connect(self.id).await {

@@ -61,7 +61,8 @@ fn active_layer_node(files: &[DiskFile], fdset: i64, mode: IoMode) -> Option<Val
     Some(node)
 }
 
-fn backing_node(files: &[DiskFile]) -> Value {
+/// Returns a read-only backing chain, uppermost file first.
+pub fn backing_node(files: &[DiskFile]) -> Value {
     let Some((file, backing)) = files.split_first() else {
         return Value::Null;
     };
@@ -132,6 +133,11 @@ pub fn layer_name(disk: &str, number: u32) -> String {
     format!("{disk}.{number}")
 }
 
+/// Returns the node name of the throttle filter that synchronous replication adds to a disk without a limit.
+pub fn filter_name(disk: &str) -> String {
+    format!("filter-{disk}")
+}
+
 /// Returns the node name of the backing chain that replaces the layers below the node `layer`.
 pub fn backing_name(layer: &str) -> String {
     format!("{layer}{BACKING_SUFFIX}")
@@ -189,9 +195,10 @@ impl BlockNode {
 /// Returns the node attached to the guest device: the throttle filter if there is one, otherwise the active
 /// layer. The device is not notified of changes made below the filter.
 pub fn root_node<'a>(nodes: &'a [BlockNode], disk: &str) -> Option<&'a BlockNode> {
+    let filter = filter_name(disk);
     let throttle = nodes
         .iter()
-        .find(|node| node.driver == "throttle" && node.name == disk);
+        .find(|node| node.driver == "throttle" && (node.name == disk || node.name == filter));
     throttle.or_else(|| active_layer(nodes, disk).map(|(node, _)| node))
 }
 

@@ -106,7 +106,7 @@ pub struct PhaseProgress {
     pub is_converged: bool,
 }
 
-fn percent(done: u64, total: u64) -> u8 {
+pub(super) fn percent(done: u64, total: u64) -> u8 {
     u8::try_from(done.saturating_mul(100) / total.max(1)).map_or(100, |percent| percent.min(100))
 }
 
@@ -120,7 +120,11 @@ pub(super) fn command_error(operation: &'static str, reason: impl Into<String>) 
 
 impl Qmp {
     /// Passes a socket to QEMU under `name`.
-    async fn pass_socket(&mut self, name: &str, socket: BorrowedFd<'_>) -> Result<(), HypervisorError> {
+    pub(super) async fn pass_socket(
+        &mut self,
+        name: &str,
+        socket: BorrowedFd<'_>,
+    ) -> Result<(), HypervisorError> {
         let command = json!({ "execute": "getfd", "arguments": { "fdname": name } });
         let _ignored: serde::de::IgnoredAny = self
             .call("pass a socket descriptor", &command, Some(socket))
@@ -140,7 +144,8 @@ impl Qmp {
         let is_scanning = |job: &JobInfo| {
             job.total == 0 && !matches!(job.status.as_str(), "ready" | "standby" | "concluded")
         };
-        Ok(self.mirror_jobs().await?.iter().any(is_scanning))
+        let jobs: Vec<JobInfo> = self.query("query the disk mirror jobs", "query-jobs").await?;
+        Ok(jobs.iter().any(is_scanning))
     }
 
     async fn query_migrate(&mut self) -> Result<MigrationInfo, HypervisorError> {
@@ -392,7 +397,7 @@ impl Qmp {
 
 /// Connects to a guest's migration QMP socket. Returns `None` if an older agent started the guest without
 /// one.
-async fn connect(files: &InstanceFiles, id: Uuid) -> Result<Option<(Qmp, u32)>, HypervisorError> {
+pub(super) async fn connect(files: &InstanceFiles, id: Uuid) -> Result<Option<(Qmp, u32)>, HypervisorError> {
     let socket = GuestSockets::new(files, id).path(MIGRATION_QMP_SOCKET);
     if !socket.exists() {
         return Ok(None);

@@ -5,6 +5,8 @@
 
 mod corruption;
 mod disk_move;
+mod mirror;
+mod mirror_state;
 mod record;
 mod reserve;
 mod row;
@@ -21,6 +23,7 @@ use sqlx::{ConnectOptions as _, Connection as _};
 use uuid::Uuid;
 
 pub use disk_move::{DiskMove, DiskMovePhase};
+pub use mirror::{Mirror, MirrorPhase};
 pub use record::{
     DiskDisposition, GuestCapabilities, HardwareShape, IncomingMigration, InstanceIntent, InstanceRecord,
     InstanceStatus, LaunchRecord, MigrationState, ReinstallOrigin, ReplicationJob, RuntimeState, SnapshotJob,

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 
+use super::mirror::{Mirror, MirrorPhase};
 use crate::state::mac_address::MacAddress;
 
 /// Desired state of an instance. It changes only on request, or when the guest exits on its own.
@@ -54,6 +55,9 @@ pub struct InstanceIntent {
     /// Replication settings and progress, if replication is enabled.
     #[serde(rename = "copy", default, skip_serializing_if = "Option::is_none")]
     pub replication: Option<ReplicationJob>,
+    /// The mirror of synchronous replication. It outlasts the replication job until it has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mirror: Option<Mirror>,
     /// The outgoing migration, whether active or failed.
     #[serde(rename = "moving", default, skip_serializing_if = "Option::is_none")]
     pub migration: Option<MigrationState>,
@@ -216,6 +220,16 @@ impl ReplicationJob {
         job
     }
 
+    /// Returns the time between checkpoints. A synchronous replica gets them too: they carry snapshots and
+    /// firmware state, and limit what a resynchronization has to send.
+    pub fn interval_ms(&self) -> i64 {
+        let minutes = match self.settings.every_minutes {
+            api::REPLICATION_SYNCHRONOUS => api::REPLICATION_MINUTES_DEFAULT,
+            minutes => minutes,
+        };
+        i64::from(minutes) * 60_000
+    }
+
     /// Returns whether `host` has, or is receiving, a replica that is still needed.
     pub fn uses_host(&self, host: Uuid) -> bool {
         self.settings.machine == host || self.previous.is_some_and(|previous| previous.machine == host)
@@ -299,6 +313,7 @@ impl InstanceIntent {
             epoch: 0,
             lineage: Lineage::default(),
             replication: None,
+            mirror: None,
             migration: None,
             superseded_by: None,
             resume_from: None,
@@ -548,6 +563,7 @@ pub struct RuntimeState {
     pub lan_address: Option<Ipv4Addr>,
     /// Progress of sending the disks to another host, while that is under way.
     pub sent_percent: Option<u8>,
+    pub mirror_phase: MirrorPhase,
     /// Whether it has been confirmed, since the host booted, that no other host owns the instance.
     pub is_ownership_confirmed: bool,
     /// Why ownership has not been confirmed yet.
@@ -681,9 +697,11 @@ impl InstanceRecord {
         }
     }
 
-    /// Returns the newest complete replica. During a migration, that is the one on the destination.
+    /// Returns the newest complete replica. During a migration, that is the one on the destination, unless
+    /// a mirror is still running.
     pub fn failover_replica(&self) -> Option<ReplicaLocation> {
-        let on_destination = self.active_migration().and_then(|migration| {
+        let migration = self.active_migration().filter(|_| self.intent.mirror.is_none());
+        let on_destination = migration.and_then(|migration| {
             Some(ReplicaLocation {
                 machine: migration.destination,
                 taken_at: migration.replicated_at?,
@@ -756,7 +774,7 @@ impl InstanceRecord {
             .map(|replication| InstanceReplication {
                 machine: replication.settings.machine,
                 every_minutes: replication.settings.every_minutes,
-                sync: None,
+                sync: self.sync_state(),
                 failover: replication.settings.failover,
                 is_guarded: self.intent.ha_protected && self.runtime.is_ha_registered,
                 taken_at: replication.taken_at,

@@ -28,6 +28,7 @@
 
 mod header;
 mod image;
+mod mirror;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

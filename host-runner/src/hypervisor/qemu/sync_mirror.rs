@@ -1,0 +1,246 @@
+//! QEMU's side of synchronous replication: a write-blocking mirror job for each disk.
+//!
+//! ```text
+//! device --> mirror job --> throttle filter --> active layer
+//!                  `--> NBD client --> the agent
+//! ```
+//!
+//! The job runs on a filter because QEMU refuses to snapshot the mirrored node itself. A disk without a limit
+//! gets a filter without limits, and keeps it until the guest exits.
+
+use std::os::fd::BorrowedFd;
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+use super::block_nodes::{active_layer, filter_name, root_node};
+use super::migration::{PhaseProgress, command_error, connect, percent};
+use super::mirror_start::PauseMarker;
+use super::qmp::{DISK_COMMAND_TIMEOUT, QemuRunState, Qmp};
+use crate::hypervisor::instance_dir::InstanceFiles;
+use crate::hypervisor::{GuestStatus, HypervisorError};
+use crate::state::device_name::device_name;
+
+/// Prefix of the job IDs and of the descriptors' names.
+const JOB_PREFIX: &str = "replica-";
+/// Prefix of the NBD client nodes. Jobs and nodes have separate names so that messages are unambiguous.
+const TARGET_PREFIX: &str = "nbd-";
+/// The first release that can attach a device to another node, and that has the fix for CVE-2021-4145.
+const VERSION_MIN: (u32, u32) = (6, 2);
+/// QEMU acknowledges writes that the target has failed. With an endless `reconnect-delay`, a closed connection
+/// holds them instead, so that none completes while the agent is gone.
+const RECONNECT_FOREVER_S: i32 = i32::MAX;
+/// Limit on the data in flight while the job catches up. The guest's writes queue behind it.
+const COPY_BUFFER_BYTES: u32 = 4 << 20;
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
+const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// An entry of `query-block-jobs`.
+#[derive(Debug, Deserialize)]
+struct BlockJob {
+    #[serde(rename = "device")]
+    id: String,
+    status: String,
+    ready: bool,
+    offset: u64,
+    len: u64,
+    /// Reported since QEMU 8.2. Before that, a ready write-blocking job always is.
+    #[serde(rename = "actively-synced")]
+    is_synchronous: Option<bool>,
+    error: Option<String>,
+}
+
+/// An entry of `query-block`.
+#[derive(Debug, Deserialize)]
+struct BlockDevice {
+    qdev: Option<String>,
+    inserted: Option<InsertedNode>,
+}
+
+#[derive(Debug, Deserialize)]
+struct InsertedNode {
+    #[serde(rename = "node-name")]
+    name: String,
+}
+
+/// A connection for controlling a guest's mirror jobs. Hold it only briefly: a live migration needs the same
+/// socket.
+#[derive(Debug)]
+pub struct MirrorJobs {
+    qmp: Qmp,
+    pause_marker: PauseMarker,
+    /// QEMU's PID.
+    pub pid: u32,
+}
+
+impl MirrorJobs {
+    /// Connects to a running guest.
+    pub async fn connect(files: &InstanceFiles, id: Uuid) -> Result<Self, HypervisorError> {
+        let restart = "an older agent started the guest; restart the instance";
+        let (qmp, pid) =
+            (connect(files, id).await?).ok_or_else(|| command_error("mirror the disks", restart))?;
+        Ok(Self {
+            qmp,
+            pause_marker: PauseMarker::new(&files.runtime_dir(id)),
+            pid,
+        })
+    }
+
+    /// Prepares a disk for [`start`](Self::start), and returns the node to mirror. Returns `None` for a disk
+    /// that the guest will only get at its next start.
+    pub async fn prepare_disk(&mut self, index: usize) -> Result<Option<String>, HypervisorError> {
+        const OPERATION: &str = "prepare the guest's disk for synchronous replication";
+        let version = self.qmp.version().await?;
+        if (version.major, version.minor) < VERSION_MIN {
+            let reason = "this needs QEMU 6.2 or later; upgrade QEMU and restart the instance";
+            return Err(command_error(OPERATION, reason));
+        }
+        let disk = device_name("disk", index);
+        let filter = filter_name(&disk);
+        // An interrupted attempt may have left a filter that the device does not use.
+        self.qmp.delete_nodes([filter.as_str()]).await;
+        let nodes = self.qmp.nodes_in_use(OPERATION, &[&disk]).await?;
+        let (Some(root), Some((layer, _))) = (root_node(&nodes, &disk), active_layer(&nodes, &disk)) else {
+            return Ok(None);
+        };
+        let devices: Vec<BlockDevice> = self.qmp.query(OPERATION, "query-block").await?;
+        let device = devices
+            .into_iter()
+            .find(|device| {
+                device
+                    .inserted
+                    .as_ref()
+                    .is_some_and(|node| node.name == root.name)
+            })
+            .and_then(|device| device.qdev)
+            .ok_or_else(|| command_error(OPERATION, format!("no device uses {disk}")))?;
+        if root.name != layer.name {
+            return Ok(Some(root.name.clone()));
+        }
+        let group = json!({ "qom-type": "throttle-group", "id": filter });
+        if let Err(error) = self.qmp.execute(OPERATION, "object-add", group).await {
+            tracing::debug!(%error, "cannot add a throttle group; an earlier attempt may have added it");
+        }
+        let node = json!({
+            "driver": "throttle", "node-name": filter, "throttle-group": filter,
+            "discard": "unmap", "detect-zeroes": "unmap", "file": layer.name,
+        });
+        let attach = json!({ "path": device, "property": "drive", "value": filter });
+        let inserted = self.qmp.with_timeout(DISK_COMMAND_TIMEOUT, async |qmp| {
+            qmp.execute(OPERATION, "blockdev-add", node).await?;
+            qmp.execute(OPERATION, "qom-set", attach).await
+        });
+        inserted.await.map(|()| Some(filter))
+    }
+
+    /// Starts mirroring `node`, the prepared disk `index`, to the NBD server that accepts on `listener`, whose
+    /// abstract address is `socket`.
+    pub async fn start(
+        &mut self,
+        index: usize,
+        node: &str,
+        (socket, listener): (&str, BorrowedFd<'_>),
+    ) -> Result<(), HypervisorError> {
+        const OPERATION: &str = "start synchronous replication";
+        let disk = device_name("disk", index);
+        let (job, target) = (format!("{JOB_PREFIX}{disk}"), format!("{TARGET_PREFIX}{disk}"));
+        // Any process may bind an abstract address once it is free. QEMU keeps it bound, so that it cannot
+        // reconnect to an impostor if the agent exits.
+        self.qmp.pass_socket(&job, listener).await?;
+        // QEMU makes every socket that it receives blocking, which also affects the agent's descriptor.
+        rustix::io::ioctl_fionbio(listener, true)
+            .map_err(|error| command_error(OPERATION, error.to_string()))?;
+        let client = json!({
+            "driver": "nbd", "node-name": target, "discard": "unmap", "reconnect-delay": RECONNECT_FOREVER_S,
+            "server": { "type": "unix", "path": socket, "abstract": true },
+        });
+        let mirror = json!({
+            "job-id": job, "device": node, "target": target, "sync": "top", "copy-mode": "write-blocking",
+            "buf-size": COPY_BUFFER_BYTES, "on-source-error": "report", "on-target-error": "report",
+            "auto-dismiss": false,
+        });
+        let marker = &self.pause_marker;
+        let started = self.qmp.with_timeout(DISK_COMMAND_TIMEOUT, async |qmp| {
+            qmp.execute(OPERATION, "blockdev-add", client).await?;
+            qmp.start_mirror(mirror, marker).await
+        });
+        started.await
+    }
+
+    async fn jobs(&mut self) -> Result<Vec<BlockJob>, HypervisorError> {
+        let mut jobs: Vec<BlockJob> = self
+            .qmp
+            .query("query the mirror jobs", "query-block-jobs")
+            .await?;
+        jobs.retain(|job| job.id.starts_with(JOB_PREFIX));
+        Ok(jobs)
+    }
+
+    /// Returns the combined progress of the jobs. They have converged once every write reaches the replica.
+    ///
+    /// # Errors
+    /// `CommandFailed` unless all of the `expected` jobs are running.
+    pub async fn progress(&mut self, expected: usize) -> Result<PhaseProgress, HypervisorError> {
+        let mut jobs = self.jobs().await?;
+        let error = jobs.iter().find_map(|job| job.error.clone());
+        jobs.retain(|job| !matches!(job.status.as_str(), "aborting" | "concluded"));
+        if error.is_some() || jobs.len() != expected {
+            let reason = error.unwrap_or_else(|| "a mirror job has ended".to_owned());
+            return Err(command_error("mirror the guest's disks", reason));
+        }
+        let sum = |field: fn(&BlockJob) -> u64| jobs.iter().map(field).fold(0, u64::saturating_add);
+        Ok(PhaseProgress {
+            bytes: sum(|job| job.offset),
+            percent: percent(sum(|job| job.offset), sum(|job| job.len)),
+            is_converged: (jobs.iter()).all(|job| job.ready && job.is_synchronous != Some(false)),
+        })
+    }
+
+    /// Cancels the jobs, which completes any held writes, and removes what [`start`](Self::start) added.
+    /// Idempotent.
+    pub async fn remove(&mut self, disk_count: usize) -> Result<(), HypervisorError> {
+        const OPERATION: &str = "stop synchronous replication";
+        let is_migrating = self.qmp.status().await? == QemuRunState::Healthy(GuestStatus::Migrating);
+        if is_migrating {
+            // QEMU has deactivated the disks, and must not change their graph until the guest resumes.
+            return Err(command_error(OPERATION, "the guest is migrating"));
+        }
+        let deadline = Instant::now() + CANCEL_TIMEOUT;
+        loop {
+            let jobs = self.jobs().await?;
+            if jobs.is_empty() {
+                break;
+            }
+            if Instant::now() > deadline {
+                return Err(command_error(OPERATION, "timed out"));
+            }
+            for job in jobs {
+                let (command, arguments) = match job.status.as_str() {
+                    "concluded" => ("job-dismiss", json!({ "id": job.id })),
+                    _ => ("block-job-cancel", json!({ "device": job.id, "force": true })),
+                };
+                // The job may have moved on since the query.
+                match self.qmp.execute(OPERATION, command, arguments).await {
+                    Ok(()) | Err(HypervisorError::CommandFailed { .. }) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            sleep(CANCEL_POLL_INTERVAL).await;
+        }
+        for disk in (0..disk_count).map(|index| device_name("disk", index)) {
+            // QEMU refuses to delete a filter that the device uses. One that it does not use would be mistaken
+            // for the disk's root node.
+            let (target, filter) = (format!("{TARGET_PREFIX}{disk}"), filter_name(&disk));
+            self.qmp.delete_nodes([target.as_str(), filter.as_str()]).await;
+            let listener = json!({ "fdname": format!("{JOB_PREFIX}{disk}") });
+            match self.qmp.execute(OPERATION, "closefd", listener).await {
+                Ok(()) | Err(HypervisorError::CommandFailed { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+}

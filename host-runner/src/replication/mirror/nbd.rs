@@ -1,0 +1,264 @@
+//! The framing of the NBD protocol, as far as the gate needs it. No I/O.
+//!
+//! Source: <https://github.com/NetworkBlockDevice/nbd/blob/master/doc/proto.md>. All integers are big-endian.
+
+use std::collections::HashMap;
+use std::io;
+
+use bytes::{Buf as _, BufMut as _};
+
+pub const GREETING_BYTES: usize = 18;
+pub const OPTION_HEADER_BYTES: usize = 16;
+pub const OPTION_REPLY_HEADER_BYTES: usize = 20;
+pub const REPLY_BYTES: usize = 16;
+const REQUEST_BYTES: usize = 28;
+
+pub const OPT_GO: u32 = 7;
+pub const REP_ACK: u32 = 1;
+pub const REP_ERROR_BIT: u32 = 1 << 31;
+const REP_ERR_UNSUP: u32 = REP_ERROR_BIT | 1;
+const OPTION_REPLY_MAGIC: u64 = 0x0003_e889_0455_65a9;
+
+const REQUEST_MAGIC: u32 = 0x2560_9513;
+const REPLY_MAGIC: u32 = 0x6744_6698;
+const CMD_READ: u16 = 0;
+const CMD_WRITE: u16 = 1;
+const CMD_DISCONNECT: u16 = 2;
+const CMD_FLUSH: u16 = 3;
+const CMD_TRIM: u16 = 4;
+const CMD_WRITE_ZEROES: u16 = 6;
+const EIO: u32 = 5;
+pub const ENOSPC: u32 = 28;
+
+/// QEMU's limits on the payload of a request, and on the requests in flight.
+const PAYLOAD_BYTES_MAX: u32 = 32 << 20;
+const IN_FLIGHT_MAX: usize = 1024;
+/// Identifies the gate's own requests. QEMU numbers its requests from 0, or derives the numbers from an address.
+const PROBE_COOKIE: u64 = u64::MAX;
+
+pub fn protocol_error(problem: &'static str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, problem)
+}
+
+/// Returns the reply that declines a handshake option.
+pub fn unsupported_option(option: u32) -> Vec<u8> {
+    let mut reply = Vec::with_capacity(OPTION_REPLY_HEADER_BYTES);
+    reply.put_u64(OPTION_REPLY_MAGIC);
+    reply.put_u32(option);
+    reply.put_u32(REP_ERR_UNSUP);
+    reply.put_u32(0);
+    reply
+}
+
+/// The header of a reply to a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Reply {
+    /// An error number, or 0 for success.
+    pub error: u32,
+    cookie: u64,
+}
+
+impl Reply {
+    pub fn parse(header: &[u8; REPLY_BYTES]) -> io::Result<Self> {
+        let mut header = header.as_slice();
+        if header.get_u32() != REPLY_MAGIC {
+            return Err(protocol_error("invalid NBD reply"));
+        }
+        Ok(Self {
+            error: header.get_u32(),
+            cookie: header.get_u64(),
+        })
+    }
+
+    /// Returns whether this is the reply to a [probe](Requests::probe), which QEMU must not see.
+    pub fn is_for_probe(self) -> bool {
+        self.cookie == PROBE_COOKIE
+    }
+}
+
+/// Follows a stream of requests, and tracks those that await a reply.
+#[derive(Debug, Default)]
+pub struct Requests {
+    /// The length of the data that follows each reply, by cookie.
+    in_flight: HashMap<u64, u32>,
+    /// The start of an incomplete header.
+    header: Vec<u8>,
+    /// The write whose payload is incomplete: its cookie, and the bytes that remain.
+    receiving: Option<(u64, usize)>,
+    has_disconnected: bool,
+}
+
+impl Requests {
+    /// Consumes the next bytes of the stream.
+    ///
+    /// # Errors
+    /// Fails on anything that a mirror job would not send, which therefore never reaches the replica's host.
+    pub fn feed(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            if let Some((cookie, remaining)) = self.receiving {
+                let consumed = remaining.min(bytes.len());
+                bytes.advance(consumed);
+                self.receiving = (consumed < remaining).then_some((cookie, remaining - consumed));
+                continue;
+            }
+            let (part, rest) = bytes.split_at(bytes.len().min(REQUEST_BYTES - self.header.len()));
+            self.header.extend_from_slice(part);
+            bytes = rest;
+            if self.header.len() == REQUEST_BYTES {
+                self.accept_header()?;
+                self.header.clear();
+            }
+        }
+        Ok(())
+    }
+
+    fn accept_header(&mut self) -> io::Result<()> {
+        let mut header = self.header.as_slice();
+        let (magic, _flags, command) = (header.get_u32(), header.get_u16(), header.get_u16());
+        let (cookie, _offset, length) = (header.get_u64(), header.get_u64(), header.get_u32());
+        let reply_bytes = match (magic, command) {
+            (REQUEST_MAGIC, CMD_DISCONNECT) => {
+                self.has_disconnected = true;
+                return Ok(());
+            }
+            (REQUEST_MAGIC, CMD_READ) if length <= PAYLOAD_BYTES_MAX => length,
+            (REQUEST_MAGIC, CMD_WRITE) if length <= PAYLOAD_BYTES_MAX => {
+                self.receiving = (length > 0).then_some((cookie, length as usize));
+                0
+            }
+            (REQUEST_MAGIC, CMD_FLUSH | CMD_TRIM | CMD_WRITE_ZEROES) => 0,
+            _ => return Err(protocol_error("invalid NBD request")),
+        };
+        if cookie == PROBE_COOKIE
+            || self.in_flight.len() >= IN_FLIGHT_MAX
+            || self.in_flight.insert(cookie, reply_bytes).is_some()
+        {
+            return Err(protocol_error(
+                "too many NBD requests, or one with a cookie that is in use",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns whether QEMU has announced the end of the connection.
+    pub fn has_disconnected(&self) -> bool {
+        self.has_disconnected
+    }
+
+    /// Returns whether no request awaits a reply.
+    pub fn is_idle(&self) -> bool {
+        self.in_flight.is_empty()
+    }
+
+    /// Returns a flush request that tests the connection, unless a request is under way.
+    pub fn probe(&mut self) -> Option<Vec<u8>> {
+        if !self.is_idle() || !self.header.is_empty() {
+            return None;
+        }
+        self.in_flight.insert(PROBE_COOKIE, 0);
+        let mut request = Vec::with_capacity(REQUEST_BYTES);
+        request.put_u32(REQUEST_MAGIC);
+        request.put_u16(0);
+        request.put_u16(CMD_FLUSH);
+        request.put_u64(PROBE_COOKIE);
+        request.resize(REQUEST_BYTES, 0);
+        Some(request)
+    }
+
+    /// Returns the length of the data that follows a successful reply.
+    pub fn payload_bytes(&self, reply: Reply) -> io::Result<usize> {
+        let length = self.in_flight.get(&reply.cookie);
+        Ok(*length.ok_or_else(|| protocol_error("NBD reply to an unknown request"))? as usize)
+    }
+
+    /// Marks a request as answered.
+    pub fn complete(&mut self, reply: Reply) {
+        self.in_flight.remove(&reply.cookie);
+    }
+
+    /// Appends an error reply for each request that has been received in full.
+    pub fn fail_all(&mut self, replies: &mut Vec<u8>) {
+        let receiving = self.receiving.map(|(cookie, _)| cookie);
+        self.in_flight.retain(|cookie, _| {
+            let is_incomplete = Some(*cookie) == receiving;
+            if !is_incomplete && *cookie != PROBE_COOKIE {
+                replies.put_u32(REPLY_MAGIC);
+                replies.put_u32(EIO);
+                replies.put_u64(*cookie);
+            }
+            is_incomplete
+        });
+    }
+}
+
+#[cfg(test)]
+pub mod tests {
+    use super::*;
+
+    pub fn write_request(cookie: u64, length: u32) -> Vec<u8> {
+        let mut request = Vec::new();
+        request.put_u32(REQUEST_MAGIC);
+        request.put_u32(CMD_WRITE.into());
+        request.put_u64(cookie);
+        request.put_u64(0);
+        request.put_u32(length);
+        request.put_bytes(0x25, length as usize);
+        request
+    }
+
+    pub fn reply(cookie: u64, error: u32) -> Vec<u8> {
+        [
+            &REPLY_MAGIC.to_be_bytes()[..],
+            &error.to_be_bytes(),
+            &cookie.to_be_bytes(),
+        ]
+        .concat()
+    }
+
+    #[test]
+    fn each_write_fails_once_wherever_the_stream_is_cut() {
+        let (first, second) = (write_request(1, 40), write_request(2, 3));
+        let stream = [first.as_slice(), &second].concat();
+        for cut in 0..stream.len() {
+            let (mut requests, mut early, mut late) = (Requests::default(), Vec::new(), Vec::new());
+            requests.feed(&stream[..cut]).unwrap();
+            assert!(
+                cut == 0 || requests.probe().is_none(),
+                "a probe must not split a request"
+            );
+            requests.fail_all(&mut early);
+            assert_eq!(
+                early,
+                if cut < first.len() {
+                    Vec::new()
+                } else {
+                    reply(1, EIO)
+                }
+            );
+            requests.feed(&stream[cut..]).unwrap();
+            requests.fail_all(&mut late);
+            assert_eq!(early.len() + late.len(), 2 * REPLY_BYTES, "cut at {cut}");
+            assert!(requests.is_idle());
+        }
+    }
+
+    #[test]
+    fn requests_that_a_mirror_never_sends_are_rejected() {
+        let mut too_long = write_request(1, 0);
+        too_long[24..].copy_from_slice(&u32::MAX.to_be_bytes());
+        let mut block_status = write_request(1, 0);
+        block_status[7] = 7;
+        let twice = write_request(1, 0).repeat(2);
+        let flood: Vec<u8> = (0..2000).flat_map(|cookie| write_request(cookie, 0)).collect();
+        for stream in [
+            vec![0; 28],
+            too_long,
+            block_status,
+            twice,
+            flood,
+            write_request(PROBE_COOKIE, 0),
+        ] {
+            assert!(Requests::default().feed(&stream).is_err());
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Checks that an instance can be replicated synchronously to a host.
+
+use api::client::RequestContext;
+use api::{ErrorCode, HypervisorKind, HypervisorRequest, InstanceSpec};
+use uuid::Uuid;
+
+use crate::compute::error::InstanceError;
+use crate::replication::ownership_exchange::PEER_TIMEOUT;
+use crate::replication::{ReplicationError, ReplicationManager};
+use crate::state::db::InstanceRecord;
+
+fn unsupported(reason: impl Into<String>, remedy: &'static str) -> ReplicationError {
+    ReplicationError::MirrorUnsupported {
+        reason: reason.into(),
+        remedy,
+    }
+}
+
+/// Returns the error for a disk that the replica's host can reach on shared storage.
+pub fn shared_disk_error() -> ReplicationError {
+    let remedy = "choose an interval; a failover loses no writes on shared storage";
+    unsupported("a disk is on a storage that both hosts share", remedy)
+}
+
+impl ReplicationManager {
+    /// Checks the request to replicate instance `id` synchronously to `host`. An unreachable host passes, because
+    /// each mirror reports its own failure.
+    pub(in crate::replication) async fn check_can_mirror(
+        &self,
+        id: Uuid,
+        host: Uuid,
+    ) -> Result<(), ReplicationError> {
+        let record = self.instances.registry.get(id).await;
+        let record = record.ok_or(InstanceError::NotFound { id })?;
+        if !self.is_ha_enabled() {
+            return Err(unsupported("the pool has no HA", "enable HA first"));
+        }
+        check_hypervisor(&record)?;
+        match tokio::time::timeout(PEER_TIMEOUT, self.check_mirror_host(id, &record.spec, host)).await {
+            Ok(Err(error)) if !error.is_unreachable() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Asks `host` whether it could store a synchronous replica of the instance.
+    pub(in crate::replication) async fn check_mirror_host(
+        &self,
+        id: Uuid,
+        spec: &InstanceSpec,
+        host: Uuid,
+    ) -> Result<(), ReplicationError> {
+        let (client, context) = (self.client(host)?, RequestContext::generate());
+        match client
+            .check_mirror_support(&context, id)
+            .await
+            .map_err(Into::into)
+        {
+            Err(ReplicationError::Refused(error)) if error.code == ErrorCode::NoSuchEndpoint => {
+                let reason = format!("the agent on {} is too old", self.host_name(host));
+                return Err(unsupported(reason, "upgrade it"));
+            }
+            result => result?,
+        }
+        let peer_storages = client.snapshot(&context).await?.usage.storages;
+        let files = &self.instances.files;
+        let is_shared = |name: &String| {
+            (peer_storages.iter()).any(|storage| files.shared_pool_name(storage.id).as_ref() == Some(name))
+        };
+        if spec
+            .disks
+            .iter()
+            .filter_map(|disk| disk.storage.as_ref())
+            .any(is_shared)
+        {
+            return Err(shared_disk_error());
+        }
+        Ok(())
+    }
+}
+
+/// Checks that the instance runs on QEMU, or will from its next start.
+fn check_hypervisor(record: &InstanceRecord) -> Result<(), ReplicationError> {
+    if record.spec.hypervisor_needed() == HypervisorRequest::Microvm {
+        return Err(unsupported(
+            "the instance is a microVM",
+            "choose an interval, or change its hypervisor to QEMU",
+        ));
+    }
+    let launch = record.launch.as_ref().filter(|_| record.may_be_running());
+    if launch.is_some_and(|launch| launch.hypervisor.kind != HypervisorKind::Qemu) {
+        let remedy = "stop it, enable synchronous replication, and start it again; it then runs on QEMU";
+        return Err(unsupported("the instance is running as a microVM", remedy));
+    }
+    Ok(())
+}

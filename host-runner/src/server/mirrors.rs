@@ -1,0 +1,109 @@
+//! Endpoints for the replica's side of synchronous replication. Only other hosts call them.
+
+use api::{MIGRATION_PROTOCOL, MigrationReadiness, PrepareMigration, StartMirror};
+use axum::extract::{Path, Request, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use hyper_util::rt::TokioIo;
+use tokio::io::copy_bidirectional_with_sizes;
+use uuid::Uuid;
+
+use super::ApiState;
+use super::contract::JsonResponse;
+use super::error::ErrorResponse;
+use super::extract::JsonBody;
+use super::replication::run_detached;
+use super::upgrade;
+
+/// Buffer sizes of a mirror stream. The replies are small.
+const REQUEST_BUFFER_BYTES: usize = 256 << 10;
+const REPLY_BUFFER_BYTES: usize = 4 << 10;
+
+/// Checks that this host can store a synchronous replica.
+#[utoipa::path(get, path = "/v1/copies/{id}/mirror", operation_id = "check_mirror_support",
+    params(("id" = uuid::Uuid, Path)), responses((status = 204)))]
+pub async fn check_support(State(api): State<ApiState>) -> Result<StatusCode, ErrorResponse> {
+    run_detached(&api, |replication| async move {
+        replication.check_mirror_support().await
+    })
+    .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Starts a mirror on top of the replica's checkpoint.
+#[utoipa::path(put, path = "/v1/copies/{id}/mirror/{mirror}", operation_id = "start_mirror",
+    params(("id" = uuid::Uuid, Path), ("mirror" = uuid::Uuid, Path)), responses((status = 204)))]
+pub async fn start(
+    State(api): State<ApiState>,
+    Path((id, mirror)): Path<(Uuid, Uuid)>,
+    JsonBody(request): JsonBody<StartMirror>,
+) -> Result<StatusCode, ErrorResponse> {
+    run_detached(&api, |replication| async move {
+        replication.accept_mirror(id, mirror, request).await
+    })
+    .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Records that a mirror has caught up. Idempotent.
+#[utoipa::path(post, path = "/v1/copies/{id}/mirror/{mirror}", operation_id = "complete_mirror",
+    params(("id" = uuid::Uuid, Path), ("mirror" = uuid::Uuid, Path)), responses((status = 204)))]
+pub async fn complete(
+    State(api): State<ApiState>,
+    Path((id, mirror)): Path<(Uuid, Uuid)>,
+) -> Result<StatusCode, ErrorResponse> {
+    run_detached(&api, |replication| async move {
+        replication.complete_mirror(id, mirror).await
+    })
+    .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Upgrades the connection to the NBD connection of one of the mirror's disks.
+#[utoipa::path(get, path = "/v1/copies/{id}/mirror/{mirror}/disks/{disk}", operation_id = "open_mirror_stream",
+    params(("id" = uuid::Uuid, Path), ("mirror" = uuid::Uuid, Path), ("disk" = usize, Path)),
+    responses((status = 101)))]
+pub async fn open_stream(
+    State(api): State<ApiState>,
+    Path((id, mirror, disk)): Path<(Uuid, Uuid, usize)>,
+    request: Request,
+) -> Result<Response, ErrorResponse> {
+    upgrade::require(request.headers(), MIGRATION_PROTOCOL, "a mirror stream")?;
+    let open = run_detached(&api, |replication| async move {
+        replication.open_mirror_stream(id, mirror, disk).await
+    });
+    let (mut export, replication) = (open.await?, api.replication.clone());
+    Ok(upgrade::accept(
+        &api,
+        request,
+        MIGRATION_PROTOCOL,
+        async move |upgraded| {
+            let mut owner = TokioIo::new(upgraded);
+            let relayed = copy_bidirectional_with_sizes(
+                &mut owner,
+                &mut export,
+                REQUEST_BUFFER_BYTES,
+                REPLY_BUFFER_BYTES,
+            );
+            if let Err(error) = relayed.await {
+                tracing::debug!(%error, "mirror stream closed with an error");
+            }
+            drop(owner);
+            replication.close_mirror(id, mirror).await;
+        },
+    ))
+}
+
+/// Starts a hypervisor that waits for an incoming guest, on the mirror's disks.
+#[utoipa::path(put, path = "/v1/copies/{id}/mirror/{mirror}/guest", operation_id = "prepare_mirrored_migration",
+    params(("id" = uuid::Uuid, Path), ("mirror" = uuid::Uuid, Path)), responses((status = 200)))]
+pub async fn prepare_migration(
+    State(api): State<ApiState>,
+    Path((id, mirror)): Path<(Uuid, Uuid)>,
+    JsonBody(request): JsonBody<PrepareMigration>,
+) -> Result<JsonResponse<MigrationReadiness>, ErrorResponse> {
+    let readiness = run_detached(&api, |replication| async move {
+        replication.prepare_incoming(id, request, Some(mirror)).await
+    });
+    Ok(JsonResponse(readiness.await?))
+}
