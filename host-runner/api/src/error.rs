@@ -112,7 +112,7 @@ pub enum ErrorCode {
     /// The storage pool still holds instance disks. Details: `storage`, `instances` (names).
     StorageInUse,
     /// A disk cannot be moved, or a disk move prevents the action. Details: `why` (`in_progress`, `has_snapshots`,
-    /// `needs_qemu`, `shared_with_replica`, `too_busy`, `needs_restart` or `too_many_layers`).
+    /// `needs_qemu`, `shared_with_replica`, `too_busy` or `too_many_layers`).
     DiskMoveFailed,
     /// The notification could not be delivered.
     NotificationFailed,
