@@ -7,6 +7,7 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import './pages/UsersPage';
 import type { Command } from '../api/generated/contract';
 import type { Route } from '../domain/route';
+import { listAccounts } from '../domain/users';
 import { initI18n } from '../i18n';
 import { TEMPLATES, TINY } from '../platform/testing/scenes';
 import type { Script } from '../platform/testing/scripted';
@@ -30,6 +31,9 @@ async function open(route: Route, students: readonly string[] = [], script: Part
   ({ session } = stage);
   await screen.findByRole('link', { name: 'Users' });
   const saved = await act(() => enrollSampleClass(stage.platform, students));
+  // The store applies changes at the next frame, and a page that is already open samples it later still.
+  const ownedCount = () => listAccounts(saved.map(({ user }) => user), session.pool.getState().pool, 'en').flatMap(({ owned }) => owned).length;
+  await waitFor(() => expect(ownedCount()).toBe(students.length));
   stage.platform.commands.length = 0;
   act(() => session.view.getState().navigate(route));
   const sent = (name: Command['name']) => stage.platform.commands.filter((command) => command.name === name).map(({ args }) => args);
