@@ -54,6 +54,9 @@ impl ReplicationManager {
     ) -> Result<Instance, ReplicationError> {
         self.check_destination(request.machine)?;
         let record = self.instances.registry.get(id).await;
+        if let Some(record) = &record {
+            self.check_can_keep_mirror(record, request.machine).await?;
+        }
         let is_new = record.is_some_and(|record| {
             record
                 .active_migration()

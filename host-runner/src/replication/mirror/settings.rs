@@ -22,9 +22,19 @@ pub fn shared_disk_error() -> ReplicationError {
     unsupported("a disk is on a storage that both hosts share", remedy)
 }
 
+/// Returns the result of a check on another host. An unreachable host passes, because the operation that follows
+/// reports that itself.
+async fn unless_unreachable(
+    check: impl Future<Output = Result<(), ReplicationError>>,
+) -> Result<(), ReplicationError> {
+    match tokio::time::timeout(PEER_TIMEOUT, check).await {
+        Ok(Err(error)) if !error.is_unreachable() => Err(error),
+        _ => Ok(()),
+    }
+}
+
 impl ReplicationManager {
-    /// Checks the request to replicate instance `id` synchronously to `host`. An unreachable host passes, because
-    /// each mirror reports its own failure.
+    /// Checks the request to replicate instance `id` synchronously to `host`.
     pub(in crate::replication) async fn check_can_mirror(
         &self,
         id: Uuid,
@@ -36,9 +46,33 @@ impl ReplicationManager {
             return Err(unsupported("the pool has no HA", "enable HA first"));
         }
         check_hypervisor(&record)?;
-        match tokio::time::timeout(PEER_TIMEOUT, self.check_mirror_host(id, &record.spec, host)).await {
-            Ok(Err(error)) if !error.is_unreachable() => Err(error),
-            _ => Ok(()),
+        unless_unreachable(self.check_mirror_host(id, &record.spec, host)).await
+    }
+
+    /// Checks that a migration to `host` would not end the instance's synchronous replication, if it has any.
+    pub(in crate::replication) async fn check_can_keep_mirror(
+        &self,
+        record: &InstanceRecord,
+        host: Uuid,
+    ) -> Result<(), ReplicationError> {
+        if !record.is_synchronous() {
+            return Ok(());
+        }
+        unless_unreachable(self.check_mirror_agent(record.id, host)).await
+    }
+
+    async fn check_mirror_agent(&self, id: Uuid, host: Uuid) -> Result<(), ReplicationError> {
+        let (client, context) = (self.client(host)?, RequestContext::generate());
+        match client
+            .check_mirror_support(&context, id)
+            .await
+            .map_err(ReplicationError::from)
+        {
+            Err(ReplicationError::Refused(error)) if error.code == ErrorCode::NoSuchEndpoint => {
+                let reason = format!("the agent on {} is too old", self.host_name(host));
+                Err(unsupported(reason, "upgrade it"))
+            }
+            result => result,
         }
     }
 
@@ -49,18 +83,8 @@ impl ReplicationManager {
         spec: &InstanceSpec,
         host: Uuid,
     ) -> Result<(), ReplicationError> {
+        self.check_mirror_agent(id, host).await?;
         let (client, context) = (self.client(host)?, RequestContext::generate());
-        match client
-            .check_mirror_support(&context, id)
-            .await
-            .map_err(Into::into)
-        {
-            Err(ReplicationError::Refused(error)) if error.code == ErrorCode::NoSuchEndpoint => {
-                let reason = format!("the agent on {} is too old", self.host_name(host));
-                return Err(unsupported(reason, "upgrade it"));
-            }
-            result => result?,
-        }
         let peer_storages = client.snapshot(&context).await?.usage.storages;
         let files = &self.instances.files;
         let is_shared = |name: &String| {
