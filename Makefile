@@ -144,11 +144,13 @@ check: ## Check formatting, lints and types without running tests
 	npm --prefix ui run --silent lint
 	npm --prefix tests/e2e run --silent typecheck
 
-chaos: ## Fail the hosts of a real pool in turn and check that an instance never runs twice: make chaos [SEEDS=10] [FROM=1]
+chaos: ## Fail the hosts of a real pool in turn and check that an instance never runs twice or loses a write: make chaos [SEEDS=10] [FROM=1] [JOBS=3]
 	tests/setup.sh test
 	$(CARGO) build $(TESTED) --all-targets
 	SEEDS='$(or $(SEEDS),10)' FROM='$(or $(FROM),1)' $(CARGO) test $(TESTED) -p tests --test integration -- --exact --nocapture \
 		chaos::protected_instance_never_runs_twice_and_always_recovers
+	SEEDS='$(or $(SEEDS),10)' FROM='$(or $(FROM),1)' $(CARGO) test $(TESTED) -p tests --test integration -- --nocapture --test-threads 1 \
+		chaos::writes::long::
 
 sequences: ## Run random sequences of migrations, failures and restores on real agents, checked against a model: make sequences [SEEDS=200] [FROM=1]
 	tests/setup.sh test

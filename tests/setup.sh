@@ -119,6 +119,8 @@ missing_packages() {
   has mformat || echo mtools
   has mkfs.ext4 || echo e2fsprogs
   has strip || echo binutils
+  # The database that a guest runs while its host fails.
+  has sqlite3 || echo sqlite3
   [ "$goal" = test ] && return
   has fio || echo fio
   has iperf3 || echo iperf3

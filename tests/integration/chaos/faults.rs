@@ -2,16 +2,17 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use rustix::process::Signal;
 use support::{AgentOptions, ExecTarget, TestHost, run};
+use tempfile::TempDir;
 
 use crate::agent_host::AgentHost;
 use crate::failover::set_link_state;
 
 /// Command-line patterns that identify the agent, the lease guard and etcd.
-const AGENT_CMDLINE: &str = "\0serve\0";
+pub const AGENT_CMDLINE: &str = "\0serve\0";
 const LEASE_GUARD_CMDLINE: &str = "\0guard\0";
 const ETCD_CMDLINE: &str = "\0--initial-cluster=";
 /// File in the host's directory that holds the libfaketime offset of the agent's wall clock.
@@ -43,9 +44,65 @@ pub enum Fault {
     SlowDisk,
     /// The agent's wall clock jumps by this many hours, and back when the fault is cleared.
     ClockJump(i8),
+    /// The file system of the agent's state has no space left. It must be a [`FillableDisk`].
+    DiskFull,
 }
 
-/// Starts a host on which every [`Fault`] can be injected. Its agent runs under libfaketime.
+/// A file system for one agent's state, which can be filled at no cost. Mount it before the host is created.
+pub struct FillableDisk(TempDir);
+
+impl FillableDisk {
+    /// Size of the file system while it is not full.
+    const SIZE: &str = "size=16g";
+
+    pub fn mount() -> Self {
+        let dir = tempfile::tempdir().expect("temporary directory is created");
+        let options = format!("mode=755,{}", Self::SIZE);
+        run(Command::new("mount")
+            .args(["-t", "tmpfs", "-o", &options, "disk"])
+            .arg(dir.path()))
+        .expect("tmpfs is mounted");
+        Self(dir)
+    }
+
+    pub fn state_dir(&self) -> PathBuf {
+        self.0.path().join("state")
+    }
+
+    /// Runs a shell script in the root of the host's disk.
+    fn run_script(host: &AgentHost, script: &str) {
+        let root = host
+            .agent
+            .state_dir()
+            .parent()
+            .expect("state directory has a parent");
+        run(Command::new("sh").args(["-ec", script]).current_dir(root)).expect("the disk is resized");
+    }
+
+    /// Shrinks the file system to little more than it contains, and fills the rest.
+    fn fill(host: &AgentHost) {
+        const SCRIPT: &str = r#"used_kib=$(df -k --output=used . | tail -n 1)
+mount -o "remount,size=$((used_kib + 8192))k" "$PWD"
+! cat /dev/zero >filler"#;
+        Self::run_script(host, SCRIPT);
+    }
+
+    fn free(host: &AgentHost) {
+        Self::run_script(
+            host,
+            &format!(r#"mount -o remount,{} "$PWD"; rm filler"#, Self::SIZE),
+        );
+    }
+}
+
+impl Drop for FillableDisk {
+    fn drop(&mut self) {
+        // Lazily, because killed processes may not have closed their files yet.
+        let _unmounted = run(Command::new("umount").arg("--lazy").arg(self.0.path()));
+    }
+}
+
+/// Starts a host on which any of [`Fault::ALL`] can be injected. Its agent runs under libfaketime.
 pub fn start_host() -> AgentHost {
     let netns = TestHost::new().expect("host namespace is created");
     set_clock_offset(&netns, 0);
@@ -85,6 +142,7 @@ fn set_clock_offset(netns: &TestHost, hours: i8) {
 }
 
 impl Fault {
+    /// The faults that need no special disk.
     pub const ALL: [Self; 13] = [
         Self::PowerLoss,
         Self::Frozen,
@@ -182,6 +240,7 @@ impl Fault {
                 return Some(strace.stderr(Stdio::null()).spawn().expect("strace starts"));
             }
             Self::ClockJump(hours) => set_clock_offset(netns, hours),
+            Self::DiskFull => FillableDisk::fill(host),
         }
         None
     }
@@ -211,6 +270,7 @@ impl Fault {
             }
             Self::Partitioned => set_link_state(host, "up"),
             Self::ClockJump(_) => set_clock_offset(&host.netns, 0),
+            Self::DiskFull => FillableDisk::free(host),
             Self::LeaseGuardKilled | Self::EtcdKilled | Self::EtcdDataLost | Self::SlowDisk => {}
         }
     }

@@ -5,10 +5,12 @@
 //! - No instance is stopped unnecessarily.
 //! - The pool recovers fully once the faults end.
 //!
-//! `make chaos SEEDS=20 FROM=1` runs twenty schedules on one pool; `make test` runs two.
+//! `make chaos SEEDS=20 FROM=1` runs twenty schedules on one pool; `make test` runs two. It then checks
+//! [acknowledged writes](writes) with as many.
 
-mod faults;
+pub mod faults;
 mod stamps;
+pub mod writes;
 
 use std::time::{Duration, Instant};
 
@@ -24,6 +26,7 @@ use self::stamps::StampMonitor;
 use crate::agent_host::{AgentHost, BOOT_TIMEOUT};
 use crate::failover::{form_ha_pool, protect_instance};
 use crate::guest_console::run_in_guest;
+use crate::seeds::env_number;
 
 const HOST_COUNT: usize = 3;
 /// Possible fault durations: well within a lease, about one lease, longer than a lease, until the instance is
@@ -277,11 +280,7 @@ impl ChaosPool {
 /// Runs `SEEDS` schedules (by default `default_seeds`) on one pool, starting at seed `FROM`. Stops after the
 /// first schedule that violates an invariant.
 pub async fn run(default_seeds: u64) -> ChaosStats {
-    let env_number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
-    let (from, seeds) = (
-        env_number("FROM").unwrap_or(1),
-        env_number("SEEDS").unwrap_or(default_seeds),
-    );
+    let (from, seeds) = (env_number("FROM", 1), env_number("SEEDS", default_seeds));
     let (mut chaos, mut stats) = (ChaosPool::new().await, ChaosStats::default());
     let mut owner = chaos.wait_until_healthy().await;
     for seed in from..from.saturating_add(seeds) {

@@ -18,6 +18,7 @@ use uuid::Uuid;
 use super::journal;
 use crate::agent_host::{AgentHost, BOOT_TIMEOUT, agent_client};
 use crate::backups::{daily_backup_config, restore_and_wait, wait_for_backup};
+use crate::boot_sector::cloud_init_settings;
 use crate::cluster_setup::{form_cluster, wait_for_peers};
 use crate::failover::form_ha_pool;
 
@@ -88,7 +89,7 @@ impl Cluster {
     /// Creates the instance on the first host.
     pub async fn create(&mut self, disks: Vec<DiskSpec>) {
         let created = self.hosts[0].create_instance_with("db", |spec| {
-            (spec.image, spec.first_boot) = (journal::IMAGE.to_owned(), Some(journal::cloud_init_settings()));
+            (spec.image, spec.first_boot) = (journal::IMAGE.to_owned(), Some(cloud_init_settings()));
             (spec.memory_mib, spec.disks, spec.ports) = (Mib(64), disks, Vec::new());
         });
         self.id = created.await;

@@ -4,10 +4,10 @@
 use std::path::Path;
 use std::process::Command;
 
-use api::CloudInitSettings;
-use support::{host_runner, run};
+use support::run;
 
 use crate::agent_host::AgentHost;
+use crate::boot_sector;
 
 /// The name of the guest's image.
 pub const IMAGE: &str = "journal";
@@ -27,36 +27,7 @@ const BOOT_SECTOR: &[u8] = &[
 
 /// Imports the image on a host.
 pub fn import_image(host: &AgentHost) {
-    let mut disk = BOOT_SECTOR.to_vec();
-    disk.resize(510, 0);
-    disk.extend([0x55, 0xaa]);
-    disk.resize(1 << 20, 0);
-    let file = host.netns.dir().join("journal.raw");
-    std::fs::write(&file, disk).expect("the disk is written");
-    let mut import = host.netns.command(host_runner().expect("the agent is built"));
-    import
-        .args([
-            "image",
-            "import",
-            "--name",
-            IMAGE,
-            "--memory-min-mib",
-            "64",
-            "--disk",
-        ])
-        .arg(&file);
-    run(import.arg("--state-dir").arg(host.agent.state_dir())).expect("the image is imported");
-}
-
-/// Returns cloud-init settings. The clipboard device prevents live migration, and cloud-init guests do not
-/// get one.
-pub fn cloud_init_settings() -> CloudInitSettings {
-    CloudInitSettings {
-        user: "ada".to_owned(),
-        ssh_keys: Vec::new(),
-        time_zone: None,
-        user_data: None,
-    }
+    boot_sector::import_image(host, IMAGE, BOOT_SECTOR);
 }
 
 /// Runs a `qemu-io` command on the first disk in an instance or replica directory. Using QEMU's tool keeps

@@ -12,7 +12,6 @@
 //! `make sequences SEEDS=200 FROM=1` runs many sequences; every third seed enables HA.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use api::{DiskSpec, ErrorCode, Instance, Mib};
 use rand::seq::IndexedRandom as _;
@@ -22,6 +21,7 @@ use uuid::Uuid;
 
 use super::cluster::{Backup, Cluster, HOSTS, HostSlot};
 use super::journal;
+use crate::seeds::{failed_seeds, run_seeds};
 
 const STEPS: usize = 10;
 const DISKS_MAX: usize = 3;
@@ -398,44 +398,8 @@ async fn run_sequence(seed: u64) {
     }
 }
 
-/// Runs `SEEDS` sequences starting at seed `FROM`, `JOBS` at a time, because a sequence spends most of its
-/// time waiting.
 #[test]
 fn random_sequences_preserve_the_invariants() {
-    let env_number = |name, default| {
-        std::env::var(name)
-            .ok()
-            .and_then(|text| text.parse().ok())
-            .unwrap_or(default)
-    };
-    let (from, seeds, jobs): (u64, u64, u64) = (
-        env_number("FROM", 1),
-        env_number("SEEDS", 3),
-        env_number("JOBS", 3),
-    );
-    let next = AtomicU64::new(from);
-    let fails = |seed: &u64| {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let run = || {
-            runtime
-                .expect("runtime is built")
-                .block_on(Box::pin(run_sequence(*seed)));
-        };
-        let has_failed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(run)).is_err();
-        eprintln!("seed {seed} {}", if has_failed { "FAILED" } else { "passed" });
-        has_failed
-    };
-    let work = || {
-        let seeds = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed))
-            .take_while(|seed| *seed < from + seeds);
-        seeds.filter(fails).collect::<Vec<u64>>()
-    };
-    let failed: Vec<u64> = std::thread::scope(|scope| {
-        let workers: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
-        workers
-            .into_iter()
-            .flat_map(|worker| worker.join().expect("worker thread finishes"))
-            .collect()
-    });
+    let failed = failed_seeds(&run_seeds(3, run_sequence));
     assert!(failed.is_empty(), "seeds {failed:?} failed");
 }
