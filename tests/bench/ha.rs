@@ -1,8 +1,11 @@
-//! Benchmarks high availability: failover time, idle CPU overhead and safety under injected faults. Prints
-//! each result as `bench NAME VALUE UNIT`.
+//! Benchmarks high availability: failover time, idle CPU overhead, the cost of synchronous replication and
+//! safety under injected faults. Prints each result as `bench NAME VALUE UNIT`.
 //!
 //! Run as root with `make bench SUITE=ha`, which builds this binary and `host-runner` in release mode. It
 //! joins three hosts, each in its own network namespace, and runs emulated guests.
+//!
+//! `FIGURES` selects measurements by the names in [`MEASUREMENTS`], separated by commas. `SEEDS` sets the number
+//! of fault schedules, and `ROUNDS` the number of times that anything else is measured.
 #![expect(
     clippy::expect_used,
     clippy::panic,
@@ -12,6 +15,8 @@
 
 #[path = "../integration/agent_host.rs"]
 mod agent_host;
+#[path = "../integration/boot_sector.rs"]
+mod boot_sector;
 #[path = "../integration/chaos/mod.rs"]
 mod chaos;
 #[path = "../integration/cluster_setup.rs"]
@@ -24,6 +29,12 @@ mod cluster_setup;
 mod failover;
 #[path = "../integration/guest_console.rs"]
 mod guest_console;
+#[path = "../integration/ledger/mod.rs"]
+mod ledger;
+mod qemu_mirror;
+mod qmp;
+#[path = "../integration/seeds.rs"]
+mod seeds;
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -31,56 +42,171 @@ use std::time::{Duration, Instant};
 use api::RunState;
 
 use crate::agent_host::AgentHost;
+use crate::chaos::faults::Fault;
+use crate::chaos::writes::Protection;
 use crate::failover::{create_protected_instance, set_link_state, start_ha_pool, wait_for_instance};
+use crate::ledger::{LedgerPool, OWNER, REPLICA, can_fail_over};
+use crate::qemu_mirror::QemuMirror;
+use crate::seeds::env_number;
 
 const IDLE_DURATION: Duration = Duration::from_secs(60);
 /// Source: proc(5); `sysconf(_SC_CLK_TCK)` is 100 on x86.
 const TICKS_PER_SECOND: f64 = 100.0;
-/// Number of host failures to time. Failover takes longer if the failed host was the etcd leader.
-const FAILOVER_ROUNDS: usize = 5;
-/// Number of fault schedules to run unless `SEEDS` is set.
-const DEFAULT_SCHEDULES: u64 = 10;
+/// Number of host failures to time. Recovery takes longer if the failed host was the etcd leader.
+const FAILURE_ROUNDS: u64 = 5;
+/// Number of bursts that each guest writes.
+const WRITE_ROUNDS: u64 = 9;
+
+/// The measurements, each named after its main figure.
+const MEASUREMENTS: [&str; 6] = [
+    "agent_idle_cpu_percent",
+    "failover_s",
+    "sync_stall_s",
+    "sync_write_vs_qemu_mirror",
+    "double_runs",
+    "sync_acknowledged_writes_lost",
+];
 
 #[tokio::main]
 async fn main() {
-    let mut durations = Vec::new();
-    for round in 0..FAILOVER_ROUNDS {
-        let (pool, _office) = start_ha_pool::<3>().await;
-        if round == 0 {
-            report_idle_cpu(&pool).await;
+    let selection = std::env::var("FIGURES").unwrap_or_default();
+    let mut names: Vec<&str> = selection.split(',').filter(|name| !name.is_empty()).collect();
+    if names.is_empty() {
+        names = MEASUREMENTS.to_vec();
+    }
+    for name in names {
+        match name {
+            "agent_idle_cpu_percent" => report_idle_cpu().await,
+            "failover_s" => report_failover_time().await,
+            "sync_stall_s" => report_stall().await,
+            "sync_write_vs_qemu_mirror" => report_write_cost().await,
+            "double_runs" => report_double_runs().await,
+            "sync_acknowledged_writes_lost" => report_lost_writes("sync", Protection::Synchronous, 50),
+            _ => panic!("unknown figure {name}; expected one of {MEASUREMENTS:?}"),
         }
-        let [atlas, borea, _] = &pool;
-        let instance = create_protected_instance(atlas, borea, "web-1").await;
-        // Vary the time of the failure relative to the heartbeats.
-        tokio::time::sleep(Duration::from_millis(rand::random_range(0..2_000))).await;
+    }
+}
+
+/// Returns the median and the maximum.
+fn median_and_worst(mut values: Vec<f64>) -> (f64, f64) {
+    values.sort_by(f64::total_cmp);
+    let worst = *values.last().expect("at least one round was measured");
+    (values[values.len() / 2], worst)
+}
+
+/// Waits for a random part of a heartbeat interval, so that a failure can come at any point in it.
+async fn vary_failure_time() {
+    tokio::time::sleep(planner::ha::HEARTBEAT_INTERVAL.mul_f64(rand::random())).await;
+}
+
+async fn report_failover_time() {
+    let mut seconds = Vec::new();
+    for round in 0..env_number("ROUNDS", FAILURE_ROUNDS) {
+        let ([atlas, borea, _cygnus], _switch) = start_ha_pool().await;
+        let instance = create_protected_instance(&atlas, &borea, "web-1").await;
+        vary_failure_time().await;
         let failed_at = Instant::now();
-        set_link_state(atlas, "down");
+        set_link_state(&atlas, "down");
         atlas.netns.cut_power().expect("power off the host");
         let is_recovered =
             |current: &api::Instance| current.recovered.is_some() && current.state == RunState::Running;
-        wait_for_instance(borea, instance, "the instance fails over", is_recovered).await;
-        durations.push(failed_at.elapsed());
+        wait_for_instance(&borea, instance, "the instance fails over", is_recovered).await;
+        let duration = failed_at.elapsed();
+        eprintln!("round {round}: failover took {duration:.1?}");
+        seconds.push(duration.as_secs_f64());
     }
-    durations.sort_unstable();
-    println!(
-        "bench failover_s {:.1} s",
-        durations[FAILOVER_ROUNDS / 2].as_secs_f64()
-    );
-    println!(
-        "bench failover_worst_s {:.1} s",
-        durations[FAILOVER_ROUNDS - 1].as_secs_f64()
-    );
+    let (median, worst) = median_and_worst(seconds);
+    println!("bench failover_s {median:.1} s");
+    println!("bench failover_worst_s {worst:.1} s");
+}
 
-    let outcome = chaos::run(DEFAULT_SCHEDULES).await;
+/// Prints the longest time for which a guest's write was held when its replica's host lost power.
+async fn report_stall() {
+    let mut seconds = Vec::new();
+    for round in 0..env_number("ROUNDS", FAILURE_ROUNDS) {
+        let mut pool = LedgerPool::start().await;
+        let ledger = pool.create_synchronous_ledger("ledger", 1).await;
+        vary_failure_time().await;
+        let failed_at = Instant::now();
+        Fault::PowerLoss.inject(&mut pool.hosts[REPLICA]);
+        // The link goes down first, so writes are already held while the host's processes are being killed.
+        let stall = failed_at.elapsed() + pool.wait_for_writes(OWNER, ledger).await;
+        eprintln!("round {round}: writes stalled for {stall:.1?}");
+        seconds.push(stall.as_secs_f64());
+    }
+    let (median, worst) = median_and_worst(seconds);
+    println!("bench sync_stall_s {worst:.1} s");
+    println!("bench sync_stall_median_s {median:.1} s");
+}
+
+/// Times the same synced writes in three guests of one host: with a synchronous replica, with a mirror that was
+/// set up by hand, and with neither.
+async fn report_write_cost() {
+    let pool = LedgerPool::start().await;
+    let ledgers = [
+        pool.create_synchronous_ledger("synchronous", 1).await,
+        pool.create_ledger("by-hand", 1, None).await,
+        pool.create_ledger("unreplicated", 1, None).await,
+    ];
+    let mirror = QemuMirror::start(&pool.hosts[OWNER], &pool.hosts[REPLICA], ledgers[1].id).await;
+    let mut mirror = mirror.expect("set up the mirror by hand");
+    for ledger in ledgers {
+        pool.stop_writes(OWNER, ledger).await;
+    }
+    let (mut vs_mirror, mut vs_unreplicated) = (Vec::new(), Vec::new());
+    let mut order = [0, 1, 2];
+    for round in 0..env_number("ROUNDS", WRITE_ROUNDS) {
+        let mut seconds = [0.0; 3];
+        for guest in order {
+            seconds[guest] = pool.write_burst(OWNER, ledgers[guest]).await.as_secs_f64();
+        }
+        order.rotate_left(1);
+        let instance = pool.instance(OWNER, ledgers[0].id).await;
+        assert!(
+            instance.as_ref().is_some_and(can_fail_over) && mirror.is_in_sync(),
+            "a mirror has ended"
+        );
+        let [synchronous, by_hand, unreplicated] = seconds;
+        eprintln!(
+            "round {round}: synchronous {synchronous:.2} s, by hand {by_hand:.2} s, unreplicated {unreplicated:.2} s"
+        );
+        vs_mirror.push(synchronous / by_hand);
+        vs_unreplicated.push(synchronous / unreplicated);
+    }
+    for (name, ratios) in [("qemu_mirror", vs_mirror), ("unreplicated", vs_unreplicated)] {
+        println!(
+            "bench sync_write_vs_{name} {:.2} x",
+            median_and_worst(ratios).0
+        );
+    }
+}
+
+async fn report_double_runs() {
+    let outcome = chaos::run(10).await;
     println!("bench fault_schedules {} schedules", outcome.schedules);
     println!("bench double_runs {} schedules", outcome.double_runs);
     println!("bench late_stamps {} schedules", outcome.late_stamps);
     println!("bench needless_stops {} guests", outcome.needless_stops);
 }
 
+fn report_lost_writes(prefix: &str, protection: Protection, default_schedules: u64) {
+    let stats = chaos::writes::run(protection, default_schedules);
+    println!(
+        "bench {prefix}_acknowledged_writes_lost {} writes",
+        stats.lost_writes
+    );
+    println!("bench {prefix}_schedules {} schedules", stats.schedules);
+    println!("bench {prefix}_failovers {} schedules", stats.failovers);
+    println!(
+        "bench {prefix}_unrecovered {} schedules",
+        stats.failed_seeds.len()
+    );
+}
+
 /// Prints an idle host's average CPU use as a percentage of one core. The agent's figure includes etcd;
 /// wireguard-go is separate because few hosts need it.
-async fn report_idle_cpu(pool: &[AgentHost; 3]) {
+async fn report_idle_cpu() {
+    let (pool, _switch) = start_ha_pool::<3>().await;
     let ticks = || {
         ["\0serve\0", "etcd\0", "wireguard-go\0"]
             .map(|program| pool.iter().map(|host| cpu_ticks(host, program)).sum::<f64>() / 3.0)

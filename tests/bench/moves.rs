@@ -17,6 +17,7 @@ mod cluster_setup;
 #[path = "../integration/guest_console.rs"]
 mod guest_console;
 mod qemu_migration;
+mod qmp;
 
 use std::error::Error;
 use std::fs::Permissions;

@@ -3,7 +3,7 @@
 //! Source: the QEMU manuals "Live Block Device Operations" and "Migration".
 
 use std::error::Error;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{Read as _, Write as _};
 use std::net::Ipv4Addr;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -14,15 +14,13 @@ use serde_json::{Value, json};
 use support::run;
 
 use crate::agent_host::AgentHost;
+use crate::qmp::{Qmp, connect};
 
 type BenchResult<T> = Result<T, Box<dyn Error>>;
 
 /// Ports that the firewall leaves open between hosts.
 const DISK_PORT: u16 = 7775;
 const MEMORY_PORT: u16 = 7776;
-const STEP_TIMEOUT: Duration = Duration::from_secs(120);
-/// The same interval as the agent uses.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the paths of the Tiny Linux kernel and initramfs in an agent's image directory.
 pub fn tiny_boot_files(images: &Path) -> BenchResult<[PathBuf; 2]> {
@@ -40,7 +38,7 @@ pub fn tiny_boot_files(images: &Path) -> BenchResult<[PathBuf; 2]> {
 /// A QEMU process that no agent manages.
 struct QemuGuest {
     process: Child,
-    qmp: BufReader<UnixStream>,
+    qmp: Qmp,
     console: UnixStream,
 }
 
@@ -90,29 +88,11 @@ impl QemuGuest {
             command.args(["-S", "-incoming", "defer"]);
         }
         let process = command.stdin(Stdio::null()).spawn()?;
-        let mut guest = Self {
-            process,
-            qmp: BufReader::new(connect(&qmp)?),
+        Ok(Self {
+            qmp: Qmp::connect(&qmp)?,
             console: connect(&console)?,
-        };
-        guest.execute("qmp_capabilities", &json!({}))?;
-        Ok(guest)
-    }
-
-    fn execute(&mut self, command: &str, arguments: &Value) -> BenchResult<Value> {
-        let request = json!({"execute": command, "arguments": arguments});
-        writeln!(self.qmp.get_mut(), "{request}")?;
-        loop {
-            let mut line = String::new();
-            self.qmp.read_line(&mut line)?;
-            let mut reply: Value = serde_json::from_str(&line)?;
-            if reply.get("error").is_some() {
-                return Err(format!("{command}: {reply}").into());
-            }
-            if let Some(result) = reply.get_mut("return") {
-                return Ok(result.take());
-            }
-        }
+            process,
+        })
     }
 
     /// Makes the guest read its disk, so that its page cache has to be migrated too, as in the agent's
@@ -133,31 +113,6 @@ impl QemuGuest {
         }
         Ok(())
     }
-
-    fn poll_until(&mut self, command: &str, condition: impl Fn(&Value) -> bool) -> BenchResult<()> {
-        let started = Instant::now();
-        while !condition(&self.execute(command, &json!({}))?) {
-            if started.elapsed() > STEP_TIMEOUT {
-                return Err(format!("timed out polling {command}").into());
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        Ok(())
-    }
-}
-
-/// Connects to a QEMU socket, retrying until it exists.
-fn connect(socket: &Path) -> BenchResult<UnixStream> {
-    let started = Instant::now();
-    let stream = loop {
-        match UnixStream::connect(socket) {
-            Ok(stream) => break stream,
-            Err(_) if started.elapsed() < STEP_TIMEOUT => std::thread::sleep(POLL_INTERVAL),
-            Err(err) => return Err(err.into()),
-        }
-    };
-    stream.set_read_timeout(Some(STEP_TIMEOUT))?;
-    Ok(stream)
 }
 
 impl Drop for QemuGuest {
@@ -183,34 +138,50 @@ pub fn time_migration(
     source.fill_page_cache()?;
     let (started, host) = (Instant::now(), address.to_string());
     let listen_address = json!({"type": "inet", "data": {"host": host, "port": DISK_PORT.to_string()}});
-    destination.execute("nbd-server-start", &json!({"addr": listen_address}))?;
+    destination
+        .qmp
+        .execute("nbd-server-start", &json!({"addr": listen_address}))?;
     let export = json!({"type": "nbd", "id": "disk", "node-name": "disk", "writable": true});
-    destination.execute("block-export-add", &export)?;
+    destination.qmp.execute("block-export-add", &export)?;
     let memory_uri = format!("tcp:{host}:{MEMORY_PORT}");
-    destination.execute("migrate-incoming", &json!({"uri": memory_uri}))?;
+    destination
+        .qmp
+        .execute("migrate-incoming", &json!({"uri": memory_uri}))?;
 
     let server = json!({"type": "inet", "host": host, "port": DISK_PORT.to_string()});
-    source.execute(
+    source.qmp.execute(
         "blockdev-add",
         &json!({"driver": "nbd", "node-name": "far", "server": server, "export": "disk"}),
     )?;
-    source.execute(
+    source.qmp.execute(
         "blockdev-mirror",
         &json!({"job-id": "disk", "device": "disk", "target": "far", "sync": "full"}),
     )?;
-    source.poll_until("query-block-jobs", |jobs| jobs[0]["ready"] == true)?;
+    source
+        .qmp
+        .poll_until("query-block-jobs", |jobs| jobs[0]["ready"] == true)?;
     let pause = json!({"capabilities": [{"capability": "pause-before-switchover", "state": true}]});
-    source.execute("migrate-set-capabilities", &pause)?;
-    source.execute("migrate", &json!({"uri": memory_uri}))?;
-    source.poll_until("query-migrate", |reply| reply["status"] == "pre-switchover")?;
-    source.execute("block-job-cancel", &json!({"device": "disk"}))?;
-    source.poll_until("query-block-jobs", |jobs| {
+    source.qmp.execute("migrate-set-capabilities", &pause)?;
+    source.qmp.execute("migrate", &json!({"uri": memory_uri}))?;
+    source
+        .qmp
+        .poll_until("query-migrate", |reply| reply["status"] == "pre-switchover")?;
+    source
+        .qmp
+        .execute("block-job-cancel", &json!({"device": "disk"}))?;
+    source.qmp.poll_until("query-block-jobs", |jobs| {
         jobs.as_array().is_some_and(Vec::is_empty)
     })?;
-    source.execute("migrate-continue", &json!({"state": "pre-switchover"}))?;
-    source.poll_until("query-migrate", |reply| reply["status"] == "completed")?;
-    destination.poll_until("query-migrate", |reply| reply["status"] == "completed")?;
-    destination.execute("nbd-server-stop", &json!({}))?;
-    destination.execute("cont", &json!({}))?;
+    source
+        .qmp
+        .execute("migrate-continue", &json!({"state": "pre-switchover"}))?;
+    source
+        .qmp
+        .poll_until("query-migrate", |reply| reply["status"] == "completed")?;
+    destination
+        .qmp
+        .poll_until("query-migrate", |reply| reply["status"] == "completed")?;
+    destination.qmp.execute("nbd-server-stop", &json!({}))?;
+    destination.qmp.execute("cont", &json!({}))?;
     Ok(started.elapsed())
 }

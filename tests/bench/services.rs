@@ -22,6 +22,7 @@ mod cluster_setup;
 mod guest_console;
 mod load_generator;
 mod qemu_migration;
+mod qmp;
 mod simulated;
 
 use std::error::Error;
