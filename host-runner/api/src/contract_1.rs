@@ -508,6 +508,8 @@ fn downgrade_error_code(code: ErrorCode) -> ErrorCode {
         ErrorCode::CopyFailed
         | ErrorCode::DiskMoveFailed
         | ErrorCode::MayRunElsewhere
+        | ErrorCode::CephFailed
+        | ErrorCode::MountFailed
         | ErrorCode::BackupFailed
         | ErrorCode::ImportFailed
         | ErrorCode::QuotaExceeded

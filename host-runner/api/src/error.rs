@@ -111,6 +111,10 @@ pub enum ErrorCode {
     StorageUnfit,
     /// The storage pool still holds instance disks. Details: `storage`, `instances` (names).
     StorageInUse,
+    /// A request to a Ceph cluster failed. Details, when attaching it: `why`, `remedy`.
+    CephFailed,
+    /// A network share cannot be mounted or unmounted. Details: `source`, `why`, `remedy`.
+    MountFailed,
     /// A disk cannot be moved, or a disk move prevents the action. Details: `why` (`in_progress`, `has_snapshots`,
     /// `needs_qemu`, `shared_with_replica`, `too_busy` or `too_many_layers`).
     DiskMoveFailed,
@@ -181,6 +185,8 @@ impl ErrorCode {
             | Self::AnotherAgent
             | Self::StorageLost
             | Self::StorageInUse
+            | Self::CephFailed
+            | Self::MountFailed
             | Self::DiskMoveFailed
             | Self::PowerFailed
             | Self::LinkFailed

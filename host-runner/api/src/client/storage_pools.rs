@@ -1,11 +1,22 @@
-//! Client methods for storage pools: additional directories for instance disks.
+//! Client methods for storage pools: additional locations for instance disks.
 
 use hyper::Method;
 
 use super::{Client, ClientError, RequestContext, build_call};
-use crate::{AddStorage, Storage};
+use crate::{AddStorage, AttachCeph, MountShare, ReplaceCephKey, Storage};
 
 impl Client {
+    /// Lists the storage pools other than the default one: `GET /v1/storages`.
+    pub async fn storages(&self, context: &RequestContext) -> Result<Vec<Storage>, ClientError> {
+        let call = build_call(
+            "list the storage pools",
+            Method::GET,
+            "/v1/storages".into(),
+            None::<&()>,
+        )?;
+        self.call_json(context, call).await
+    }
+
     /// Adds a directory as a storage pool: `POST /v1/storages`. Idempotent.
     ///
     /// # Errors
@@ -24,7 +35,59 @@ impl Client {
         self.call_json(context, call).await
     }
 
-    /// Removes a storage pool: `DELETE /v1/storages/{name}`. Its directory is left untouched.
+    /// Adds an RBD pool of a Ceph cluster as a storage pool: `POST /v1/ceph-storages`. Idempotent.
+    ///
+    /// # Errors
+    /// Fails with [`CephFailed`](crate::ErrorCode::CephFailed) if the host cannot use the pool.
+    pub async fn attach_ceph(
+        &self,
+        context: &RequestContext,
+        body: &AttachCeph,
+    ) -> Result<Storage, ClientError> {
+        let call = build_call(
+            "attach a Ceph pool",
+            Method::POST,
+            "/v1/ceph-storages".into(),
+            Some(body),
+        )?;
+        self.call_json(context, call).await
+    }
+
+    /// Replaces the cephx key of a Ceph storage pool: `PUT /v1/storages/{name}/key`.
+    ///
+    /// # Errors
+    /// Fails with [`CephFailed`](crate::ErrorCode::CephFailed) if the new key does not work. The old one is
+    /// then kept.
+    pub async fn replace_ceph_key(
+        &self,
+        context: &RequestContext,
+        name: &str,
+        body: &ReplaceCephKey,
+    ) -> Result<Storage, ClientError> {
+        let path = format!("/v1/storages/{name}/key");
+        let call = build_call("replace a Ceph key", Method::PUT, path, Some(body))?;
+        self.call_json(context, call).await
+    }
+
+    /// Mounts an NFS or SMB share and adds it as a storage pool: `POST /v1/share-storages`. Idempotent.
+    ///
+    /// # Errors
+    /// Fails with [`MountFailed`](crate::ErrorCode::MountFailed) if the share cannot be mounted.
+    pub async fn mount_share(
+        &self,
+        context: &RequestContext,
+        body: &MountShare,
+    ) -> Result<Storage, ClientError> {
+        let call = build_call(
+            "mount a network share",
+            Method::POST,
+            "/v1/share-storages".into(),
+            Some(body),
+        )?;
+        self.call_json(context, call).await
+    }
+
+    /// Removes a storage pool: `DELETE /v1/storages/{name}`. Its data is left untouched.
     ///
     /// # Errors
     /// Fails with [`StorageInUse`](crate::ErrorCode::StorageInUse) if instances have disks in it.

@@ -114,6 +114,8 @@ pub enum AuditAction {
     StorageAdd,
     /// Remove a storage pool.
     StorageRemove,
+    /// Replace the key of a Ceph storage pool.
+    StorageKeyReplace,
     /// Start or stop draining the host.
     HostChange,
     /// Enable or reconfigure an ingress gateway.

@@ -54,6 +54,15 @@ pub enum Problem {
         /// Name of the storage pool.
         storage: String,
     },
+    /// The Ceph cluster of a storage pool reports a warning or an error.
+    CephUnhealthy {
+        /// Name of the storage pool.
+        storage: String,
+        /// Whether the status is `HEALTH_ERR`.
+        is_error: bool,
+        /// Ceph's summaries of the failing checks.
+        checks: Vec<String>,
+    },
     /// Processes and guests are stalling on memory.
     MemoryPressure {
         /// Percentage of the last five minutes spent stalled, rounded to a multiple of ten.
@@ -179,6 +188,10 @@ impl Problem {
     fn subject(&self) -> String {
         match self {
             Self::Lacks { capability } => format!("{capability:?}"),
+            // So that an escalation is notified.
+            Self::CephUnhealthy {
+                storage, is_error, ..
+            } => format!("{storage} {is_error}"),
             // Losing another disk counts as a new problem.
             Self::ArrayDegraded { array, missing, .. } => format!("{array} {missing}"),
             Self::DiskAlmostFull { folder: name, .. }

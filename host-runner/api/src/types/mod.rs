@@ -143,7 +143,10 @@ pub use stack::{
     PlannedMember, ROLE_SECRETS_MAX, Role, RoleState, RoleTemplate, STACK_ROLES_MAX, STACK_TEMPLATE_VERSION,
     SetStack, StackPlan, StackTemplate,
 };
-pub use storage::{AddStorage, STORAGES_MAX, Storage, StorageState};
+pub use storage::{
+    AddStorage, AttachCeph, CephHealth, CephHealthCheck, CephHealthStatus, CephStorage, MountShare,
+    ReplaceCephKey, STORAGES_MAX, ShareProtocol, Storage, StorageKind, StorageState,
+};
 pub use task::{
     PooledTask, TASK_RETENTION_DAYS, TASK_STEPS_MAX, TASKS_MAX, Task, TaskKind, TaskState, TaskStep,
     TaskStepKind, TaskTarget,

@@ -116,6 +116,15 @@ fn summary(problem: &Problem) -> String {
             format!("the file system on {} is damaged", sanitize(device))
         }
         Problem::StorageLost { storage } => format!("storage {} is unavailable", sanitize(storage)),
+        Problem::CephUnhealthy {
+            storage, is_error, ..
+        } => {
+            let severity = if *is_error { "an error" } else { "a warning" };
+            format!(
+                "the Ceph cluster of storage {} reports {severity}",
+                sanitize(storage)
+            )
+        }
         Problem::MemoryPressure { .. } => "memory pressure is high".to_owned(),
         Problem::ClockUnset => "the clock is not synchronized".to_owned(),
         Problem::RestartPending => "a reboot is required".to_owned(),
@@ -167,6 +176,9 @@ fn describe_problem(problem: &Problem) -> String {
         Problem::ArrayDegraded { .. } => "Replace the failed disk: another failure may cause data loss.".to_owned(),
         Problem::FilesystemDamaged { .. } => "Back up important data, then check the file system with fsck.".to_owned(),
         Problem::StorageLost { .. } => "Instances with disks on it are waiting for it. Check that it is mounted.".to_owned(),
+        Problem::CephUnhealthy { checks, .. } => {
+            format!("{}. Run `ceph health detail` on a Ceph node.", sanitize(&checks.join("; ")))
+        }
         Problem::MemoryPressure { stalled_percent } => {
             format!("Processes are stalled on memory {stalled_percent}% of the time. Stop or migrate an instance.")
         }
