@@ -69,7 +69,7 @@ impl Qcow2Header {
         }
         let length = usize::try_from(read_be_u32(header, 16)?).ok()?;
         let name = std::str::from_utf8(header.get(name_offset..name_offset.checked_add(length)?)?).ok()?;
-        let format = find_extension(header, BACKING_FORMAT_EXTENSION)?;
+        let format = find_extension(header.get(..name_offset)?, BACKING_FORMAT_EXTENSION)?;
         let format = LayerFormat::from_name(std::str::from_utf8(format).ok()?)?;
         Some(Self {
             virtual_size,
@@ -78,21 +78,25 @@ impl Qcow2Header {
     }
 }
 
-/// Returns the data of the header extension of type `wanted`.
+/// Returns the data of the last header extension of type `wanted`, which is the one that QEMU uses. QEMU also
+/// ignores extensions after the backing file's name, so `header` must end there.
 fn find_extension(header: &[u8], wanted: u32) -> Option<&[u8]> {
     let mut offset = usize::try_from(read_be_u32(header, 100)?).ok()?;
-    loop {
+    let mut found = None;
+    while offset < header.len() {
         let (kind, length) = (
             read_be_u32(header, offset)?,
             usize::try_from(read_be_u32(header, offset + 4)?).ok()?,
         );
         let data = header.get(offset + 8..(offset + 8).checked_add(length)?)?;
         match kind {
-            0 => return None,
-            kind if kind == wanted => return Some(data),
-            _ => offset += 8 + length.checked_next_multiple_of(8)?,
+            0 => break,
+            kind if kind == wanted => found = Some(data),
+            _ => {}
         }
+        offset += 8 + length.checked_next_multiple_of(8)?;
     }
+    found
 }
 
 fn read_be_u32(bytes: &[u8], offset: usize) -> Option<u32> {
@@ -103,4 +107,30 @@ fn read_be_u32(bytes: &[u8], offset: usize) -> Option<u32> {
 fn read_be_u64(bytes: &[u8], offset: usize) -> Option<u64> {
     let field = bytes.get(offset..offset.checked_add(8)?)?;
     Some(u64::from_be_bytes(field.try_into().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Parses a header with one backing format extension per entry of `formats`, from byte 128 on.
+    fn backing_format(formats: &[&str], name_offset: u8) -> Option<LayerFormat> {
+        let mut header = [0; HEADER_READ_SIZE];
+        header[..4].copy_from_slice(&MAGIC);
+        (header[7], header[15], header[19], header[103]) = (3, name_offset, 1, 128);
+        header[usize::from(name_offset)] = b'a';
+        for (extension, format) in header[128..].chunks_mut(16).zip(formats) {
+            extension[..4].copy_from_slice(&BACKING_FORMAT_EXTENSION.to_be_bytes());
+            extension[7] = u8::try_from(format.len()).unwrap();
+            extension[8..8 + format.len()].copy_from_slice(format.as_bytes());
+        }
+        Some(Qcow2Header::parse(&header)?.backing?.1)
+    }
+
+    #[test]
+    fn backing_format_is_the_one_that_qemu_uses() {
+        assert_eq!(backing_format(&["raw"], 200), Some(LayerFormat::Raw));
+        assert_eq!(backing_format(&["raw", "qcow2"], 200), Some(LayerFormat::Qcow2));
+        assert_eq!(backing_format(&["raw"], 120), None);
+    }
 }
