@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-use crate::backup::BackupManager;
+use crate::backup::{BackupBrowser, BackupManager};
 use crate::cluster::etcd::ClusterStore;
 use crate::cluster::mesh::ClusterNetwork;
 use crate::cluster::service_registry::ServiceRegistry;
@@ -404,16 +404,13 @@ fn build_api_state(
     let plan_executor = Arc::new(PlanExecutor::open(state_dir, &replication, &events));
     let auto_balancer = AutoBalancer::new(&pool_view, &plan_executor, &instances.admission.facts);
     let users = Arc::new(UserManager::open(state_dir, &instances, &mesh));
+    let backups = BackupManager::open(state_dir, &instances, &replication, &leases, &users);
+    let backups = Arc::new(backups);
     Ok(server::ApiState {
         audit: AuditLog::new(state_dir),
         exports: ExportManager::open(state_dir, &instances, &images, (tasks, stop)),
-        backups: Arc::new(BackupManager::open(
-            state_dir,
-            &instances,
-            &replication,
-            &leases,
-            &users,
-        )),
+        backup_browser: BackupBrowser::new(&backups, tasks, stop),
+        backups,
         users,
         vm_imports: VmImporter::open(&instances, tasks, stop),
         plan_executor,

@@ -53,6 +53,10 @@ pub enum BackupError {
         /// Free space less the reserve.
         free: Mib,
     },
+    #[error(
+        "cannot unpack the backup: needs {needed} on the host's own disk, {free} usable; free some space or close another backup"
+    )]
+    InsufficientScratchSpace { needed: Mib, free: Mib },
     /// The disks of a migrating instance cannot be snapshotted.
     #[error(
         "cannot back up {name} while it is migrating; the destination host backs it up on arrival if backups are set up there"

@@ -9,12 +9,15 @@
 //!       backups-spare.json                     spare copy of the password and the configuration
 //!       backups-jobs.json                      the pool's backup jobs
 //!       backups-runs.json                      this host's part of their runs
+//!       backups-scratch/                       backups that are unpacked to be read or tested
+//!       backups-appliance/                     the cached image of the VM that reads them
 //! ```
 //!
 //! Each host has its own repository and password, so a compromised host cannot read the backups of the
 //! others. restic is given only immutable disk layers, so it reads and stores new layers and skips the rest.
 //! A restore unpacks a backup into a [replica](crate::replication) and promotes it.
 
+mod browse;
 mod cluster_metadata;
 mod diagnostics;
 mod error;
@@ -34,6 +37,7 @@ mod restic_process;
 mod restore;
 mod restore_queue;
 mod run_history;
+mod scratch;
 mod settings;
 mod settings_file;
 mod target;
@@ -57,6 +61,7 @@ use api::{
 use tokio::sync::Notify;
 use uuid::Uuid;
 
+pub use self::browse::{BackupBrowser, BrowseError};
 pub use self::error::BackupError;
 pub use self::hosted::{HostedRepositoryError, ResticResource};
 pub use self::proxy::{QUARANTINE_QUERY, READ_TOKEN_HEADER};
@@ -167,6 +172,7 @@ impl BackupManager {
         users: &Arc<UserManager>,
     ) -> Self {
         restore::remove_partial_restores(state_dir, &instances.files);
+        scratch::remove_leftovers(state_dir);
         let manager = Self {
             state_dir: state_dir.to_owned(),
             instances: Arc::clone(instances),

@@ -31,6 +31,6 @@ pub use hardware_support::with_current_passthrough;
 pub use info_cache::{HostInfoCache, MergeConfigError};
 pub use inspection::HostProbeSettings;
 pub use kvm_module::load_kvm_module;
-pub(crate) use sampler::{FsUsage, fs_usage};
+pub(crate) use sampler::{FsUsage, available_memory, fs_usage};
 pub use sampler::{HostSample, ProcessSampler, UsageSampler};
 pub use systemd::is_shutting_down;

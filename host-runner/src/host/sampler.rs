@@ -89,6 +89,12 @@ pub(crate) fn fs_usage(dir: &Path) -> Result<FsUsage, HostError> {
     })
 }
 
+/// Returns the memory that a new process can use without swapping, or `None` if the kernel does not tell.
+pub(crate) fn available_memory() -> Option<Mib> {
+    let memory = read_memory_info().ok()?;
+    Some(Mib::floor_from_bytes(memory.available_kib.saturating_mul(1_024)))
+}
+
 pub(super) fn read_memory_info() -> Result<MemoryInfo, HostError> {
     let memory = read_and_parse("/proc/meminfo", "memory counters", MemoryInfo::parse)?;
     let arcstats = read_text(Path::new("/proc/spl/kstat/zfs/arcstats"));

@@ -117,11 +117,8 @@ async fn subject_name(api: &ApiState, name_or_id: &str) -> Option<String> {
     if let Some(entry) = api.instances.task_log.get(id) {
         return Some(entry.task.target.name);
     }
-    if let Some(task) = api
-        .instances
-        .task_log
-        .latest(&TaskKey::for_id(TaskKind::VmImport, id))
-    {
+    let latest_task = |kind| api.instances.task_log.latest(&TaskKey::for_id(kind, id));
+    if let Some(task) = latest_task(TaskKind::VmImport).or_else(|| latest_task(TaskKind::BackupBrowse)) {
         return Some(task.target.name);
     }
     if let Some(service) = api.services.list().into_iter().find(|service| service.id == id) {
@@ -180,6 +177,8 @@ fn audit_action(method: &Method, route: &str) -> Option<AuditAction> {
         ("POST", "backups/restore" | "backups/restore/again" | "backups/restore/all") => {
             AuditAction::BackupsRestore
         }
+        ("PUT", "backup-sessions/{id}") => AuditAction::BackupBrowse,
+        ("POST", "backup-sessions/{id}/downloads") => AuditAction::BackupDownload,
         ("PUT", "plans/{id}") => AuditAction::PlanBegin,
         ("PATCH", "plans/{id}") => AuditAction::PlanSteer,
         ("DELETE", "plans/{id}") => AuditAction::PlanEnd,
@@ -228,9 +227,11 @@ mod tests {
 
     #[test]
     fn every_mutating_route_is_audited_unless_exempt() {
-        // A dry run, upload chunks (the request that starts the upload is audited), and the desktop app's
-        // automatic updates.
-        const EXEMPT: [(&str, &str); 6] = [
+        // A dry run, upload chunks (the request that starts the upload is audited), the end of reading a
+        // backup, and the desktop app's automatic updates.
+        const EXEMPT: [(&str, &str); 8] = [
+            ("delete", "/v1/backup-sessions/{id}"),
+            ("delete", "/v1/backup-sessions/{id}/downloads/{download}"),
             ("post", "/v1/imports/uploads/{upload}/{file}"),
             ("delete", "/v1/imports/uploads/{upload}"),
             ("post", "/v1/stacks/{name}/plan"),

@@ -9,6 +9,7 @@
 
 mod audit;
 pub(crate) mod audit_log;
+mod backup_files;
 mod backup_jobs;
 mod backups;
 mod caller;
@@ -70,7 +71,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use self::error::ErrorResponse;
-use crate::backup::BackupManager;
+use crate::backup::{BackupBrowser, BackupManager};
 use crate::cluster::mesh::{ClusterNetwork, PeerRouters};
 use crate::cluster::view::PoolView;
 use crate::compute::export::ExportManager;
@@ -96,8 +97,8 @@ pub use socket::{AgentSocket, SocketAccess, SocketError};
 /// Time limit from the start of a request to its response headers. It covers reading the request body, but
 /// not event streams or console sessions.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// The same for requests that wait for the management tools of another hypervisor.
-const IMPORT_REQUEST_TIMEOUT: Duration = Duration::from_secs(170);
+/// The same for requests that wait for the management tools of another hypervisor, or for the VM that reads a backup.
+const SLOW_REQUEST_TIMEOUT: Duration = Duration::from_secs(170);
 
 /// Limit on concurrent event streams. It is far below the connection limit, so that open streams cannot
 /// starve other requests.
@@ -117,6 +118,7 @@ pub struct ApiState {
     pub ha: Arc<HaManager>,
     pub services: Arc<ServiceManager>,
     pub backups: Arc<BackupManager>,
+    pub backup_browser: Arc<BackupBrowser>,
     pub users: Arc<UserManager>,
     pub vm_imports: Arc<VmImporter>,
     pub plan_executor: Arc<PlanExecutor>,
@@ -189,6 +191,14 @@ fn endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(backups::retry_restore))
         .routes(routes!(backups::restore_all))
         .routes(routes!(backups::store_templates))
+        .routes(routes!(
+            backup_files::open,
+            backup_files::show,
+            backup_files::close
+        ))
+        .routes(routes!(backup_files::list))
+        .routes(routes!(backup_files::start_download))
+        .routes(routes!(backup_files::read, backup_files::end_download))
         .routes(routes!(tasks::list))
         .routes(routes!(tasks::show, tasks::delete))
         .routes(routes!(tasks::retry))
@@ -383,9 +393,9 @@ async fn method_not_allowed(request: Request) -> ErrorResponse {
 }
 
 async fn enforce_timeout(request: Request, next: Next) -> Response {
-    let is_import = request.uri().path().starts_with("/v1/imports/");
-    let timeout = if is_import {
-        IMPORT_REQUEST_TIMEOUT
+    let path = request.uri().path();
+    let timeout = if path.starts_with("/v1/imports/") || path.starts_with("/v1/backup-sessions/") {
+        SLOW_REQUEST_TIMEOUT
     } else {
         REQUEST_TIMEOUT
     };

@@ -2,6 +2,7 @@
 //! and the source of `docs/cli.md`. A renamed command, option or value keeps its released spelling as a hidden
 //! alias.
 
+mod backup;
 mod device;
 mod hardware;
 mod import;
@@ -33,6 +34,7 @@ use crate::compute::fencing::guard::GuardArgs;
 use crate::compute::fencing::watchdog::{WatchdogArgs, WatchdogKind};
 use crate::sys::paths::{AgentPaths, PathError, UserEnvironment};
 
+pub use backup::{BackupChoiceArgs, BackupCommand, BackupFetchArgs, BackupFilesArgs, BackupListArgs};
 pub use device::{DeviceCommand, FolderCommand};
 pub use hardware::{HardwareCommand, HardwareInstanceArgs, HardwareSetting};
 pub use import::{
@@ -176,6 +178,11 @@ pub enum Command {
     Hardware {
         #[command(subcommand)]
         command: HardwareCommand,
+    },
+    /// Manage backups and restore single files
+    Backup {
+        #[command(subcommand)]
+        command: BackupCommand,
     },
     /// Import VMs from Proxmox VE, libvirt, ESXi or files
     Import {

@@ -30,8 +30,9 @@ pub enum RequestError {
     InvalidService(#[source] Box<input::json::JsonError>),
     #[error("invalid hardware setting")]
     InvalidHardware(#[source] api::strict::Malformed),
+    /// A transfer of files failed on the host or in the local folder.
     #[error("{0}")]
-    Export(api::ApiError),
+    Download(api::ApiError),
     #[error("invalid stack template")]
     InvalidTemplate(#[source] catalogue::stacks::TemplateParseError),
     #[error(

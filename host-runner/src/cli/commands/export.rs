@@ -47,7 +47,7 @@ pub async fn run(common: &CommonArgs, args: InstanceExportArgs) -> Result<ExitCo
     download
         .start(&agent.client, &agent.context, &request)
         .await
-        .map_err(RequestError::Export)?;
+        .map_err(RequestError::Download)?;
     let saved = tokio::select! {
         saved = Box::pin(save(&agent, &download)) => saved,
         Ok(()) = tokio::signal::ctrl_c() => Err(ApiError::new(ErrorCode::Cancelled, "the export was cancelled")),
@@ -57,7 +57,7 @@ pub async fn run(common: &CommonArgs, args: InstanceExportArgs) -> Result<ExitCo
     {
         print_notice(&format!("cannot delete the unfinished export: {error}"));
     }
-    let saved = saved.map_err(RequestError::Export)?;
+    let saved = saved.map_err(RequestError::Download)?;
     for name in &saved.files {
         print(&download.folder.join(name).display().to_string())?;
     }

@@ -1,5 +1,6 @@
 //! Implementations of the `host-runner` subcommands, with their shared logging setup and error reporting.
 
+mod backup;
 mod client;
 mod connect;
 mod device;
@@ -108,6 +109,7 @@ pub async fn run(cli: Cli) -> ExitCode {
         Command::Doctor(options) => doctor::run(&cli.common, &options).await,
         Command::Instance { command } => Box::pin(instance::run(&cli.common, command)).await,
         Command::Hardware { command } => Box::pin(hardware::run(&cli.common, command)).await,
+        Command::Backup { command } => Box::pin(backup::run(&cli.common, command)).await,
         Command::Import { command } => Box::pin(import::run(&cli.common, command)).await,
         Command::Metrics(args) => Box::pin(metrics::run(&cli.common, args)).await,
         Command::Service { command } => Box::pin(service::run(&cli.common, command)).await,

@@ -210,18 +210,22 @@ fn add_qmp_sockets(line: &mut CommandLine) {
 
 /// Adds the seccomp sandbox, so that a guest that escapes into QEMU cannot spawn programs or gain privileges.
 fn add_sandbox(line: &mut CommandLine, user: Option<(RunAs, &str)>) {
+    for (option, value) in sandbox_options(user) {
+        line.option(option, value);
+    }
+}
+
+/// Returns the options for the seccomp sandbox and for switching to `user`.
+pub fn sandbox_options(user: Option<(RunAs, &str)>) -> Vec<(&'static str, String)> {
     const BASE_OPTIONS: &str = "on,obsolete=deny,spawn=deny,resourcecontrol=deny";
-    let Some((run_as, user)) = user else {
-        line.option("-sandbox", format!("{BASE_OPTIONS},elevateprivileges=deny"));
-        return;
+    let switch_user = match user {
+        None => return vec![("-sandbox", format!("{BASE_OPTIONS},elevateprivileges=deny"))],
+        Some((RunAs::RunWith, user)) => ("-run-with", format!("user={user}")),
+        Some((RunAs::Runas, user)) => ("-runas", user.to_owned()),
     };
     // QEMU changes user after installing the filter, so the filter must allow that. Afterwards there is
     // nothing to gain: the process has no capabilities, and `no_new_privs` prevents acquiring any.
-    line.option("-sandbox", BASE_OPTIONS);
-    match run_as {
-        RunAs::RunWith => line.option("-run-with", format!("user={user}")),
-        RunAs::Runas => line.option("-runas", user),
-    };
+    vec![("-sandbox", BASE_OPTIONS.to_owned()), switch_user]
 }
 
 /// Adds direct kernel boot, if the image has a kernel. Otherwise the firmware boots from disk.

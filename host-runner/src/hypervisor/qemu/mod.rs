@@ -126,6 +126,19 @@ pub async fn cpu_models(accelerated: bool) -> Vec<String> {
     capabilities.map_or_else(|_| Vec::new(), |capabilities| capabilities.cpu_models.clone())
 }
 
+/// Returns the QEMU binary and the options that confine it like a guest's, for a VM that another program starts.
+pub async fn confinement(
+    accelerated: bool,
+) -> Result<(PathBuf, Vec<(&'static str, String)>), HypervisorError> {
+    let capabilities = probe::capabilities(Accelerator::new(accelerated)).await?;
+    let ids = unique_guest_user().map(|user| format!("{}:{}", user.uid, user.gid));
+    let options = command_line::sandbox_options(ids.as_deref().map(|ids| (capabilities.run_as, ids)));
+    Ok((
+        probe::find_binary().unwrap_or_else(|| QEMU_BINARY.into()),
+        options,
+    ))
+}
+
 /// The QEMU driver.
 #[derive(Debug)]
 pub struct QemuDriver {

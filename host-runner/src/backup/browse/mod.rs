@@ -1,0 +1,311 @@
+//! Browses the files in a backup.
+//!
+//! A session unpacks the backup into a [scratch directory](super::scratch) and gives its disks to a libguestfs
+//! appliance, so that only a throwaway VM parses partition tables and file systems. Nothing is persisted: the
+//! appliance dies with the agent, and the next agent removes the directory.
+
+mod appliance;
+mod directory;
+mod error;
+mod guestfish;
+mod path;
+mod reader;
+mod volumes;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use api::{
+    BackupDownload, BackupListing, BackupListingQuery, BackupSession, BackupVolume, OpenBackup,
+    StartBackupDownload, TaskKind, TaskState, TaskStepKind,
+};
+use bytes::Bytes;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use uuid::Uuid;
+
+pub use self::error::BrowseError;
+use self::reader::BackupReader;
+use super::restic::ResticRepository;
+use super::scratch::UnpackedBackup;
+use super::unpack::{BackupContents, RestoreProgress};
+use super::{BackupError, BackupManager, lock};
+use crate::state::tasks::{TaskKey, TaskOutcome, TaskSpec};
+
+/// Each session takes a VM and a copy of the backup's disks.
+const SESSIONS_MAX: usize = 2;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+const QUEUED_REQUESTS_MAX: usize = 16;
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// Directory, in the state directory, in which libguestfs keeps the appliance's image.
+const APPLIANCE_CACHE_DIR: &str = "backups-appliance";
+
+/// The backups that are open on this host.
+#[derive(Debug)]
+pub struct BackupBrowser {
+    backups: Arc<BackupManager>,
+    sessions: Mutex<HashMap<Uuid, Arc<Session>>>,
+    tasks: TaskTracker,
+    stop: CancellationToken,
+}
+
+#[derive(Debug)]
+struct Session {
+    /// Set once the backup is open.
+    volumes: OnceLock<Vec<BackupVolume>>,
+    requests: mpsc::Sender<Request>,
+    /// Fires when the session is closed or the agent stops.
+    closed: CancellationToken,
+}
+
+type Reply<T> = oneshot::Sender<Result<T, BrowseError>>;
+
+/// Requests run in the session's task, so a client that disconnects cannot leave a command half done.
+#[derive(Debug)]
+enum Request {
+    List(BackupListingQuery, Reply<BackupListing>),
+    StartDownload(StartBackupDownload, Reply<BackupDownload>),
+    Read(Uuid, u64, Reply<Bytes>),
+    EndDownload(Uuid, Reply<()>),
+}
+
+/// The backup that a session opens.
+#[derive(Debug)]
+struct Source {
+    repository: ResticRepository,
+    backup: String,
+}
+
+impl BackupBrowser {
+    pub fn new(backups: &Arc<BackupManager>, tasks: &TaskTracker, stop: &CancellationToken) -> Arc<Self> {
+        Arc::new(Self {
+            backups: Arc::clone(backups),
+            sessions: Mutex::default(),
+            tasks: tasks.clone(),
+            stop: stop.clone(),
+        })
+    }
+
+    /// Starts the task that opens a backup. Idempotent.
+    pub async fn open(self: &Arc<Self>, id: Uuid, request: OpenBackup) -> Result<BackupSession, BrowseError> {
+        let task_log = &self.backups.instances.task_log;
+        if task_log.latest(&task_key(id)).is_some() {
+            return self.status(id);
+        }
+        appliance::check_memory()?;
+        let (source, spec) = self.locate(id, request).await?;
+        let mut sessions = lock(&self.sessions);
+        if !sessions.contains_key(&id) {
+            if sessions
+                .values()
+                .filter(|session| !session.closed.is_cancelled())
+                .count()
+                >= SESSIONS_MAX
+            {
+                return Err(BrowseError::TooManySessions { limit: SESSIONS_MAX });
+            }
+            let (requests, queue) = mpsc::channel(QUEUED_REQUESTS_MAX);
+            let session = Arc::new(Session {
+                volumes: OnceLock::new(),
+                requests,
+                closed: self.stop.child_token(),
+            });
+            sessions.insert(id, Arc::clone(&session));
+            let (browser, cancelled) = (Arc::clone(self), task_log.start(spec));
+            self.tasks.spawn(async move {
+                let work = Box::pin(browser.run(id, &session, source, cancelled, queue));
+                session.closed.run_until_cancelled(work).await;
+                browser.remove(id);
+            });
+        }
+        drop(sessions);
+        self.status(id)
+    }
+
+    /// Returns a session's task and volumes. A task that did not succeed outlives its session.
+    pub fn status(&self, id: Uuid) -> Result<BackupSession, BrowseError> {
+        // Read the task first: the volumes are known by the time it has succeeded.
+        let task = self.backups.instances.task_log.latest(&task_key(id));
+        let task = task.ok_or(BrowseError::SessionNotFound)?;
+        let volumes = match task.state {
+            TaskState::Succeeded => self.find(id)?.volumes.get().cloned(),
+            _ => None,
+        };
+        Ok(BackupSession {
+            task,
+            volumes: volumes.unwrap_or_default(),
+        })
+    }
+
+    /// Ends a session. Does nothing if it does not exist.
+    pub fn close(&self, id: Uuid) {
+        if let Ok(session) = self.find(id) {
+            session.closed.cancel();
+        }
+    }
+
+    /// Returns a page of a directory.
+    pub async fn list(&self, id: Uuid, query: BackupListingQuery) -> Result<BackupListing, BrowseError> {
+        self.request(id, |reply| Request::List(query, reply)).await
+    }
+
+    /// Starts the download of a file, or of a directory as an archive.
+    pub async fn start_download(
+        &self,
+        id: Uuid,
+        request: StartBackupDownload,
+    ) -> Result<BackupDownload, BrowseError> {
+        self.request(id, |reply| Request::StartDownload(request, reply))
+            .await
+    }
+
+    /// Returns a chunk of a download. It is empty at the end.
+    pub async fn read(&self, id: Uuid, download: Uuid, at: u64) -> Result<Bytes, BrowseError> {
+        self.request(id, |reply| Request::Read(download, at, reply)).await
+    }
+
+    /// Ends a download. Does nothing if it does not exist.
+    pub async fn end_download(&self, id: Uuid, download: Uuid) -> Result<(), BrowseError> {
+        match self
+            .request(id, |reply| Request::EndDownload(download, reply))
+            .await
+        {
+            Err(BrowseError::SessionNotFound) => Ok(()),
+            result => result,
+        }
+    }
+
+    async fn request<T>(
+        &self,
+        id: Uuid,
+        request: impl FnOnce(Reply<T>) -> Request,
+    ) -> Result<T, BrowseError> {
+        let session = self.find(id)?;
+        session.volumes.get().ok_or(BrowseError::NotReady)?;
+        let (reply, result) = oneshot::channel();
+        session
+            .requests
+            .try_send(request(reply))
+            .map_err(|error| match error {
+                mpsc::error::TrySendError::Full(_) => BrowseError::Busy,
+                mpsc::error::TrySendError::Closed(_) => BrowseError::SessionNotFound,
+            })?;
+        result.await.map_err(|_| BrowseError::SessionNotFound)?
+    }
+
+    fn find(&self, id: Uuid) -> Result<Arc<Session>, BrowseError> {
+        let session = lock(&self.sessions).get(&id).cloned();
+        session
+            .filter(|session| !session.closed.is_cancelled())
+            .ok_or(BrowseError::SessionNotFound)
+    }
+
+    /// Forgets a session that has ended, and cancels its task if that is still running.
+    fn remove(&self, id: Uuid) {
+        let (task_log, key) = (&self.backups.instances.task_log, task_key(id));
+        if task_log
+            .latest(&key)
+            .is_some_and(|task| task.state == TaskState::Running)
+        {
+            task_log.finish(&key, TaskOutcome::Cancelled);
+        }
+        lock(&self.sessions).remove(&id);
+    }
+
+    /// Finds the requested backup, and describes the task that opens it.
+    async fn locate(&self, id: Uuid, request: OpenBackup) -> Result<(Source, TaskSpec), BackupError> {
+        let mut opened = self.backups.open_repositories(&request.place).await?.into_iter();
+        let opened = opened.find(|opened| opened.owner.id == request.machine);
+        let opened = opened.ok_or(BackupError::NoBackups)?;
+        let mut listed = opened.repository.list(&opened.owner).await?.into_iter();
+        let found = listed.find(|found| found.backup == request.backup);
+        let found = found.ok_or(BackupError::NoSuchBackup {
+            backup: request.backup,
+        })?;
+        let mut spec = TaskSpec::new(task_key(id), &found.name);
+        spec.target.instance = Some(found.instance);
+        let source = Source {
+            repository: opened.repository,
+            backup: found.backup,
+        };
+        Ok((source, spec))
+    }
+
+    /// Opens the backup, and serves requests until none comes any more or the appliance fails.
+    async fn run(
+        &self,
+        id: Uuid,
+        session: &Session,
+        source: Source,
+        cancelled: CancellationToken,
+        mut queue: mpsc::Receiver<Request>,
+    ) {
+        let (task_log, key) = (&self.backups.instances.task_log, task_key(id));
+        let opening = Box::pin(self.open_reader(&key, &source));
+        let (_unpacked, mut reader) = match cancelled.run_until_cancelled(opening).await {
+            Some(Ok(opened)) => opened,
+            Some(Err(error)) => return task_log.finish(&key, TaskOutcome::Failed(error.to_api())),
+            None => return,
+        };
+        session.volumes.get_or_init(|| reader.volumes.clone());
+        task_log.finish(&key, TaskOutcome::Succeeded);
+        while let Ok(Some(request)) = timeout(IDLE_TIMEOUT, queue.recv()).await {
+            let is_usable = match request {
+                Request::List(query, reply) => respond(reply, reader.list(&query).await),
+                Request::StartDownload(request, reply) => {
+                    respond(reply, reader.start_download(&request).await)
+                }
+                Request::Read(download, at, reply) => respond(reply, reader.read(download, at).await),
+                Request::EndDownload(download, reply) => {
+                    reader.end_download(download);
+                    respond(reply, Ok(()))
+                }
+            };
+            if !is_usable {
+                return;
+            }
+        }
+    }
+
+    async fn open_reader(
+        &self,
+        key: &TaskKey,
+        source: &Source,
+    ) -> Result<(UnpackedBackup, BackupReader), BrowseError> {
+        let backups = &self.backups;
+        let report = |step, percent| backups.instances.task_log.progress(key, step, percent, None);
+        report(TaskStepKind::Wait, None);
+        appliance::install().await?;
+        let contents = BackupContents::read(&source.repository, &source.backup).await?;
+        let progress = Arc::new(RestoreProgress::default());
+        let mut unpacking = Box::pin(backups.unpack_to_scratch(contents, &progress));
+        let unpacked = loop {
+            if let Ok(unpacked) = timeout(PROGRESS_INTERVAL, &mut unpacking).await {
+                break unpacked?;
+            }
+            if let Some(percent) = progress.percent() {
+                report(TaskStepKind::CopyDisks, Some(percent));
+            }
+        };
+        report(TaskStepKind::StartAppliance, None);
+        let accelerated = backups.host_info.current().hardware_virtualization.available;
+        let cache_dir = backups.state_dir.join(APPLIANCE_CACHE_DIR);
+        let shell = appliance::launch(&unpacked, &cache_dir, accelerated).await?;
+        Ok((unpacked, BackupReader::open(shell).await?))
+    }
+}
+
+fn task_key(session: Uuid) -> TaskKey {
+    TaskKey::for_id(TaskKind::BackupBrowse, session)
+}
+
+/// Sends a result, and returns whether the appliance is still usable.
+fn respond<T>(reply: Reply<T>, result: Result<T, BrowseError>) -> bool {
+    let is_usable = !matches!(result, Err(BrowseError::Appliance { .. }));
+    // The client may have disconnected.
+    let _sent = reply.send(result);
+    is_usable
+}
