@@ -467,6 +467,7 @@ fn spawn_background_tasks(
     tasks.spawn(Arc::clone(&api.plan_executor).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.services).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.backups).run(stop.clone()));
+    tasks.spawn(Arc::clone(&api.backups).run_restore_tests(stop.clone()));
     tasks.spawn(Arc::clone(&api.users).run_gossip(stop.clone()));
     tasks.spawn(Arc::clone(&api.users).run_expiry(stop.clone()));
     tasks.spawn(Arc::clone(&api.vm_imports).run());

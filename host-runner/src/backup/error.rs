@@ -111,6 +111,18 @@ pub enum BackupError {
     /// The agent exited repeatedly during one restore, which may be the cause.
     #[error("restore aborted: host-runner exited {interruptions} times while it was in progress")]
     RestoreInterrupted { interruptions: u32 },
+    #[error("cannot test a restore of {name}: this host has no backup of it; back it up first")]
+    NothingToTest { name: String },
+    #[error(
+        "the restored guest did not come up within {timeout_s} s, although this instance is known to signal readiness; see its console output"
+    )]
+    GuestNotReady { timeout_s: u64 },
+    #[error("the restored guest did not come up: {how}")]
+    GuestStopped { how: String },
+    #[error("cannot boot the restored system as a microVM: {reason}")]
+    NoKernel { reason: String },
+    #[error("the guest of the previous restore test does not exit; check the host's disks")]
+    TestGuestRemains,
     /// The quota of the instance's owner does not admit it.
     #[error("{}", .0.message)]
     Quota(Box<ApiError>),

@@ -14,7 +14,7 @@ use crate::state::db::InstanceRecord;
 /// How long hosts join a manual run and retry its failed backups. The clock that dated the request may be behind.
 const MANUAL_RUN_LIFETIME_MS: i64 = 24 * 3_600_000;
 /// How far the clock of the host that saved a job may be ahead of this one.
-const CLOCK_SKEW_MAX_MS: i64 = 3_600_000;
+pub const CLOCK_SKEW_MAX_MS: i64 = 3_600_000;
 
 /// The schedules that apply to this host.
 #[derive(Debug, Clone, PartialEq)]

@@ -168,7 +168,7 @@ impl BackupManager {
             last_run: self
                 .run_store
                 .read(|history| history.of_job(job.id).into_iter().next().cloned()),
-            restore_tests: None,
+            restore_tests: self.job_restore_tests(&job),
             problem: self.target_problem(&job),
             offsite: None,
             job,

@@ -36,6 +36,7 @@ mod restic;
 mod restic_process;
 mod restore;
 mod restore_queue;
+mod restore_test;
 mod run_history;
 mod scratch;
 mod settings;
@@ -74,6 +75,7 @@ use self::job_registry::JobRegistry;
 use self::job_rules::Schedules;
 use self::restic::{RepositoryLocation, ResticRepository, RetentionOwner};
 use self::restore::OpenRepository;
+use self::restore_test::RestoreTests;
 use self::run_history::RunStore;
 use self::settings::{BackupSettings, InstanceBackupState, TargetConfig};
 use self::settings_file::SettingsFile;
@@ -118,6 +120,7 @@ pub struct BackupManager {
     templates: TemplateStore,
     job_registry: JobRegistry,
     run_store: RunStore,
+    restore_tests: RestoreTests,
     /// Held while the target is chosen and set up, so that two changes do not initialize one repository.
     target_lock: tokio::sync::Mutex<()>,
     target_failure: Mutex<Option<TargetFailure>>,
@@ -185,6 +188,7 @@ impl BackupManager {
             templates: TemplateStore::open(state_dir),
             job_registry: JobRegistry::open(state_dir),
             run_store: RunStore::open(state_dir),
+            restore_tests: RestoreTests::open(state_dir, instances),
             target_lock: tokio::sync::Mutex::default(),
             target_failure: Mutex::default(),
             settings_file: SettingsFile::new(state_dir),
@@ -267,7 +271,7 @@ impl BackupManager {
                 is_late: is_host_job_late || is_job_late,
                 is_left_out: is_excluded,
                 problem: problem.filter(|_| !is_excluded),
-                restore_test: None,
+                restore_test: Some(self.restore_test_status(record)),
             }
         };
         let registry = &self.instances.registry;

@@ -302,7 +302,7 @@ impl BackupManager {
     }
 }
 
-fn parse_manifest(offer: &ReplicaOffer) -> Result<InstanceManifest, BackupError> {
+pub fn parse_manifest(offer: &ReplicaOffer) -> Result<InstanceManifest, BackupError> {
     serde_json::from_value(offer.instance.clone()).map_err(|error| BackupError::Damaged {
         reason: format!("cannot parse the instance manifest: {error}"),
     })

@@ -189,6 +189,17 @@ impl InstanceFiles {
         Ok(files)
     }
 
+    /// Returns the layout for guests that are not instances, whose directories are in `state`.
+    #[must_use]
+    pub fn sandbox(&self, state: PathBuf) -> Self {
+        Self {
+            state,
+            // No longer than `instances`, for which the length of socket paths is checked.
+            runtime: self.runtime.with_file_name("sandbox"),
+            storages: Arc::default(),
+        }
+    }
+
     /// Adds support for disks on these storage pools.
     #[must_use]
     pub fn with_storages(self, storages: Arc<StoragePools>) -> Self {

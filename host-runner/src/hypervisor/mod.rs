@@ -281,6 +281,11 @@ pub trait Guest: Send + Sync + std::fmt::Debug {
         GuestReport::default()
     }
 
+    /// Returns whether a guest agent in the guest has opened its channel.
+    async fn has_guest_agent(&mut self) -> bool {
+        false
+    }
+
     /// Queries the guest's I/O counters.
     async fn io_counters(&mut self) -> Result<GuestIoCounters, HypervisorError>;
 

@@ -179,6 +179,10 @@ fn audit_action(method: &Method, route: &str) -> Option<AuditAction> {
         }
         ("PUT", "backup-sessions/{id}") => AuditAction::BackupBrowse,
         ("POST", "backup-sessions/{id}/downloads") => AuditAction::BackupDownload,
+        ("POST", "backups/restore-tests/{id}") => AuditAction::RestoreTestStart,
+        ("PUT" | "DELETE", "backup-jobs/{id}/restore-test") | ("PATCH", "restore-test-schedules") => {
+            AuditAction::RestoreTestSchedule
+        }
         ("PUT", "plans/{id}") => AuditAction::PlanBegin,
         ("PATCH", "plans/{id}") => AuditAction::PlanSteer,
         ("DELETE", "plans/{id}") => AuditAction::PlanEnd,

@@ -43,6 +43,7 @@ mod query;
 mod quotas;
 mod replication;
 mod request_id;
+mod restore_tests;
 mod screen;
 mod services;
 mod snapshots;
@@ -181,6 +182,9 @@ fn endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(backup_jobs::list, backup_jobs::merge))
         .routes(routes!(backup_jobs::set, backup_jobs::delete))
         .routes(routes!(backup_jobs::runs, backup_jobs::run))
+        .routes(routes!(restore_tests::list, restore_tests::start))
+        .routes(routes!(restore_tests::set_schedule, restore_tests::disable_schedule))
+        .routes(routes!(restore_tests::schedules, restore_tests::merge_schedules))
         .routes(routes!(backups::run))
         .routes(routes!(backups::retry_backups))
         .routes(routes!(backups::check))
@@ -281,6 +285,7 @@ fn peer_endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(mirrors::open_stream))
         .routes(routes!(mirrors::prepare_migration))
         .routes(routes!(backup_jobs::list))
+        .routes(routes!(restore_tests::schedules))
         .routes(routes!(hosted_backups::list))
         .routes(routes!(hosted_backups::cluster_metadata))
         .routes(routes!(hosted_backups::write_metadata_file))

@@ -79,7 +79,7 @@ pub async fn retry(State(api): State<ApiState>, PathId(id): PathId) -> Result<St
     } = find(&api, id)?;
     let refusal = || {
         let reason = "only a failed, interrupted or cancelled download, replication, migration, backup, restore, \
-            snapshot, import or plan that has not been dismissed can be retried";
+            restore test, snapshot, import or plan that has not been dismissed can be retried";
         wrong_state("retry", reason)
     };
     let subject = Uuid::parse_str(&key.subject).ok();
@@ -104,6 +104,10 @@ pub async fn retry(State(api): State<ApiState>, PathId(id): PathId) -> Result<St
         }
         (TaskKind::Backup, Some(instance), _) => api.backups.retry_backup(instance).await?,
         (TaskKind::Restore, Some(instance), _) => api.backups.retry_restore(instance)?,
+        (TaskKind::RestoreTest, Some(instance), _) => {
+            let request = api::StartRestoreTest::default();
+            api.backups.start_restore_test(instance, request).await?;
+        }
         (TaskKind::Snapshot, Some(instance), _) => {
             run_write(&api, |instances| async move {
                 instances.retry_scheduled_snapshot(instance).await

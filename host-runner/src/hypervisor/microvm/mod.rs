@@ -195,7 +195,7 @@ impl MicrovmDriver {
         Err(error)
     }
 
-    /// Spawns the VMM and, unless the guest uses a tap device, passt.
+    /// Spawns the VMM and, unless the guest uses a tap device or has no NIC, passt.
     async fn spawn(
         &self,
         config: &LaunchConfig,
@@ -218,7 +218,7 @@ impl MicrovmDriver {
             .map_err(|err| control::control_error("serialize the VM configuration", err.into()))?;
         write_private(&config_path, &vm)?;
         let has_tap = config.nics.iter().any(|nic| nic.tap.is_some());
-        let listener = if has_tap {
+        let listener = if has_tap || config.nics.is_empty() {
             network::grant_vmm_access(&runtime_dir)?;
             None
         } else {

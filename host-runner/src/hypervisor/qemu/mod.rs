@@ -557,8 +557,7 @@ impl QemuGuest {
 
     /// Freezes the guest's file systems, if it runs a guest agent that supports this.
     async fn freeze(&mut self) -> Option<FrozenFileSystems> {
-        let is_agent_connected = self.qmp().await.ok()?.is_frontend_open(GUEST_AGENT_ID).await;
-        if !self.disconnect_on_timeout(is_agent_connected).unwrap_or(false) {
+        if !self.has_guest_agent().await {
             return None;
         }
         let frozen = self.guest_agent.freeze().await;
@@ -648,6 +647,14 @@ impl Guest for QemuGuest {
             .fault()
             .or_else(control_socket_lost)
             .or_else(tpm_exited)
+    }
+
+    async fn has_guest_agent(&mut self) -> bool {
+        let Ok(qmp) = self.qmp().await else {
+            return false;
+        };
+        let is_open = qmp.is_frontend_open(GUEST_AGENT_ID).await;
+        self.disconnect_on_timeout(is_open).unwrap_or(false)
     }
 
     /// QEMU has no traffic counters for its user-mode network.

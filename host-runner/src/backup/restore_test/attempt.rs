@@ -1,0 +1,206 @@
+//! One attempt at a restore test: admission, restore and boot.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{
+    ApiError, BackupInfo, InstanceSpec, RESTORE_TEST_BOOT_TIMEOUT_S_MAX, RestoreTest,
+    RestoreTestOutcome, StartRestoreTest, TaskStepKind,
+};
+use planner::Refusal;
+use tokio::time::Instant;
+
+use super::boot::BootWatcher;
+use super::sandbox::RestoredGuest;
+use super::{TestError, task_key};
+use crate::backup::restic::ResticRepository;
+use crate::backup::unpack::{BackupContents, RestoreProgress};
+use crate::backup::{BackupError, BackupManager};
+use crate::state::db::InstanceRecord;
+use crate::sys::clock::now;
+
+/// Allows for the minutes that a guest may spend waiting for its network.
+const BOOT_TIMEOUT_MIN: Duration = Duration::from_secs(10 * 60);
+/// A slow instance gets this many times its usual boot time.
+const BOOT_TIMEOUT_FACTOR: u64 = 3;
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+const ADMISSION_INTERVAL: Duration = Duration::from_secs(1);
+
+fn boot_timeout(request: StartRestoreTest, usual_boot_ms: Option<u32>) -> Duration {
+    if let Some(seconds) = request.boot_timeout_s {
+        return Duration::from_secs(seconds.into());
+    }
+    let scaled = Duration::from_millis(u64::from(usual_boot_ms.unwrap_or(0)) * BOOT_TIMEOUT_FACTOR);
+    scaled.clamp(BOOT_TIMEOUT_MIN, Duration::from_secs(RESTORE_TEST_BOOT_TIMEOUT_S_MAX.into()))
+}
+
+fn milliseconds(duration: Duration) -> u32 {
+    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
+}
+
+impl BackupManager {
+    /// Tests the newest backup of an instance. The caller must have its turn, and clear the sandbox afterwards, also
+    /// if it drops this future.
+    ///
+    /// # Errors
+    /// Returns why the host cannot run the test now.
+    pub(super) async fn attempt_restore_test(
+        &self,
+        record: &InstanceRecord,
+        request: StartRestoreTest,
+    ) -> Result<RestoreTest, ApiError> {
+        let mut result = RestoreTest {
+            started_at: now(),
+            outcome: RestoreTestOutcome::RestoreFailed,
+            backup_taken_at: None,
+            restore_ms: None,
+            boot_ms: None,
+            problem: None,
+            console_tail: None,
+        };
+        let test = async {
+            let restored = self.restore_for_test(record, &mut result).await?;
+            result.outcome = RestoreTestOutcome::BootFailed;
+            self.boot_for_test(record, request, &restored, &mut result).await
+        };
+        let ended = test.await;
+        match ended {
+            Ok(()) => {}
+            Err(TestError::Failed(error)) => result.problem = Some(error),
+            Err(TestError::Postponed(reason)) => return Err(reason),
+        }
+        Ok(result)
+    }
+
+    async fn restore_for_test(
+        &self,
+        record: &InstanceRecord,
+        result: &mut RestoreTest,
+    ) -> Result<RestoredGuest, TestError> {
+        let postponed = |error: BackupError| TestError::Postponed(error.to_api());
+        self.restore_tests.sandbox.clear().await.map_err(TestError::Postponed)?;
+        self.admit_test(&record.spec).await?;
+        let setup = self.current_setup().ok_or(BackupError::Disabled).map_err(postponed)?;
+        self.wait_for_repository(&setup.target).await;
+        self.ensure_repository_exists(&setup.target).await.map_err(postponed)?;
+
+        let (started, progress) = (Instant::now(), Arc::new(RestoreProgress::default()));
+        let unpack = async {
+            let backup = self.newest_backup(&setup.repository, record).await?;
+            result.backup_taken_at = Some(backup.taken_at);
+            let contents = BackupContents::read(&setup.repository, &backup.backup).await?;
+            self.unpack_to_scratch(contents, &progress).await
+        };
+        let unpacked = self.with_copy_progress(record, &progress, unpack).await;
+        if matches!(unpacked, Err(BackupError::Restic { .. } | BackupError::Damaged { .. })) {
+            self.suspect_damage();
+        }
+        let unpacked = unpacked.map_err(|error| error.to_api())?;
+        let restored = self.restore_tests.sandbox.install(unpacked).await?;
+        result.restore_ms = Some(milliseconds(started.elapsed()));
+        Ok(restored)
+    }
+
+    async fn newest_backup(
+        &self,
+        repository: &ResticRepository,
+        record: &InstanceRecord,
+    ) -> Result<BackupInfo, BackupError> {
+        let backups = self.list_restorable(repository, &self.owner()).await?;
+        let own = backups.into_iter().filter(|backup| backup.instance == record.id);
+        own.max_by_key(|backup| backup.taken_at).ok_or(BackupError::NoBackups)
+    }
+
+    async fn with_copy_progress<T>(
+        &self,
+        record: &InstanceRecord,
+        progress: &RestoreProgress,
+        work: impl Future<Output = T>,
+    ) -> T {
+        let (mut work, key) = (pin!(work), task_key(record.id));
+        loop {
+            (self.instances.task_log).progress(&key, TaskStepKind::CopyDisks, progress.percent(), None);
+            if let Ok(result) = tokio::time::timeout(PROGRESS_INTERVAL, &mut work).await {
+                return result;
+            }
+        }
+    }
+
+    async fn boot_for_test(
+        &self,
+        record: &InstanceRecord,
+        request: StartRestoreTest,
+        restored: &RestoredGuest,
+        result: &mut RestoreTest,
+    ) -> Result<(), TestError> {
+        let spec = &restored.manifest.spec;
+        self.admit_test(spec).await?;
+        (self.instances.task_log).progress(&task_key(record.id), TaskStepKind::Boot, None, None);
+        // An instance has a boot time only if it signalled readiness by itself, not through an open port.
+        let usual_boot_ms = (record.launch.as_ref().and_then(|launch| launch.boot_ms))
+            .or_else(|| restored.manifest.last_launch()?.boot_ms);
+        let timeout = boot_timeout(request, usual_boot_ms);
+        let mut watcher = BootWatcher::new(self.restore_tests.sandbox.launch(restored).await?);
+        let booted = tokio::select! {
+            booted = watcher.boot(timeout) => booted.map_err(TestError::from),
+            displaced = self.wait_until_displaced(spec) => Err(displaced),
+        };
+        if let Ok(Some(boot_time)) = booted {
+            (result.outcome, result.boot_ms) = (RestoreTestOutcome::Passed, Some(milliseconds(boot_time)));
+            return Ok(());
+        }
+        result.console_tail = watcher.console_tail();
+        booted?;
+        // With a CD, the signal of the original may have come from a live system, which the test does not boot.
+        let expects_signal = (usual_boot_ms.is_some() && !restored.had_cd())
+            || (self.restore_tests.history).read(|history| history.has_ever_passed(record.id));
+        if expects_signal {
+            let timeout_s = timeout.as_secs();
+            return Err(BackupError::GuestNotReady { timeout_s }.to_api().into());
+        }
+        result.outcome = RestoreTestOutcome::Inconclusive;
+        Ok(())
+    }
+
+    /// Checks that the host could start one more instance of this size.
+    async fn admit_test(&self, spec: &InstanceSpec) -> Result<(), TestError> {
+        let capacity = self.instances.admission.capacity().await;
+        let free_mib = capacity.map_err(|error| TestError::Postponed(error.to_api()))?.memory_free;
+        let needed_mib = spec.memory_mib;
+        let refusal = if self.host_info.current().draining == Some(true) {
+            Refusal::Draining
+        } else if needed_mib > free_mib {
+            Refusal::InsufficientMemory { needed_mib, free_mib }
+        } else {
+            return Ok(());
+        };
+        let message = format!("the restore test of {} is postponed: {refusal}", spec.name);
+        Err(TestError::Postponed(ApiError::of_refusal(&refusal, message)))
+    }
+
+    /// Returns once instances need the guest's memory. The guest has no allocation, so a test never makes the host
+    /// refuse a start or a failover; it gives way instead.
+    async fn wait_until_displaced(&self, spec: &InstanceSpec) -> TestError {
+        loop {
+            tokio::time::sleep(ADMISSION_INTERVAL).await;
+            if let Err(error) = self.admit_test(spec).await {
+                return error;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_limit_grows_with_the_usual_boot_time_unless_it_is_requested() {
+        let limit_s = |boot_timeout_s, usual_ms| boot_timeout(StartRestoreTest { boot_timeout_s }, usual_ms).as_secs();
+        assert_eq!(limit_s(None, None), 600);
+        assert_eq!(limit_s(None, Some(400_000)), 1_200);
+        assert_eq!(limit_s(None, Some(u32::MAX)), 3_600);
+        assert_eq!(limit_s(Some(30), Some(400_000)), 30);
+    }
+}
