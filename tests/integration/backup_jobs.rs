@@ -15,7 +15,7 @@ use crate::backups::{find_instance_id, restore_and_wait, wait_for_backup};
 use crate::disaster_recovery::{run_backup_action, start_workstation, wait_for_backup_status};
 use crate::migration::{disconnect, migrate, replicate, start_two_hosts_with_instance};
 
-fn daily_job(dir: &Path) -> BackupJobSpec {
+pub fn daily_job(dir: &Path) -> BackupJobSpec {
     BackupJobSpec {
         name: "Nightly".to_owned(),
         schedule: Schedule::every_hours(24),
@@ -34,7 +34,7 @@ fn daily_job(dir: &Path) -> BackupJobSpec {
 }
 
 /// Returns one job that has missed a run, so that its instances are due at once.
-fn with_missed_run(spec: BackupJobSpec, recovery_key: String) -> BackupJobSet {
+pub fn with_missed_run(spec: BackupJobSpec, recovery_key: String) -> BackupJobSet {
     let job = BackupJob {
         id: Uuid::now_v7(),
         spec,

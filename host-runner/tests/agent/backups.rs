@@ -2,6 +2,7 @@
 //! pool.
 
 mod jobs;
+mod restore_tests;
 
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};

@@ -2,7 +2,7 @@
 
 use api::{
     ApiError, BackupJobSpec, BackupLocation, BackupRetention, BackupRun, BackupSelection, BackupStatus,
-    OffsiteCopy, RemoteTargetKey, RemoteTargetTest, RestoreRequest, SetRemoteTarget,
+    OffsiteCopy, RemoteTargetKey, RemoteTargetTest, RestoreRequest, RestoreTest, Schedule, SetRemoteTarget,
 };
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
@@ -75,6 +75,17 @@ pub enum BackupAction {
         #[ts(optional)]
         copy: Option<OffsiteCopy>,
     },
+    /// Queues a restore test of one of the host's instances.
+    TestRestore { instance: Uuid },
+    /// Lists the results of an instance's restore tests on all hosts.
+    ListRestoreTests { instance: Uuid },
+    /// Schedules the restore tests of a job, or disables them.
+    ScheduleRestoreTests {
+        job: Uuid,
+        #[serde(default)]
+        #[ts(optional)]
+        schedule: Option<Schedule>,
+    },
     /// Verifies all data in the repository and repairs any damage.
     Check,
     /// Removes backups that cannot be restored.
@@ -128,6 +139,9 @@ pub struct BackupActionResult {
     /// The public key of an SFTP target.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub target_key: Option<RemoteTargetKey>,
+    /// The restore tests that were listed, newest first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore_tests: Option<Vec<RestoreTest>>,
     /// Set when an entire pool is being restored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restored: Option<RestoredPool>,

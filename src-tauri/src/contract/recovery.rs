@@ -1,6 +1,6 @@
 //! Contract types for the recovery report: what would happen if a host failed now.
 
-use api::Mib;
+use api::{Mib, Timestamp};
 use planner::Refusal;
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
@@ -26,6 +26,35 @@ pub struct InstanceRecovery {
     pub gap: Option<RecoveryGap>,
     /// The smallest change that closes `gap`. Absent if the gap closes by itself, or no change would help.
     pub fix: Option<RecoveryFix>,
+    /// Absent if no backup would outlive the host, or if its agent predates restore tests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub backup: Option<BackupProof>,
+}
+
+/// What restore tests have shown about an instance's backups.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, TS)]
+pub struct BackupProof {
+    /// When a test last passed.
+    pub proven_at: Option<Timestamp>,
+    /// How long that test took to restore and boot. Only if the instance would be restored, and its last test has not
+    /// failed.
+    pub back_after_s: Option<u32>,
+    pub gap: Option<BackupGap>,
+}
+
+/// Why a backup cannot be relied on. Only a failure counts for an instance that would come back in another way.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, TS)]
+#[serde(rename_all = "snake_case")]
+pub enum BackupGap {
+    /// The last test could not restore or boot it.
+    TestFailed,
+    /// Two scheduled tests in a row were missed.
+    TestOverdue,
+    /// The last test could not tell whether the guest came up.
+    TestInconclusive,
+    /// No test has run.
+    Untested,
 }
 
 /// How an instance would come back.

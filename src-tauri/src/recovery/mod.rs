@@ -3,6 +3,7 @@
 //!
 //! This module gathers the hosts' state. The prediction itself, [`forecast`], is pure.
 
+mod backup_proof;
 mod capacity;
 mod cluster_health;
 mod observed_host;

@@ -11,7 +11,7 @@ use api::{HaState, Instance, InstanceReplication, RunState, STORE_HOSTS_MIN, Tim
 use planner::Refusal;
 use uuid::Uuid;
 
-use super::ObservedHost;
+use super::{ObservedHost, backup_proof};
 use super::capacity::Survivor;
 use super::cluster_health::ClusterHealth;
 use crate::contract::{DataLoss, HostRecovery, InstanceRecovery, RecoveryFix, RecoveryGap, RecoveryOutcome};
@@ -93,6 +93,8 @@ impl<'a> HostFailure<'a> {
                         .as_ref()
                         .and_then(|gap| self.choose_fix(instance, gap, data_loss)),
                     gap,
+                    backup: (self.usable_backup(instance))
+                        .and_then(|_| backup_proof::assess(failed, instance, outcome)),
                 });
         let instances = instances.collect();
         HostRecovery {

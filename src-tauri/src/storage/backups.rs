@@ -10,7 +10,7 @@ use api::{BackupConfig, BackupInfo, BackupJobSpec, BackupLocation, DesktopTempla
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::{backup_jobs, backup_targets};
+use super::{backup_jobs, backup_targets, restore_tests};
 use crate::app::App;
 use crate::clock;
 use crate::cluster::pool_sync::pool_members;
@@ -84,6 +84,11 @@ pub(crate) async fn perform(
             return backup_targets::test(app, context, host, id, &target).await;
         }
         BackupAction::GetTargetKey { id } => return backup_targets::key(app, context, host, id).await,
+        BackupAction::TestRestore { instance } => return restore_tests::start(app, context, host, instance).await,
+        BackupAction::ListRestoreTests { instance } => return restore_tests::list(app, context, host, instance).await,
+        BackupAction::ScheduleRestoreTests { job, schedule } => {
+            return restore_tests::schedule(app, context, host, job, schedule).await;
+        }
         BackupAction::Retry => client.retry_backups(context).await,
         BackupAction::Disable => client.disable_backups(context).await,
         BackupAction::Run => client.run_backups(context).await,

@@ -5,5 +5,6 @@ pub(crate) mod backup_targets;
 pub(crate) mod backups;
 pub mod images;
 pub(crate) mod pools;
+pub(crate) mod restore_tests;
 pub(crate) mod template_files;
 pub mod templates;

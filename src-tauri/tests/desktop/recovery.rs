@@ -6,7 +6,7 @@ use api::{
     Storage, StorageState, StoredReplica, Timestamp,
 };
 use millpond::contract::{
-    Command, DataLoss, HostRecovery, InstanceRecovery, RecoveryFix as Fix, RecoveryGap as Gap,
+    BackupGap, BackupProof, Command, DataLoss, HostRecovery, InstanceRecovery, RecoveryFix as Fix, RecoveryGap as Gap,
     RecoveryOutcome as Outcome,
 };
 use millpond::recovery::{ObservedHost, forecast};
@@ -463,6 +463,48 @@ fn backup_counts_only_if_its_target_survives() {
     assert_eq!(predict(&hosts, running(1, 1024)).1, DataLoss::Unknown);
 }
 
+/// Returns what the report says about the backup of `instance`, whose restore tests have this status.
+fn backup_proof(instance: Instance, tests: serde_json::Value) -> Option<BackupProof> {
+    let mut hosts = ha_cluster(3);
+    back_up(&mut hosts, None);
+    let backups = hosts[0].backups.as_mut().expect("backups are known");
+    backups.instances[0].restore_test = serde_json::from_value(tests).expect("valid status");
+    hosts[0].instances = vec![instance];
+    forecast(&hosts, now())[0].instances[0].backup
+}
+
+#[test]
+fn restore_tests_give_the_time_of_a_restore_and_the_gaps_of_a_backup() {
+    let proven_at = seconds_ago(86_400);
+    let passed = json!({"started_at": proven_at, "outcome": "passed", "restore_ms": 90_000, "boot_ms": 4_200});
+    let after = |outcome: &str, is_overdue: bool| {
+        json!({
+            "last": {"started_at": proven_at, "outcome": outcome}, "last_passed": passed,
+            "is_scheduled": true, "is_running": false, "is_overdue": is_overdue,
+        })
+    };
+    let proof = |back_after_s, gap| BackupProof {
+        proven_at: Some(proven_at),
+        back_after_s,
+        gap,
+    };
+    for (tests, expected) in [
+        (after("passed", false), proof(Some(95), None)),
+        (after("passed", true), proof(Some(95), Some(BackupGap::TestOverdue))),
+        (after("inconclusive", false), proof(Some(95), Some(BackupGap::TestInconclusive))),
+        (after("boot_failed", false), proof(None, Some(BackupGap::TestFailed))),
+    ] {
+        assert_eq!(backup_proof(running(1, 1024), tests), Some(expected));
+    }
+
+    let untested = json!({"is_scheduled": false, "is_running": false, "is_overdue": false});
+    let gap = |instance, tests| backup_proof(instance, tests).expect("backup is assessed").gap;
+    assert_eq!(gap(running(1, 1024), untested.clone()), Some(BackupGap::Untested));
+    assert_eq!(gap(protected(1, 1024), untested), None, "it fails over");
+    assert_eq!(gap(protected(1, 1024), after("restore_failed", false)), Some(BackupGap::TestFailed));
+    assert_eq!(backup_proof(running(1, 1024), json!(null)), None, "older agent");
+}
+
 #[test]
 fn proposed_replicas_fit_together_and_beside_the_existing_ones() {
     let instances = vec![running(1, 3072), running(2, 3072), protected(3, 2048)];
@@ -577,6 +619,7 @@ async fn command_reports_on_the_live_pool_and_its_backups() {
         data_loss: DataLoss::Everything,
         gap: Some(Gap::NoReplica),
         fix: Some(Fix::EnableBackups),
+        backup: None,
     }];
     assert_eq!(
         report,

@@ -103,7 +103,7 @@ impl PoolApi {
 /// Reduces the error of a backup or restore to its code. The message may name the host's repository, which a
 /// token that is restricted to groups must not see.
 fn hide_backup_error(task: &mut Task) {
-    if matches!(task.kind, TaskKind::Backup | TaskKind::Restore)
+    if matches!(task.kind, TaskKind::Backup | TaskKind::Restore | TaskKind::RestoreTest)
         && let Some(error) = &mut task.error
     {
         let message = "a token that is restricted to groups cannot see the cause; ask an administrator";
@@ -126,6 +126,7 @@ mod tests {
         for (kind, is_hidden) in [
             (TaskKind::Backup, true),
             (TaskKind::Restore, true),
+            (TaskKind::RestoreTest, true),
             (TaskKind::Migration, false),
         ] {
             let error = ApiError::new(ErrorCode::BackupFailed, "cannot read /mnt/vault");

@@ -186,6 +186,7 @@ impl TaskEntry {
                 | Backup
                 | Plan
                 | TaskKind::BackupBrowse
+                | TaskKind::RestoreTest
                 | TaskKind::VmExport => true,
                 // A handover can be abandoned only while the destination does not respond.
                 Migration => !is_handing_over || task.error.is_some(),
@@ -199,7 +200,7 @@ impl TaskEntry {
             && !task.dismissed
             && (matches!(
                 task.kind,
-                ImageDownload | Replication | Migration | Backup | Restore | Snapshot | Plan
+                ImageDownload | Replication | Migration | Backup | Restore | TaskKind::RestoreTest | Snapshot | Plan
             ) || can_retry_import);
         if task.state != TaskState::Running && !task.can_retry {
             self.download = None;
@@ -446,9 +447,9 @@ impl TaskTable {
     }
 }
 
-/// Returns whether the task is a scheduled backup or snapshot that succeeded.
+/// Returns whether the task is a scheduled backup, restore test or snapshot that succeeded.
 fn is_routine(task: &Task) -> bool {
-    matches!(task.kind, TaskKind::Backup | TaskKind::Snapshot)
+    matches!(task.kind, TaskKind::Backup | TaskKind::RestoreTest | TaskKind::Snapshot)
         && task.state == TaskState::Succeeded
         && task.started_by.is_none()
 }

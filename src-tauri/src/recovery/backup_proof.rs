@@ -1,0 +1,34 @@
+//! What restore tests say about the backup that a recovery could fall back on.
+
+use api::{Instance, RestoreTest, RestoreTestOutcome};
+
+use super::ObservedHost;
+use crate::contract::{BackupGap, BackupProof, RecoveryOutcome};
+
+/// Assesses the backup of an instance on `host`. Returns `None` if the host's agent predates restore tests.
+pub fn assess(host: &ObservedHost, instance: &Instance, outcome: RecoveryOutcome) -> Option<BackupProof> {
+    let mut backups = host.backups.as_ref()?.instances.iter();
+    let tests = backups.find(|backup| backup.instance == instance.id)?.restore_test.as_ref()?;
+    let last = tests.last.as_ref().map(|last| last.outcome);
+    let has_failed = last.is_some_and(RestoreTestOutcome::is_failure);
+    let is_restored = outcome == RecoveryOutcome::Restore;
+    let is_only_copy = is_restored || (outcome == RecoveryOutcome::Stopped && instance.copy.is_none());
+    let gap = match last {
+        _ if has_failed => Some(BackupGap::TestFailed),
+        _ if !is_only_copy => None,
+        _ if tests.is_overdue => Some(BackupGap::TestOverdue),
+        Some(RestoreTestOutcome::Passed) => None,
+        Some(_) => Some(BackupGap::TestInconclusive),
+        None => Some(BackupGap::Untested),
+    };
+    let passed = tests.last_passed.as_ref();
+    Some(BackupProof {
+        proven_at: passed.map(|test| test.started_at),
+        back_after_s: passed.filter(|_| is_restored && !has_failed).and_then(duration_s),
+        gap,
+    })
+}
+
+fn duration_s(test: &RestoreTest) -> Option<u32> {
+    Some(test.restore_ms?.saturating_add(test.boot_ms?).div_ceil(1000))
+}

@@ -1,0 +1,97 @@
+//! Starts restore tests, collects their results, and copies their schedules between the connected hosts.
+
+use std::cmp::Reverse;
+
+use api::client::RequestContext;
+use api::{RestoreTest, RestoreTestScheduleSet, Schedule, StartRestoreTest};
+use futures::future::join_all;
+use uuid::Uuid;
+
+use crate::app::App;
+use crate::cluster::pool_sync::pool_members;
+use crate::contract::BackupActionResult;
+use crate::error::AppError;
+
+/// Updates the hosts whose schedules are out of date. The app is the only path to hosts outside the cluster network.
+pub(super) async fn sync(app: &App, context: &RequestContext, hosts: &[Uuid]) {
+    let requests = hosts.iter().map(|host| fetch_schedules(app, context, *host));
+    let copies: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
+    let mut merged = RestoreTestScheduleSet::default();
+    for (_, copy) in &copies {
+        merged.merge(copy.clone());
+    }
+    for (host, copy) in copies {
+        if copy != merged
+            && let Ok(client) = app.hosts().client(host)
+            && let Err(error) = client.merge_restore_test_schedules(context, &merged).await
+        {
+            tracing::warn!(%host, %error, "cannot update the host's restore test schedules");
+        }
+    }
+}
+
+async fn fetch_schedules(app: &App, context: &RequestContext, host: Uuid) -> Option<(Uuid, RestoreTestScheduleSet)> {
+    let client = app.hosts().client(host).ok()?;
+    Some((host, client.restore_test_schedules(context).await.ok()?))
+}
+
+/// Sets or disables the schedule of a job on `host`, and copies it to the other hosts of its pool.
+pub(super) async fn schedule(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+    job: Uuid,
+    schedule: Option<Schedule>,
+) -> Result<BackupActionResult, AppError> {
+    let (client, members) = (app.hosts().client(host)?, pool_members(app, host));
+    // The change must be based on the latest version, to win over it.
+    sync(app, context, &members).await;
+    let changed = client.set_restore_test_schedule(context, job, schedule.as_ref()).await;
+    changed.map_err(|err| app.agent_error(host, err))?;
+    sync(app, context, &members).await;
+    Ok(BackupActionResult::default())
+}
+
+/// Queues a test of an instance on its host.
+pub(super) async fn start(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+    instance: Uuid,
+) -> Result<BackupActionResult, AppError> {
+    let client = app.hosts().client(host)?;
+    let started = client.start_restore_test(context, instance, StartRestoreTest::default()).await;
+    started.map_err(|err| app.agent_error(host, err))?;
+    Ok(BackupActionResult::default())
+}
+
+/// Lists the results for an instance on `host`, together with those that its former hosts still report.
+pub(super) async fn list(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+    instance: Uuid,
+) -> Result<BackupActionResult, AppError> {
+    let mut others = pool_members(app, host);
+    others.retain(|other| *other != host);
+    let others = others.into_iter().map(|other| fetch_results(app, context, other, instance));
+    let (own, others) = tokio::join!(fetch_results(app, context, host, instance), join_all(others));
+    let mut results = own?;
+    results.extend(others.into_iter().flatten().flatten());
+    results.sort_by_key(|result| Reverse(result.started_at));
+    Ok(BackupActionResult {
+        restore_tests: Some(results),
+        ..BackupActionResult::default()
+    })
+}
+
+async fn fetch_results(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+    instance: Uuid,
+) -> Result<Vec<RestoreTest>, AppError> {
+    let client = app.hosts().client(host)?;
+    let results = client.restore_tests(context, instance).await;
+    results.map_err(|err| app.agent_error(host, err))
+}
