@@ -39,6 +39,7 @@ mod pool_api;
 mod pool_dump;
 mod pool_network;
 mod real_window;
+mod restore_tests;
 mod seeds;
 mod services;
 mod ssh_config;

@@ -20,7 +20,9 @@ mod long {
         let jobs = with_missed_run(daily_job(dir.path()), key.public);
         let (job, weekly) = (jobs.jobs[0].id, Schedule::every_hours(168));
         (borea.client.merge_backup_jobs(&borea.context, &jobs).await).expect("job is stored");
-        let scheduled = borea.client.set_restore_test_schedule(&borea.context, job, Some(&weekly));
+        let scheduled = borea
+            .client
+            .set_restore_test_schedule(&borea.context, job, Some(&weekly));
         let scheduled = scheduled.await.expect("schedule is stored");
         let arrived = wait_until_async("the schedule has arrived", BOOT_TIMEOUT, async || {
             let copy = atlas.client.restore_test_schedules(&atlas.context).await.ok()?;
@@ -30,7 +32,9 @@ mod long {
 
         wait_for_backup(&atlas, id, None).await;
         let before = (atlas.client.instance(&atlas.context, id).await).expect("instance is returned");
-        let started = atlas.client.start_restore_test(&atlas.context, id, StartRestoreTest::default());
+        let started = atlas
+            .client
+            .start_restore_test(&atlas.context, id, StartRestoreTest::default());
         started.await.expect("test is queued");
         let result = wait_until_async("the test has ended", BOOT_TIMEOUT, async || {
             atlas.client.restore_tests(&atlas.context, id).await.ok()?.pop()
@@ -70,12 +74,18 @@ mod long {
 
         run_backup_action(&user, &host, BackupAction::TestRestore { instance }).await;
         wait_for_backup_status(&user, &host, "the test has ended", |status| {
-            let mut tests = status.instances.iter().filter_map(|entry| entry.restore_test.as_ref());
+            let mut tests = status
+                .instances
+                .iter()
+                .filter_map(|entry| entry.restore_test.as_ref());
             tests.any(|tests| tests.is_scheduled && tests.last.is_some())
         })
         .await;
         let listed = run_backup_action(&user, &host, BackupAction::ListRestoreTests { instance }).await;
         let results = listed.restore_tests.expect("results are listed");
-        assert!(matches!(results.as_slice(), [result] if result.outcome == RestoreTestOutcome::Passed), "{results:?}");
+        assert!(
+            matches!(results.as_slice(), [result] if result.outcome == RestoreTestOutcome::Passed),
+            "{results:?}"
+        );
     }
 }

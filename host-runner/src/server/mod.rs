@@ -183,7 +183,10 @@ fn endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(backup_jobs::set, backup_jobs::delete))
         .routes(routes!(backup_jobs::runs, backup_jobs::run))
         .routes(routes!(restore_tests::list, restore_tests::start))
-        .routes(routes!(restore_tests::set_schedule, restore_tests::disable_schedule))
+        .routes(routes!(
+            restore_tests::set_schedule,
+            restore_tests::disable_schedule
+        ))
         .routes(routes!(restore_tests::schedules, restore_tests::merge_schedules))
         .routes(routes!(backups::run))
         .routes(routes!(backups::retry_backups))

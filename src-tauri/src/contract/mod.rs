@@ -41,7 +41,10 @@ pub use provisioning::{
     HostProbe, HostSuggestion, InstallConfirmation, InstallMethod, InstallPlan, InstallPrivileges,
     InstallProposal, InstallStatus, InstallStep, OtherRuntime, SuggestionSource,
 };
-pub use recovery::{BackupGap, BackupProof, DataLoss, HostRecovery, InstanceRecovery, RecoveryFix, RecoveryGap, RecoveryOutcome};
+pub use recovery::{
+    BackupGap, BackupProof, DataLoss, HostRecovery, InstanceRecovery, RecoveryFix, RecoveryGap,
+    RecoveryOutcome,
+};
 pub use tasks::{PlacedTask, TaskAction, TaskList};
 pub use users::{
     ClassPlan, ClassPreview, ClassSettings, Enrollment, QrSymbol, RosterFile, RosterProblem, Student,

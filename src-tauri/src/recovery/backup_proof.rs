@@ -8,7 +8,10 @@ use crate::contract::{BackupGap, BackupProof, RecoveryOutcome};
 /// Assesses the backup of an instance on `host`. Returns `None` if the host's agent predates restore tests.
 pub fn assess(host: &ObservedHost, instance: &Instance, outcome: RecoveryOutcome) -> Option<BackupProof> {
     let mut backups = host.backups.as_ref()?.instances.iter();
-    let tests = backups.find(|backup| backup.instance == instance.id)?.restore_test.as_ref()?;
+    let tests = backups
+        .find(|backup| backup.instance == instance.id)?
+        .restore_test
+        .as_ref()?;
     let last = tests.last.as_ref().map(|last| last.outcome);
     let has_failed = last.is_some_and(RestoreTestOutcome::is_failure);
     let is_restored = outcome == RecoveryOutcome::Restore;

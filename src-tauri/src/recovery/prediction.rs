@@ -11,9 +11,9 @@ use api::{HaState, Instance, InstanceReplication, RunState, STORE_HOSTS_MIN, Tim
 use planner::Refusal;
 use uuid::Uuid;
 
-use super::{ObservedHost, backup_proof};
 use super::capacity::Survivor;
 use super::cluster_health::ClusterHealth;
+use super::{ObservedHost, backup_proof};
 use crate::contract::{DataLoss, HostRecovery, InstanceRecovery, RecoveryFix, RecoveryGap, RecoveryOutcome};
 
 /// Predicts, for each connected host in turn, what would happen if it failed at `now`.

@@ -84,8 +84,12 @@ pub(crate) async fn perform(
             return backup_targets::test(app, context, host, id, &target).await;
         }
         BackupAction::GetTargetKey { id } => return backup_targets::key(app, context, host, id).await,
-        BackupAction::TestRestore { instance } => return restore_tests::start(app, context, host, instance).await,
-        BackupAction::ListRestoreTests { instance } => return restore_tests::list(app, context, host, instance).await,
+        BackupAction::TestRestore { instance } => {
+            return restore_tests::start(app, context, host, instance).await;
+        }
+        BackupAction::ListRestoreTests { instance } => {
+            return restore_tests::list(app, context, host, instance).await;
+        }
         BackupAction::ScheduleRestoreTests { job, schedule } => {
             return restore_tests::schedule(app, context, host, job, schedule).await;
         }

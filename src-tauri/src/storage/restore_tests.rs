@@ -30,7 +30,11 @@ pub(super) async fn sync(app: &App, context: &RequestContext, hosts: &[Uuid]) {
     }
 }
 
-async fn fetch_schedules(app: &App, context: &RequestContext, host: Uuid) -> Option<(Uuid, RestoreTestScheduleSet)> {
+async fn fetch_schedules(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+) -> Option<(Uuid, RestoreTestScheduleSet)> {
     let client = app.hosts().client(host).ok()?;
     Some((host, client.restore_test_schedules(context).await.ok()?))
 }
@@ -46,7 +50,9 @@ pub(super) async fn schedule(
     let (client, members) = (app.hosts().client(host)?, pool_members(app, host));
     // The change must be based on the latest version, to win over it.
     sync(app, context, &members).await;
-    let changed = client.set_restore_test_schedule(context, job, schedule.as_ref()).await;
+    let changed = client
+        .set_restore_test_schedule(context, job, schedule.as_ref())
+        .await;
     changed.map_err(|err| app.agent_error(host, err))?;
     sync(app, context, &members).await;
     Ok(BackupActionResult::default())
@@ -60,7 +66,9 @@ pub(super) async fn start(
     instance: Uuid,
 ) -> Result<BackupActionResult, AppError> {
     let client = app.hosts().client(host)?;
-    let started = client.start_restore_test(context, instance, StartRestoreTest::default()).await;
+    let started = client
+        .start_restore_test(context, instance, StartRestoreTest::default())
+        .await;
     started.map_err(|err| app.agent_error(host, err))?;
     Ok(BackupActionResult::default())
 }
@@ -74,7 +82,9 @@ pub(super) async fn list(
 ) -> Result<BackupActionResult, AppError> {
     let mut others = pool_members(app, host);
     others.retain(|other| *other != host);
-    let others = others.into_iter().map(|other| fetch_results(app, context, other, instance));
+    let others = others
+        .into_iter()
+        .map(|other| fetch_results(app, context, other, instance));
     let (own, others) = tokio::join!(fetch_results(app, context, host, instance), join_all(others));
     let mut results = own?;
     results.extend(others.into_iter().flatten().flatten());

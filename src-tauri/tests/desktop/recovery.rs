@@ -6,8 +6,8 @@ use api::{
     Storage, StorageState, StoredReplica, Timestamp,
 };
 use millpond::contract::{
-    BackupGap, BackupProof, Command, DataLoss, HostRecovery, InstanceRecovery, RecoveryFix as Fix, RecoveryGap as Gap,
-    RecoveryOutcome as Outcome,
+    BackupGap, BackupProof, Command, DataLoss, HostRecovery, InstanceRecovery, RecoveryFix as Fix,
+    RecoveryGap as Gap, RecoveryOutcome as Outcome,
 };
 use millpond::recovery::{ObservedHost, forecast};
 use planner::Refusal;
@@ -476,7 +476,8 @@ fn backup_proof(instance: Instance, tests: serde_json::Value) -> Option<BackupPr
 #[test]
 fn restore_tests_give_the_time_of_a_restore_and_the_gaps_of_a_backup() {
     let proven_at = seconds_ago(86_400);
-    let passed = json!({"started_at": proven_at, "outcome": "passed", "restore_ms": 90_000, "boot_ms": 4_200});
+    let passed =
+        json!({"started_at": proven_at, "outcome": "passed", "restore_ms": 90_000, "boot_ms": 4_200});
     let after = |outcome: &str, is_overdue: bool| {
         json!({
             "last": {"started_at": proven_at, "outcome": outcome}, "last_passed": passed,
@@ -490,9 +491,18 @@ fn restore_tests_give_the_time_of_a_restore_and_the_gaps_of_a_backup() {
     };
     for (tests, expected) in [
         (after("passed", false), proof(Some(95), None)),
-        (after("passed", true), proof(Some(95), Some(BackupGap::TestOverdue))),
-        (after("inconclusive", false), proof(Some(95), Some(BackupGap::TestInconclusive))),
-        (after("boot_failed", false), proof(None, Some(BackupGap::TestFailed))),
+        (
+            after("passed", true),
+            proof(Some(95), Some(BackupGap::TestOverdue)),
+        ),
+        (
+            after("inconclusive", false),
+            proof(Some(95), Some(BackupGap::TestInconclusive)),
+        ),
+        (
+            after("boot_failed", false),
+            proof(None, Some(BackupGap::TestFailed)),
+        ),
     ] {
         assert_eq!(backup_proof(running(1, 1024), tests), Some(expected));
     }
@@ -501,7 +511,10 @@ fn restore_tests_give_the_time_of_a_restore_and_the_gaps_of_a_backup() {
     let gap = |instance, tests| backup_proof(instance, tests).expect("backup is assessed").gap;
     assert_eq!(gap(running(1, 1024), untested.clone()), Some(BackupGap::Untested));
     assert_eq!(gap(protected(1, 1024), untested), None, "it fails over");
-    assert_eq!(gap(protected(1, 1024), after("restore_failed", false)), Some(BackupGap::TestFailed));
+    assert_eq!(
+        gap(protected(1, 1024), after("restore_failed", false)),
+        Some(BackupGap::TestFailed)
+    );
     assert_eq!(backup_proof(running(1, 1024), json!(null)), None, "older agent");
 }
 

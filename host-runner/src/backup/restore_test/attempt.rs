@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{
-    ApiError, BackupInfo, InstanceSpec, RESTORE_TEST_BOOT_TIMEOUT_S_MAX, RestoreTest,
-    RestoreTestOutcome, StartRestoreTest, TaskStepKind,
+    ApiError, BackupInfo, InstanceSpec, RESTORE_TEST_BOOT_TIMEOUT_S_MAX, RestoreTest, RestoreTestOutcome,
+    StartRestoreTest, TaskStepKind,
 };
 use planner::Refusal;
 use tokio::time::Instant;
@@ -32,7 +32,10 @@ fn boot_timeout(request: StartRestoreTest, usual_boot_ms: Option<u32>) -> Durati
         return Duration::from_secs(seconds.into());
     }
     let scaled = Duration::from_millis(u64::from(usual_boot_ms.unwrap_or(0)) * BOOT_TIMEOUT_FACTOR);
-    scaled.clamp(BOOT_TIMEOUT_MIN, Duration::from_secs(RESTORE_TEST_BOOT_TIMEOUT_S_MAX.into()))
+    scaled.clamp(
+        BOOT_TIMEOUT_MIN,
+        Duration::from_secs(RESTORE_TEST_BOOT_TIMEOUT_S_MAX.into()),
+    )
 }
 
 fn milliseconds(duration: Duration) -> u32 {
@@ -79,11 +82,20 @@ impl BackupManager {
         result: &mut RestoreTest,
     ) -> Result<RestoredGuest, TestError> {
         let postponed = |error: BackupError| TestError::Postponed(error.to_api());
-        self.restore_tests.sandbox.clear().await.map_err(TestError::Postponed)?;
+        self.restore_tests
+            .sandbox
+            .clear()
+            .await
+            .map_err(TestError::Postponed)?;
         self.admit_test(&record.spec).await?;
-        let setup = self.current_setup().ok_or(BackupError::Disabled).map_err(postponed)?;
+        let setup = self
+            .current_setup()
+            .ok_or(BackupError::Disabled)
+            .map_err(postponed)?;
         self.wait_for_repository(&setup.target).await;
-        self.ensure_repository_exists(&setup.target).await.map_err(postponed)?;
+        self.ensure_repository_exists(&setup.target)
+            .await
+            .map_err(postponed)?;
 
         let (started, progress) = (Instant::now(), Arc::new(RestoreProgress::default()));
         let unpack = async {
@@ -93,10 +105,14 @@ impl BackupManager {
             self.unpack_to_scratch(contents, &progress).await
         };
         let unpacked = self.with_copy_progress(record, &progress, unpack).await;
-        if matches!(unpacked, Err(BackupError::Restic { .. } | BackupError::Damaged { .. })) {
-            self.suspect_damage();
-        }
-        let unpacked = unpacked.map_err(|error| error.to_api())?;
+        let unpacked = unpacked.map_err(|error| match error {
+            BackupError::InsufficientScratchSpace { .. } => postponed(error),
+            BackupError::Restic { .. } | BackupError::Damaged { .. } => {
+                self.suspect_damage();
+                TestError::Failed(error.to_api())
+            }
+            _ => error.to_api().into(),
+        })?;
         let restored = self.restore_tests.sandbox.install(unpacked).await?;
         result.restore_ms = Some(milliseconds(started.elapsed()));
         Ok(restored)
@@ -109,7 +125,8 @@ impl BackupManager {
     ) -> Result<BackupInfo, BackupError> {
         let backups = self.list_restorable(repository, &self.owner()).await?;
         let own = backups.into_iter().filter(|backup| backup.instance == record.id);
-        own.max_by_key(|backup| backup.taken_at).ok_or(BackupError::NoBackups)
+        own.max_by_key(|backup| backup.taken_at)
+            .ok_or(BackupError::NoBackups)
     }
 
     async fn with_copy_progress<T>(
@@ -166,7 +183,9 @@ impl BackupManager {
     /// Checks that the host could start one more instance of this size.
     async fn admit_test(&self, spec: &InstanceSpec) -> Result<(), TestError> {
         let capacity = self.instances.admission.capacity().await;
-        let free_mib = capacity.map_err(|error| TestError::Postponed(error.to_api()))?.memory_free;
+        let free_mib = capacity
+            .map_err(|error| TestError::Postponed(error.to_api()))?
+            .memory_free;
         let needed_mib = spec.memory_mib;
         let refusal = if self.host_info.current().draining == Some(true) {
             Refusal::Draining
@@ -197,7 +216,8 @@ mod tests {
 
     #[test]
     fn time_limit_grows_with_the_usual_boot_time_unless_it_is_requested() {
-        let limit_s = |boot_timeout_s, usual_ms| boot_timeout(StartRestoreTest { boot_timeout_s }, usual_ms).as_secs();
+        let limit_s =
+            |boot_timeout_s, usual_ms| boot_timeout(StartRestoreTest { boot_timeout_s }, usual_ms).as_secs();
         assert_eq!(limit_s(None, None), 600);
         assert_eq!(limit_s(None, Some(400_000)), 1_200);
         assert_eq!(limit_s(None, Some(u32::MAX)), 3_600);

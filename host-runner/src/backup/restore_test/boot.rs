@@ -35,7 +35,11 @@ impl BootWatcher {
     /// # Errors
     /// Fails if the guest panics, powers off or crashes.
     pub async fn boot(&mut self, timeout: Duration) -> Result<Option<Duration>, ApiError> {
-        let mut console = self.guest.connect_console().await.map_err(|error| error.to_api())?;
+        let mut console = self
+            .guest
+            .connect_console()
+            .await
+            .map_err(|error| error.to_api())?;
         self.guest.power_on().await.map_err(|error| error.to_api())?;
         let started = Instant::now();
         let mut status_ticks = tokio::time::interval(STATUS_INTERVAL);
@@ -65,14 +69,18 @@ impl BootWatcher {
     /// Consumes console output, and returns the current time once it has shown a login prompt.
     fn scan(&mut self, bytes: &[u8]) -> Option<Instant> {
         self.output.extend(bytes);
-        self.output.drain(..self.output.len().saturating_sub(LOG_BYTES_MAX));
+        self.output
+            .drain(..self.output.len().saturating_sub(LOG_BYTES_MAX));
         (self.scanner.feed(bytes) == Some(BootProgress::Ready)).then(Instant::now)
     }
 
     /// Returns when the guest reported readiness or started its guest agent, if it has.
     async fn poll_guest(&mut self) -> Result<Option<Instant>, ApiError> {
         let status = self.guest.status().await;
-        let panic = self.scanner.has_panicked().then_some(HypervisorError::GuestPanicked);
+        let panic = self
+            .scanner
+            .has_panicked()
+            .then_some(HypervisorError::GuestPanicked);
         if let Some(fault) = panic.or_else(|| self.guest.fault()) {
             return Err(fault.to_api());
         }
@@ -81,7 +89,11 @@ impl BootWatcher {
             Some(GuestStatus::PoweredOff) => "it powered off".to_owned(),
             Some(_) => {
                 let has_agent = self.guest.has_guest_agent().await;
-                return Ok(self.guest.report().ready_at.or_else(|| has_agent.then(Instant::now)));
+                return Ok(self
+                    .guest
+                    .report()
+                    .ready_at
+                    .or_else(|| has_agent.then(Instant::now)));
             }
         };
         Err(BackupError::GuestStopped { how }.to_api())

@@ -48,7 +48,11 @@ impl InstanceHistory {
 
     /// Results from before `target_since` are about another repository, and prove nothing about the current one.
     fn status(&self, target_since: Timestamp) -> RestoreTestStatus {
-        let current = || self.results.iter().filter(|result| result.started_at >= target_since);
+        let current = || {
+            self.results
+                .iter()
+                .filter(|result| result.started_at >= target_since)
+        };
         let without_console = |result: &RestoreTest| RestoreTest {
             console_tail: None,
             ..result.clone()
@@ -76,7 +80,9 @@ pub struct TestHistory {
 impl TestHistory {
     /// Returns an instance's results, newest first.
     pub fn results(&self, id: Uuid) -> &[RestoreTest] {
-        self.instances.get(&id).map_or(&[], |history| history.results.as_slice())
+        self.instances
+            .get(&id)
+            .map_or(&[], |history| history.results.as_slice())
     }
 
     pub fn has_ever_passed(&self, id: Uuid) -> bool {
@@ -85,7 +91,9 @@ impl TestHistory {
 
     pub fn status(&self, id: Uuid, target_since: Timestamp) -> RestoreTestStatus {
         let history = self.instances.get(&id);
-        history.map(|history| history.status(target_since)).unwrap_or_default()
+        history
+            .map(|history| history.status(target_since))
+            .unwrap_or_default()
     }
 
     /// Returns the ID, name and status of every instance.
@@ -99,7 +107,10 @@ impl TestHistory {
     /// Records the schedules of the host's `instances`, and returns those whose test is due, longest waiting first.
     /// Any number of missed start times leads to one test.
     pub fn plan(&mut self, instances: &BTreeMap<Uuid, ScheduledInstance>, now: Timestamp) -> Vec<Uuid> {
-        for (id, _) in instances.iter().filter(|(_, instance)| instance.latest_start.is_some()) {
+        for (id, _) in instances
+            .iter()
+            .filter(|(_, instance)| instance.latest_start.is_some())
+        {
             self.instances.entry(*id).or_default();
         }
         self.instances.retain(|id, history| {
@@ -113,10 +124,15 @@ impl TestHistory {
             if let Some(instance) = instance {
                 history.name.clone_from(&instance.name);
             }
-            let is_recent = |last: &RestoreTest| now.unix_ms() - last.started_at.unix_ms() < DEPARTED_RETENTION_MS;
+            let is_recent =
+                |last: &RestoreTest| now.unix_ms() - last.started_at.unix_ms() < DEPARTED_RETENTION_MS;
             instance.is_some() || history.results.first().is_some_and(is_recent)
         });
-        let mut due: Vec<_> = self.instances.iter().filter(|(_, history)| history.is_due(now)).collect();
+        let mut due: Vec<_> = self
+            .instances
+            .iter()
+            .filter(|(_, history)| history.is_due(now))
+            .collect();
         due.sort_by_key(|(_, history)| history.due_since);
         due.into_iter().map(|(id, _)| *id).collect()
     }

@@ -138,14 +138,18 @@ impl BackupManager {
         request: StartRestoreTest,
     ) -> Result<Task, ApiError> {
         let allowed = 1..=RESTORE_TEST_BOOT_TIMEOUT_S_MAX;
-        if request.boot_timeout_s.is_some_and(|seconds| !allowed.contains(&seconds)) {
+        if request
+            .boot_timeout_s
+            .is_some_and(|seconds| !allowed.contains(&seconds))
+        {
             let rule = format!("must be between 1 and {RESTORE_TEST_BOOT_TIMEOUT_S_MAX}");
             let field = "boot_timeout_s";
             return Err(BackupError::InvalidField { field, rule }.to_api());
         }
         let record = self.instances.registry.get(id).await;
         let record = record.ok_or_else(|| InstanceError::NotFound { id }.to_api())?;
-        self.ensure_settings_are_readable().map_err(|error| error.to_api())?;
+        self.ensure_settings_are_readable()
+            .map_err(|error| error.to_api())?;
         if !self.has_backup(id) {
             let name = record.spec.name;
             return Err(BackupError::NothingToTest { name }.to_api());
@@ -157,15 +161,21 @@ impl BackupManager {
 
     /// Returns this host's results for an instance, newest first. They outlast the instance's stay on the host.
     pub fn restore_test_results(&self, id: Uuid) -> Vec<RestoreTest> {
-        self.restore_tests.history.read(|history| history.results(id).to_vec())
+        self.restore_tests
+            .history
+            .read(|history| history.results(id).to_vec())
     }
 
     pub(super) fn restore_test_status(&self, record: &InstanceRecord) -> RestoreTestStatus {
         let tests = &self.restore_tests;
         let target_since = lock(&self.settings).enabled_at;
-        let open = lock(&tests.open).get(&record.id).map(|open| open.postponed.clone());
+        let open = lock(&tests.open)
+            .get(&record.id)
+            .map(|open| open.postponed.clone());
         let is_scheduled = !self.test_schedules_of(record).is_empty();
-        let recorded = tests.history.read(|history| history.status(record.id, target_since));
+        let recorded = tests
+            .history
+            .read(|history| history.status(record.id, target_since));
         RestoreTestStatus {
             is_scheduled,
             is_overdue: is_scheduled && recorded.is_overdue,
@@ -178,7 +188,10 @@ impl BackupManager {
     /// Returns the failed and the overdue tests of the instances that this host has backed up.
     pub fn restore_test_problems(&self) -> Vec<Problem> {
         let target_since = lock(&self.settings).enabled_at;
-        let instances = self.restore_tests.history.read(|history| history.summaries(target_since));
+        let instances = self
+            .restore_tests
+            .history
+            .read(|history| history.summaries(target_since));
         let (mut problems, mut overdue) = (Vec::new(), Vec::new());
         for (id, name, status) in instances.into_iter().filter(|(id, ..)| self.has_backup(*id)) {
             // No later test would clear the failure of a single manual one, so dismissing its task does.
@@ -209,7 +222,9 @@ impl BackupManager {
         let describe = |record: &InstanceRecord| {
             let is_testable = !record.intent.deleting && self.has_backup(record.id);
             let schedules = self.test_schedules_of(record);
-            let starts = schedules.iter().filter_map(|entry| schedules::latest_start(entry, now));
+            let starts = schedules
+                .iter()
+                .filter_map(|entry| schedules::latest_start(entry, now));
             let instance = ScheduledInstance {
                 name: record.spec.name.clone(),
                 latest_start: starts.max().filter(|_| is_testable),
@@ -274,7 +289,11 @@ impl BackupManager {
         }
     }
 
-    async fn unless_cancelled<T>(&self, cancel: &CancellationToken, work: impl Future<Output = T>) -> Option<T> {
+    async fn unless_cancelled<T>(
+        &self,
+        cancel: &CancellationToken,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
         let work = cancel.run_until_cancelled(work);
         self.restore_tests.stop.run_until_cancelled(work).await.flatten()
     }
@@ -292,9 +311,14 @@ impl BackupManager {
             // The next agent finds the task interrupted, and a scheduled test still due.
             None if tests.stop.is_cancelled() => return,
             None => TaskOutcome::Cancelled,
-            Some(result) => result.problem.clone().map_or(TaskOutcome::Succeeded, TaskOutcome::Failed),
+            Some(result) => result
+                .problem
+                .clone()
+                .map_or(TaskOutcome::Succeeded, TaskOutcome::Failed),
         };
-        tests.history.update(|history| history.record(id, name, result, now()));
+        tests
+            .history
+            .update(|history| history.record(id, name, result, now()));
         // Under the lock, so that a new request finds either both the test and its task open, or neither.
         let mut open = lock(&tests.open);
         open.remove(&id);

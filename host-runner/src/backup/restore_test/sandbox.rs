@@ -77,7 +77,10 @@ impl Sandbox {
             let (chains, images) = (create_top_layers(&unpacked)?, import_image(&unpacked)?);
             Ok::<_, BackupError>((unpacked, manifest, chains, images))
         });
-        let installed = installed.await.map_err(BackupError::from).and_then(|result| result);
+        let installed = installed
+            .await
+            .map_err(BackupError::from)
+            .and_then(|result| result);
         let (unpacked, manifest, chains, images) = installed.map_err(|error| error.to_api())?;
         let images = images.as_ref().unwrap_or(&self.host_images);
         let boot = images.resolve(&manifest).await.map_err(|error| error.to_api())?;
@@ -97,7 +100,10 @@ impl Sandbox {
     pub async fn launch(&self, restored: &RestoredGuest) -> Result<Box<dyn Guest>, ApiError> {
         let (spec, method) = (&restored.manifest.spec, restored.boot.boot_method());
         let mut failed = Vec::new();
-        let mut selected = self.hypervisors.select(spec, method).map_err(|error| error.to_api())?;
+        let mut selected = self
+            .hypervisors
+            .select(spec, method)
+            .map_err(|error| error.to_api())?;
         loop {
             let (hypervisor, choice) = selected;
             let error = match self.launch_on(hypervisor, &choice, restored).await {
@@ -156,7 +162,10 @@ impl Sandbox {
     /// # Errors
     /// Fails if the guest does not exit. Its lock file then stays, so that the next call finds it.
     pub async fn clear(&self) -> Result<(), ApiError> {
-        let entries = fs::read_dir(self.files.instances_dir()).into_iter().flatten().flatten();
+        let entries = fs::read_dir(self.files.instances_dir())
+            .into_iter()
+            .flatten()
+            .flatten();
         let ids: Vec<Uuid> = entries
             .filter_map(|entry| Uuid::parse_str(entry.file_name().to_str()?).ok())
             .collect();
@@ -229,7 +238,11 @@ impl RestoredGuest {
     /// Extracts the kernel of a microVM that has it on its disk. Blocks.
     fn with_kernel_from_disk(mut self) -> Result<Self, BackupError> {
         let is_microvm = self.manifest.spec.hypervisor_needed() == HypervisorRequest::Microvm;
-        if let Some(chain) = self.chains.first().filter(|_| is_microvm && self.boot.may_have_kernel_on_disk()) {
+        if let Some(chain) = self
+            .chains
+            .first()
+            .filter(|_| is_microvm && self.boot.may_have_kernel_on_disk())
+        {
             let kernel = direct_boot::extract_kernel(chain, self.unpacked.dir());
             self.boot.kernel = Some(kernel.map_err(|error| BackupError::NoKernel {
                 reason: error.to_string(),
@@ -258,7 +271,10 @@ fn install_firmware(files: &InstanceFiles, id: Uuid, unpacked: &UnpackedBackup) 
     create_private_dir(&dir)?;
     write_private(&files.lock_path(id), b"")?;
     for (name, file) in &unpacked.offer.beside {
-        if let Some(file) = Path::new(file).file_name().filter(|_| firmware_state::is_sidecar(name)) {
+        if let Some(file) = Path::new(file)
+            .file_name()
+            .filter(|_| firmware_state::is_sidecar(name))
+        {
             firmware_state::install_sidecar(&dir, name, &unpacked.dir().join(file))?;
         }
     }

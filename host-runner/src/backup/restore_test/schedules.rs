@@ -82,7 +82,11 @@ impl BackupManager {
     ///
     /// # Errors
     /// Fails if the schedule is invalid, this host does not have the job, or the change cannot be persisted.
-    pub fn set_restore_test_schedule(&self, job: Uuid, schedule: Option<Schedule>) -> Result<(), BackupError> {
+    pub fn set_restore_test_schedule(
+        &self,
+        job: Uuid,
+        schedule: Option<Schedule>,
+    ) -> Result<(), BackupError> {
         if let Some(Err(error)) = schedule.as_ref().map(Schedule::validate) {
             return Err(BackupError::InvalidField {
                 field: error.field().trim_start_matches("schedule."),
@@ -92,13 +96,18 @@ impl BackupManager {
         if self.jobs().jobs.iter().all(|known| known.id != job) {
             return Err(BackupError::NoSuchJob { id: job });
         }
-        Ok(self.restore_tests.schedules.update(|set| set.set(job, schedule, now()))?)
+        Ok(self
+            .restore_tests
+            .schedules
+            .update(|set| set.set(job, schedule, now()))?)
     }
 
     /// Merges the valid entries of another copy of the schedules.
     pub fn merge_restore_test_schedules(&self, mut other: RestoreTestScheduleSet) -> Result<(), BackupError> {
         let is_valid = |schedule: &Schedule| schedule.validate().is_ok();
-        other.schedules.retain(|entry| entry.schedule.as_ref().is_none_or(is_valid));
+        other
+            .schedules
+            .retain(|entry| entry.schedule.as_ref().is_none_or(is_valid));
         self.restore_tests.schedules.update(|set| set.merge(other))?;
         self.restore_tests.wake.notify_one();
         Ok(())
@@ -118,7 +127,10 @@ impl BackupManager {
         let backups = self.schedules();
         let set = lock(&self.restore_tests.schedules.set);
         let entries = backups.active_jobs(record).filter_map(|job| set.get(job.id));
-        entries.filter(|entry| entry.schedule.is_some()).cloned().collect()
+        entries
+            .filter(|entry| entry.schedule.is_some())
+            .cloned()
+            .collect()
     }
 
     /// Fetches the schedules of one random peer after another until `cancel` is triggered.

@@ -15,6 +15,11 @@ pub enum BackupCommand {
     Files(BackupFilesArgs),
     /// Save files from a backup; a folder is saved as a tar archive
     Fetch(BackupFetchArgs),
+    /// Test that backups can be restored and boot
+    Test {
+        #[command(subcommand)]
+        command: super::RestoreTestCommand,
+    },
 }
 
 /// Options of `backup list`.

@@ -13,6 +13,7 @@ mod plan;
 mod pool;
 #[cfg(test)]
 mod reference;
+mod restore_test;
 mod service;
 mod simulate;
 mod size;
@@ -51,6 +52,7 @@ pub use plan::{
     RecoverArgs, RecoveryChoice, SolverChoice, WhatIfArgs,
 };
 pub use pool::{PoolCommand, PoolDumpArgs, SshAddress};
+pub use restore_test::{RestoreTestCommand, RestoreTestJobArgs};
 pub use service::{ServiceApplyArgs, ServiceCommand, ServiceDeleteArgs, ServiceListArgs};
 pub use simulate::{
     MemoryModeChoice, PlanetlabArgs, PlanetlabTuneArgs, ScenarioArgs, SimulateArgs, SimulateCommand,

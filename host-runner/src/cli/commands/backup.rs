@@ -30,6 +30,7 @@ const REPORT_STEP: u8 = 10;
 pub async fn run(common: &CommonArgs, command: BackupCommand) -> Result<ExitCode, CommandError> {
     match command {
         BackupCommand::List(args) => list(common, &args).await?,
+        BackupCommand::Test { command } => return Box::pin(super::restore_test::run(common, command)).await,
         BackupCommand::Files(args) => {
             let session = Session::open(common, &args.backup).await?;
             let result = Box::pin(files(&session, &args)).await;

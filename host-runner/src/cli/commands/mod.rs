@@ -18,6 +18,7 @@ mod lookup;
 mod metrics;
 mod plan;
 mod pool;
+mod restore_test;
 mod save;
 mod service;
 mod simulate;

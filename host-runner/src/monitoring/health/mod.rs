@@ -136,7 +136,9 @@ impl HealthMonitor {
                 kernel,
                 unavailable_pools: unavailable_pools(&pools, &mut unavailable_since, Instant::now()),
                 failed_instances: self.failed_instances().await,
-                backups: (self.backups.as_ref()).map_or(Vec::new(), |backups| [backups.problems(), backups.restore_test_problems()].concat()),
+                backups: (self.backups.as_ref()).map_or(Vec::new(), |backups| {
+                    [backups.problems(), backups.restore_test_problems()].concat()
+                }),
                 unreachable_hosts: latest(&mut unreachable_hosts),
                 replication: latest(&mut replication),
                 unreadable_instances: self.registry.quarantined_rows().len(),

@@ -103,8 +103,10 @@ impl PoolApi {
 /// Reduces the error of a backup or restore to its code. The message may name the host's repository, which a
 /// token that is restricted to groups must not see.
 fn hide_backup_error(task: &mut Task) {
-    if matches!(task.kind, TaskKind::Backup | TaskKind::Restore | TaskKind::RestoreTest)
-        && let Some(error) = &mut task.error
+    if matches!(
+        task.kind,
+        TaskKind::Backup | TaskKind::Restore | TaskKind::RestoreTest
+    ) && let Some(error) = &mut task.error
     {
         let message = "a token that is restricted to groups cannot see the cause; ask an administrator";
         *error = ApiError::new(error.code, message);

@@ -200,7 +200,14 @@ impl TaskEntry {
             && !task.dismissed
             && (matches!(
                 task.kind,
-                ImageDownload | Replication | Migration | Backup | Restore | TaskKind::RestoreTest | Snapshot | Plan
+                ImageDownload
+                    | Replication
+                    | Migration
+                    | Backup
+                    | Restore
+                    | TaskKind::RestoreTest
+                    | Snapshot
+                    | Plan
             ) || can_retry_import);
         if task.state != TaskState::Running && !task.can_retry {
             self.download = None;
@@ -449,7 +456,9 @@ impl TaskTable {
 
 /// Returns whether the task is a scheduled backup, restore test or snapshot that succeeded.
 fn is_routine(task: &Task) -> bool {
-    matches!(task.kind, TaskKind::Backup | TaskKind::RestoreTest | TaskKind::Snapshot)
-        && task.state == TaskState::Succeeded
+    matches!(
+        task.kind,
+        TaskKind::Backup | TaskKind::RestoreTest | TaskKind::Snapshot
+    ) && task.state == TaskState::Succeeded
         && task.started_by.is_none()
 }

@@ -1,11 +1,12 @@
 //! Restore tests: their outcomes, the guest's isolation, admission, schedules, and cleanup.
 
 use api::{
-    CreateInstance, DeletedInstance, RestoreTest, RestoreTestOutcome, RestoreTestScheduleSet, RestoreTestStatus,
-    StopInstance, TaskStepKind,
+    CreateInstance, DeletedInstance, RestoreTest, RestoreTestOutcome, RestoreTestScheduleSet,
+    RestoreTestStatus, StopInstance, TaskStepKind,
 };
 
 use super::*;
+use crate::management_cli::run_cli;
 use crate::support::{DEFAULT_TIMEOUT, corrupt_files, guest_cgroups, guest_pids};
 
 const LOGIN_PROMPT: &str = "shop login: ";
@@ -78,8 +79,10 @@ impl BackupHost {
         let refused = host.request_test(json!({})).await;
         refused.expect_error(StatusCode::CONFLICT, ErrorCode::BackupFailed);
         host.enable_backups().await.expect::<BackupStatus>(StatusCode::OK);
-        host.wait_for_status("the first backup exists", |backups| last_backup_time(backups).is_some())
-            .await;
+        host.wait_for_status("the first backup exists", |backups| {
+            last_backup_time(backups).is_some()
+        })
+        .await;
         host
     }
 
@@ -93,12 +96,16 @@ impl BackupHost {
     }
 
     async fn wait_for_tests(&self, condition: impl Fn(&RestoreTestStatus) -> bool) -> RestoreTestStatus {
-        eventually("the restore tests have the expected state", BOOT_TIMEOUT, async || {
-            let backups: BackupStatus = self.agent.get("/v1/backups").await;
-            let mut instances = backups.instances.into_iter();
-            let backup = instances.find(|backup| backup.instance == self.instance)?;
-            backup.restore_test.filter(&condition)
-        })
+        eventually(
+            "the restore tests have the expected state",
+            BOOT_TIMEOUT,
+            async || {
+                let backups: BackupStatus = self.agent.get("/v1/backups").await;
+                let mut instances = backups.instances.into_iter();
+                let backup = instances.find(|backup| backup.instance == self.instance)?;
+                backup.restore_test.filter(&condition)
+            },
+        )
         .await
     }
 
@@ -123,7 +130,11 @@ impl BackupHost {
 
     async fn wait_until_clean(&self) {
         let (state, runtime) = (self.agent.state_dir(), self.agent.runtime_dir());
-        let dirs = [state.join("backups-sandbox"), state.join("backups-scratch"), runtime.join("sandbox")];
+        let dirs = [
+            state.join("backups-sandbox"),
+            state.join("backups-scratch"),
+            runtime.join("sandbox"),
+        ];
         let is_empty = |dir: &PathBuf| fs::read_dir(dir).into_iter().flatten().next().is_none();
         eventually("the test's files are removed", DEFAULT_TIMEOUT, async || {
             dirs.iter().all(is_empty).then_some(())
@@ -137,7 +148,10 @@ impl BackupHost {
 #[tokio::test]
 async fn scheduled_test_boots_the_backup_without_a_nic() {
     let host = BackupHost::with_boot_sector(AgentOptions::default(), "found a NIC", LOGIN_PROMPT).await;
-    let (job, daily) = (Uuid::now_v7(), json!({"start": "00:00", "time_zone": "UTC", "every_hours": 24}));
+    let (job, daily) = (
+        Uuid::now_v7(),
+        json!({"start": "00:00", "time_zone": "UTC", "every_hours": 24}),
+    );
     let jobs = json!({"deleted": [], "jobs": [{
         "id": job, "recovery_key": host.settings()["keep"]["recovery_key"],
         "changed_at": jiff::Timestamp::now(), "scheduled_since": jiff::Timestamp::now(),
@@ -146,10 +160,15 @@ async fn scheduled_test_boots_the_backup_without_a_nic() {
             "retention": {"daily": 1, "weekly": 0, "monthly": 0},
         },
     }]});
-    let merged = host.agent.call(Method::PATCH, "/v1/backup-jobs", jobs.to_string()).await;
+    let merged = host
+        .agent
+        .call(Method::PATCH, "/v1/backup-jobs", jobs.to_string())
+        .await;
     merged.expect::<BackupStatus>(StatusCode::OK);
     let missed = json!({"schedules": [{"job": job, "schedule": daily, "changed_at": LONG_AGO}]});
-    let merged = (host.agent).call(Method::PATCH, "/v1/restore-test-schedules", missed.to_string()).await;
+    let merged = (host.agent)
+        .call(Method::PATCH, "/v1/restore-test-schedules", missed.to_string())
+        .await;
     merged.expect::<RestoreTestScheduleSet>(StatusCode::OK);
 
     let status = host.wait_for_tests(|status| status.last.is_some()).await;
@@ -157,9 +176,15 @@ async fn scheduled_test_boots_the_backup_without_a_nic() {
     assert_eq!(result.outcome, RestoreTestOutcome::Passed, "{result:?}");
     assert!(result.backup_taken_at.is_some() && result.restore_ms.is_some() && result.boot_ms.is_some());
     assert!(status.is_scheduled && !status.is_overdue);
-    let task = host.agent.wait_for_task(TaskKind::RestoreTest, TaskState::Succeeded).await;
+    let task = host
+        .agent
+        .wait_for_task(TaskKind::RestoreTest, TaskState::Succeeded)
+        .await;
     let steps: Vec<TaskStepKind> = task.steps.iter().map(|step| step.kind).collect();
-    assert_eq!(steps, [TaskStepKind::Wait, TaskStepKind::CopyDisks, TaskStepKind::Boot]);
+    assert_eq!(
+        steps,
+        [TaskStepKind::Wait, TaskStepKind::CopyDisks, TaskStepKind::Boot]
+    );
     host.wait_until_clean().await;
 
     // An agent that predates restore tests passes the job on unchanged, because it has no member for them.
@@ -169,9 +194,12 @@ async fn scheduled_test_boots_the_backup_without_a_nic() {
     let invalid = json!({"start": "25:00", "time_zone": "UTC", "every_hours": 24}).to_string();
     let refused = host.agent.call(Method::PUT, &path, invalid).await;
     refused.expect_error(StatusCode::UNPROCESSABLE_ENTITY, ErrorCode::OutOfRange);
-    let disabled = host.agent.call(Method::DELETE, &path, "").await;
-    disabled.expect::<RestoreTestScheduleSet>(StatusCode::OK);
-    host.wait_for_tests(|status| !status.is_scheduled).await;
+    for (action, is_scheduled) in [("disable", false), ("schedule", true)] {
+        let (succeeded, _, errors) = run_cli(&host.agent, &["backup", "test", action, "Nightly"]).await;
+        assert!(succeeded, "{errors}");
+        host.wait_for_tests(|status| status.is_scheduled == is_scheduled)
+            .await;
+    }
 }
 
 mod long {
@@ -195,7 +223,10 @@ mod long {
         let refused = host.request_test(json!({"boot_timeout_s": 0})).await;
         refused.expect_error(StatusCode::UNPROCESSABLE_ENTITY, ErrorCode::OutOfRange);
         let result = host.run_test(json!({"boot_timeout_s": 1})).await;
-        assert_eq!((result.outcome, result.problem), (RestoreTestOutcome::Inconclusive, None));
+        assert_eq!(
+            (result.outcome, result.problem),
+            (RestoreTestOutcome::Inconclusive, None)
+        );
 
         // The instance itself has a NIC, and so shows its prompt.
         host.agent.start_instance(host.instance).await;
@@ -218,15 +249,22 @@ mod long {
     async fn kernel_panic_fails_the_boot_and_damage_fails_the_restore() {
         let panic = "Kernel panic - not syncing: no root";
         let host = BackupHost::with_boot_sector(AgentOptions::default(), panic, panic).await;
-        let result = host.run_test(json!({})).await;
-        assert_eq!(result.outcome, RestoreTestOutcome::BootFailed);
+        let (has_passed, output, _) = run_cli(&host.agent, &["backup", "test", "run", "shop"]).await;
+        assert!(
+            !has_passed && output.contains("boot_failed") && output.contains("Kernel panic"),
+            "{output}"
+        );
+        let result = host.results().await.remove(0);
         assert_eq!(result.problem.unwrap().code, ErrorCode::GuestPanicked);
         assert!(result.console_tail.unwrap().contains("Kernel panic"));
 
         // The instance's own layers are intact, so only a test that reads the repository notices.
         corrupt(&host.largest_pack());
         let result = host.run_test(json!({})).await;
-        assert_eq!((result.outcome, result.restore_ms), (RestoreTestOutcome::RestoreFailed, None));
+        assert_eq!(
+            (result.outcome, result.restore_ms),
+            (RestoreTestOutcome::RestoreFailed, None)
+        );
         assert_eq!(result.problem.unwrap().code, ErrorCode::BackupFailed);
         host.wait_for_status("a check has found the damage", |backups| {
             backups.check.as_ref().is_some_and(|check| check.damage.is_some())
@@ -255,18 +293,27 @@ mod long {
 
         let task: Task = host.request_test(json!({})).await.expect(StatusCode::ACCEPTED);
         let guest = host.wait_for_guest().await;
-        let cancelled = (host.agent).call(Method::DELETE, &format!("/v1/tasks/{}", task.id), "").await;
+        let cancelled = (host.agent)
+            .call(Method::DELETE, &format!("/v1/tasks/{}", task.id), "")
+            .await;
         assert_eq!(cancelled.status, StatusCode::NO_CONTENT);
-        host.agent.wait_for_task(TaskKind::RestoreTest, TaskState::Cancelled).await;
+        host.agent
+            .wait_for_task(TaskKind::RestoreTest, TaskState::Cancelled)
+            .await;
         assert!(guest_pids(guest).is_empty());
         host.wait_until_clean().await;
 
-        assert_eq!(host.agent.retry_task(task.id).await.status, StatusCode::NO_CONTENT);
+        assert_eq!(
+            host.agent.retry_task(task.id).await.status,
+            StatusCode::NO_CONTENT
+        );
         let guest = host.wait_for_guest().await;
         host.agent.sigterm().await;
         assert!(guest_pids(guest).is_empty());
         host.agent.launch().await;
-        host.agent.wait_for_task(TaskKind::RestoreTest, TaskState::Interrupted).await;
+        host.agent
+            .wait_for_task(TaskKind::RestoreTest, TaskState::Interrupted)
+            .await;
         assert!(host.results().await.is_empty());
     }
 
@@ -290,7 +337,9 @@ mod long {
         let resumed: Task = host.request_test(json!({})).await.expect(StatusCode::ACCEPTED);
         assert_eq!(resumed.id, task.id);
         host.wait_for_guest().await;
-        host.agent.call(Method::DELETE, &format!("/v1/tasks/{}", task.id), "").await;
+        host.agent
+            .call(Method::DELETE, &format!("/v1/tasks/{}", task.id), "")
+            .await;
         host.wait_until_clean().await;
     }
 }
