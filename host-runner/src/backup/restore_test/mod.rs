@@ -150,7 +150,7 @@ impl BackupManager {
         let record = record.ok_or_else(|| InstanceError::NotFound { id }.to_api())?;
         self.ensure_settings_are_readable()
             .map_err(|error| error.to_api())?;
-        if !self.has_backup(id) {
+        if !self.has_testable_backup(id) {
             let name = record.spec.name;
             return Err(BackupError::NothingToTest { name }.to_api());
         }
@@ -193,7 +193,10 @@ impl BackupManager {
             .history
             .read(|history| history.summaries(target_since));
         let (mut problems, mut overdue) = (Vec::new(), Vec::new());
-        for (id, name, status) in instances.into_iter().filter(|(id, ..)| self.has_backup(*id)) {
+        for (id, name, status) in instances
+            .into_iter()
+            .filter(|(id, ..)| self.has_testable_backup(*id))
+        {
             // No later test would clear the failure of a single manual one, so dismissing its task does.
             let task = self.instances.task_log.latest(&task_key(id));
             let is_relevant = status.is_scheduled || task.is_some_and(|task| task.is_open());
@@ -210,7 +213,7 @@ impl BackupManager {
         problems
     }
 
-    fn has_backup(&self, id: Uuid) -> bool {
+    fn has_testable_backup(&self, id: Uuid) -> bool {
         let settings = lock(&self.settings);
         let state = settings.instances.get(&id);
         settings.target_config().is_some() && state.is_some_and(|state| state.last_taken_at().is_some())
@@ -220,7 +223,7 @@ impl BackupManager {
     async fn start_due_test(self: &Arc<Self>) {
         let (tests, now) = (&self.restore_tests, now());
         let describe = |record: &InstanceRecord| {
-            let is_testable = !record.intent.deleting && self.has_backup(record.id);
+            let is_testable = !record.intent.deleting && self.has_testable_backup(record.id);
             let schedules = self.test_schedules_of(record);
             let starts = schedules
                 .iter()
