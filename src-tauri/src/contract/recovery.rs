@@ -84,7 +84,8 @@ pub enum RecoveryOutcome {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, TS)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum DataLoss {
-    /// It is stateless, or all its disks are on storage that the replica's host shares.
+    /// It is stateless, its synchronous replica is in sync, or all its disks are on storage that the replica's
+    /// host shares.
     Nothing,
     /// The writes since its replica or backup was taken.
     RecentWrites { seconds: u32 },
@@ -120,6 +121,12 @@ pub enum RecoveryGap {
     NotProtected,
     /// HA protection is requested, but the cluster store has not recorded it yet.
     ProtectionPending,
+    /// The synchronous replica is catching up, and HA does not start it until it has.
+    ReplicaResynchronizing,
+    /// The synchronous replica lacks writes and cannot catch up, so HA does not start it.
+    ReplicaStale,
+    /// HA restarts the instance, but without the writes that synchronous replication would keep.
+    IntervalReplication,
 }
 
 /// A change that closes a gap.
@@ -130,6 +137,8 @@ pub enum RecoveryFix {
     Replicate { host: Uuid },
     /// Turn on HA protection in the instance's replication settings.
     Protect,
+    /// Switch the instance's replication from an interval to synchronous.
+    ReplicateSynchronously,
     /// Resolve the error that the instance's replication reports.
     RepairReplication,
     /// Enable HA for the pool.

@@ -7,7 +7,9 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use api::failover_rules::{FAILOVER_DELAY, HEARTBEAT_INTERVAL, MISSING_MEMBER_GRACE, lost_writes_s};
-use api::{HaState, Instance, InstanceReplication, RunState, STORE_HOSTS_MIN, Timestamp};
+use api::{
+    HaState, HypervisorKind, Instance, InstanceReplication, RunState, STORE_HOSTS_MIN, SyncState, Timestamp,
+};
 use planner::Refusal;
 use uuid::Uuid;
 
@@ -74,7 +76,7 @@ impl<'a> HostFailure<'a> {
         // replace their members at about the same time, and a user acts last.
         instances.sort_by_key(|instance| {
             (
-                !is_protected(instance),
+                !is_protected(instance) || instance.copy.as_deref().and_then(sync_gap).is_some(),
                 !is_stateless_member(instance),
                 instance.id,
             )
@@ -176,8 +178,9 @@ impl<'a> HostFailure<'a> {
         replica: Replica<'_>,
     ) -> Assessment {
         let (failed, host) = (self.failed, replica.host.id);
-        let mut disks = instance.spec.disks.iter();
-        let data_loss = if disks.all(|disk| replica.host.shared_storage(failed, disk).is_some()) {
+        let disks = &instance.spec.disks;
+        let is_shared = |disk| replica.host.shared_storage(failed, disk).is_some();
+        let data_loss = if replication.sync == Some(SyncState::InSync) || disks.iter().all(is_shared) {
             DataLoss::Nothing
         } else {
             self.writes_since(replica.taken_at)
@@ -208,11 +211,12 @@ impl<'a> HostFailure<'a> {
         }
         // The others see the last heartbeat up to one interval after it was sent.
         let back_after_s = back_after_s(FAILOVER_DELAY + HEARTBEAT_INTERVAL, instance);
-        (
-            RecoveryOutcome::Failover { host, back_after_s },
-            data_loss,
-            replication_gap(replication),
-        )
+        let is_on_qemu = (instance.engine.as_ref()).is_some_and(|engine| engine.kind == HypervisorKind::Qemu);
+        let could_be_synchronous =
+            !replication.is_synchronous() && is_on_qemu && !disks.iter().any(is_shared);
+        let gap =
+            replication_gap(replication).or(could_be_synchronous.then_some(RecoveryGap::IntervalReplication));
+        (RecoveryOutcome::Failover { host, back_after_s }, data_loss, gap)
     }
 
     /// Falls back on the instance's last backup.
@@ -258,7 +262,9 @@ impl<'a> HostFailure<'a> {
             Some(_) if !replication.failover => Some(RecoveryGap::NotProtected),
             Some(HaState::Preparing) => Some(RecoveryGap::ProtectionPending),
             Some(_) if !self.cluster.fails_over(self.failed.info.id) => Some(RecoveryGap::NoQuorum),
-            Some(_) => (!replication.is_guarded).then_some(RecoveryGap::ProtectionPending),
+            Some(_) => {
+                sync_gap(replication).or((!replication.is_guarded).then_some(RecoveryGap::ProtectionPending))
+            }
         }
     }
 
@@ -271,10 +277,14 @@ impl<'a> HostFailure<'a> {
         let add_host = RecoveryFix::AddHosts { count: 1 };
         Some(match gap {
             RecoveryGap::StatefulMember if data_loss == DataLoss::Everything => RecoveryFix::EnableBackups,
-            RecoveryGap::StatefulMember | RecoveryGap::ReplicaIncomplete | RecoveryGap::ProtectionPending => {
+            RecoveryGap::StatefulMember
+            | RecoveryGap::ReplicaIncomplete
+            | RecoveryGap::ProtectionPending
+            | RecoveryGap::ReplicaResynchronizing => {
                 return None;
             }
-            RecoveryGap::ReplicationFailing => RecoveryFix::RepairReplication,
+            RecoveryGap::ReplicationFailing | RecoveryGap::ReplicaStale => RecoveryFix::RepairReplication,
+            RecoveryGap::IntervalReplication => RecoveryFix::ReplicateSynchronously,
             RecoveryGap::NotProtected => RecoveryFix::Protect,
             RecoveryGap::NoHostForMember => add_host,
             RecoveryGap::NoReplica => self.replicate_elsewhere(instance).unwrap_or(match data_loss {
@@ -375,6 +385,19 @@ fn replication_gap(replication: &InstanceReplication) -> Option<RecoveryGap> {
         .problem
         .is_some()
         .then_some(RecoveryGap::ReplicationFailing)
+}
+
+/// Returns why HA would not start a synchronous replica.
+fn sync_gap(replication: &InstanceReplication) -> Option<RecoveryGap> {
+    if !replication.is_synchronous() {
+        return None;
+    }
+    match replication.sync {
+        Some(SyncState::InSync) => None,
+        // Without a state, the guest is still starting.
+        Some(SyncState::Resynchronizing) | None => Some(RecoveryGap::ReplicaResynchronizing),
+        Some(SyncState::Stale | SyncState::Unknown) => Some(RecoveryGap::ReplicaStale),
+    }
 }
 
 /// Returns the seconds until an instance that is started after `delay` is ready.

@@ -3,7 +3,7 @@
 use api::{
     ApiError, BackupStatus, ClusterNetworkStatus, ClusterPeer, CreateInstance, DiskSpec, ErrorCode, HaState,
     HaStatus, Instance, InstanceReplication, InstanceSpec, Mib, PeerState, ReplicaLocation, RunState,
-    Storage, StorageState, StoredReplica, Timestamp,
+    Storage, StorageState, StoredReplica, SyncState, Timestamp,
 };
 use millpond::contract::{
     BackupGap, BackupProof, Command, DataLoss, HostRecovery, InstanceRecovery, RecoveryFix as Fix,
@@ -192,6 +192,55 @@ fn protected_instance_fails_over_and_loses_the_writes_since_its_replica() {
         predict(&ha_cluster(3), protected(1, 1024)),
         (failover_to(1), REPLICA_LOSS, None, None)
     );
+}
+
+#[test]
+fn synchronous_replica_fails_over_without_loss_only_while_it_is_in_sync() {
+    let predict_with = |state| {
+        let instance = replicated(|copy| (copy.every_minutes, copy.sync) = (0, Some(state)));
+        predict(&ha_cluster(3), instance)
+    };
+    assert_eq!(
+        predict_with(SyncState::InSync),
+        (failover_to(1), DataLoss::Nothing, None, None)
+    );
+    assert_eq!(
+        predict_with(SyncState::Resynchronizing),
+        manual(Gap::ReplicaResynchronizing, None)
+    );
+    assert_eq!(
+        predict_with(SyncState::Stale),
+        manual(Gap::ReplicaStale, Some(Fix::RepairReplication))
+    );
+}
+
+#[test]
+fn synchronous_replication_is_proposed_only_for_local_disks_on_qemu() {
+    let on = |kind: &str| Instance {
+        engine: serde_json::from_value(json!({"kind": kind, "accelerated": true, "reason": ""})).unwrap(),
+        ..protected(1, 1024)
+    };
+    let mut hosts = ha_cluster(3);
+    assert_eq!(
+        predict(&hosts, on("qemu")),
+        (
+            failover_to(1),
+            REPLICA_LOSS,
+            Some(Gap::IntervalReplication),
+            Some(Fix::ReplicateSynchronously)
+        )
+    );
+    assert_eq!(predict(&hosts, on("microvm")).2, None);
+
+    let mut mixed = on("qemu");
+    mixed.spec.disks.push(DiskSpec {
+        storage: Some("nas".into()),
+        ..DiskSpec::new(Mib(64))
+    });
+    for host in &mut hosts {
+        host.usage.storages = vec![nas(1)];
+    }
+    assert_eq!(predict(&hosts, mixed), (failover_to(1), REPLICA_LOSS, None, None));
 }
 
 #[test]
