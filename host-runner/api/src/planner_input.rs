@@ -188,6 +188,22 @@ pub fn without_image_requirement(mut instance: inventory::Instance) -> inventory
     instance
 }
 
+/// Restricts an instance with disks on Ceph to the hosts that have that storage, because no migration copies such
+/// a disk. `storages` are those of the instance's host.
+pub fn bind_to_ceph(mut instance: inventory::Instance, storages: &[crate::Storage]) -> inventory::Instance {
+    let is_ceph = |name: &String| {
+        (storages.iter()).any(|storage| storage.name == *name && storage.kind == crate::StorageKind::Ceph)
+    };
+    for disk in &mut instance.needs.disks {
+        if disk.storage.as_ref().is_some_and(is_ceph) {
+            disk.may_leave = false;
+            // The image still travels with the instance.
+            instance.needs.image = None;
+        }
+    }
+    instance
+}
+
 /// Returns whether the instance can be live migrated, judging by the source host alone. A LAN NIC also needs a
 /// destination on the same LAN, which is assumed here.
 fn supports_live_migration(instance: &Instance) -> bool {
@@ -412,6 +428,28 @@ mod tests {
         assert_eq!(needed(&spec), Some(HypervisorKind::Microvm));
         spec.engine = HypervisorRequest::Microvm;
         assert_eq!(needed(&spec), Some(HypervisorKind::Microvm));
+    }
+
+    #[test]
+    fn only_disks_on_ceph_are_bound_to_their_storage() {
+        let storage = |name: &str, kind: &str| {
+            let storage = serde_json::json!({
+                "id": Uuid::nil(), "name": name, "kind": kind, "path": "", "state": "ready",
+                "total_mib": 0, "promised_mib": 0, "free_mib": 0, "available_mib": 0,
+            });
+            serde_json::from_value(storage).unwrap()
+        };
+        let disks = [Some("vms"), Some("nas"), None];
+        let disks = disks.map(|storage| serde_json::json!({"size_mib": 64, "storage": storage}));
+        let instance = serde_json::json!({
+            "id": Uuid::nil(), "generation": 1, "state": "running", "wanted_running": true, "created_at": "2026-01-01T00:00:00Z", "ports": [],
+            "spec": {"name": "db", "image": "own", "vcpus": 1, "memory_mib": 128, "disks": disks},
+        });
+        let instance = serde_json::from_value(instance).unwrap();
+        let placed = placed_instance(&instance, Uuid::nil(), &BTreeMap::new(), None);
+        let bound = bind_to_ceph(placed, &[storage("vms", "ceph"), storage("nas", "nfs")]);
+        let may_leave: Vec<bool> = bound.needs.disks.iter().map(|disk| disk.may_leave).collect();
+        assert_eq!(may_leave, [false, true, true]);
     }
 
     #[test]

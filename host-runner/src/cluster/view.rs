@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::client::RequestContext;
-use api::planner_input::{needs_of, placed_instance, reachable_host, without_image_requirement};
+use api::planner_input::{
+    bind_to_ceph, needs_of, placed_instance, reachable_host, without_image_requirement,
+};
 use api::{ApiError, ErrorCode, HostSnapshot, Instance, InstanceSpec, PeerState, PoolMember};
 use planner::inventory::{HostState, INVENTORY_FORMAT, Inventory};
 use planner::placement::{PlacementRequest, Policy, choose};
@@ -141,7 +143,10 @@ pub fn inventory(snapshots: &[HostSnapshot], is_eligible: impl Fn(&HostSnapshot)
             .map(|instance| (snapshot.host.id, instance))
     });
     let instances = deduplicate_instances(reported).map(|(host_id, instance)| {
-        without_image_requirement(placed_instance(instance, host_id, &host_ids, None))
+        let host = snapshots.iter().find(|snapshot| snapshot.host.id == host_id);
+        let storages = host.map(|snapshot| snapshot.usage.storages.as_slice());
+        let entry = placed_instance(instance, host_id, &host_ids, None);
+        without_image_requirement(bind_to_ceph(entry, storages.unwrap_or_default()))
     });
     Inventory {
         format: INVENTORY_FORMAT,

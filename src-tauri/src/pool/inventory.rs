@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::Timestamp;
 use api::plan_execution::must_stay_awake;
-use api::planner_input::{placed_instance, reachable_host, unreachable_host, without_image_requirement};
+use api::planner_input::{
+    bind_to_ceph, placed_instance, reachable_host, unreachable_host, without_image_requirement,
+};
 use planner::inventory::{self, HostState, INVENTORY_FORMAT, Inventory, Mobility};
 use uuid::Uuid;
 
@@ -56,16 +58,14 @@ impl LivePoolView {
                     let usage = self
                         .instance_loads
                         .series(placed.instance.id, 1.0, depth.bucket_count());
+                    let entry = placed_instance(&placed.instance, placed.host, &host_ids, usage);
+                    let host_usage = self.host(placed.host).and_then(|host| host.usage.as_ref());
+                    let storages = host_usage.map(|usage| usage.storages.as_slice());
                     inventory::Instance {
                         moved_at_s: self
                             .migrated_at(placed.instance.id)
                             .map(|at| at.unix_ms().div_euclid(1000)),
-                        ..without_image_requirement(placed_instance(
-                            &placed.instance,
-                            placed.host,
-                            &host_ids,
-                            usage,
-                        ))
+                        ..without_image_requirement(bind_to_ceph(entry, storages.unwrap_or_default()))
                     }
                 })
                 .collect(),

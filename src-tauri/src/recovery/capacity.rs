@@ -47,6 +47,10 @@ impl<'a> Survivor<'a> {
                     let storage = storage.name.clone();
                     return Err(Refusal::StorageMissing { storage });
                 }
+                None if owner.is_on_ceph(disk) => {
+                    let storage = disk.storage.clone().unwrap_or_default();
+                    return Err(Refusal::StorageMissing { storage });
+                }
                 None => local_mib = local_mib.saturating_add(disk.size_mib),
             }
         }

@@ -1,8 +1,8 @@
 //! The input to the recovery report: one host's last reported state.
 
 use api::{
-    BackupStatus, DiskSpec, HostInfo, HostSnapshot, HostUsage, Image, Instance, Storage, StoredReplica,
-    Timestamp,
+    BackupStatus, DiskSpec, HostInfo, HostSnapshot, HostUsage, Image, Instance, Storage, StorageKind,
+    StoredReplica, Timestamp,
 };
 use uuid::Uuid;
 
@@ -66,6 +66,13 @@ impl ObservedHost {
     /// Converts the observer's time to this host's clock, which dates its replicas and backups.
     pub(super) fn local_time(&self, now: Timestamp) -> Timestamp {
         Timestamp::from_unix_ms(now.unix_ms() + i64::from(self.clock_ahead_s) * 1000).unwrap_or(now)
+    }
+
+    /// Returns whether a disk of one of this host's instances is on Ceph, where no replica holds its data.
+    pub(super) fn is_on_ceph(&self, disk: &DiskSpec) -> bool {
+        let mut storages = self.usage.storages.iter();
+        storages
+            .any(|storage| storage.kind == StorageKind::Ceph && disk.storage.as_ref() == Some(&storage.name))
     }
 
     /// Returns this host's view of the storage pool that holds one of `owner`'s disks, if the two share it.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use api::client::ClientError;
-use api::planner_input::{default_host_name, placed_instance, reachable_host};
+use api::planner_input::{bind_to_ceph, default_host_name, placed_instance, reachable_host};
 use planner::inventory::{INVENTORY_FORMAT, Inventory, InventoryError};
 use uuid::Uuid;
 
@@ -182,9 +182,10 @@ fn build_inventory(reports: &[AgentReport]) -> (Inventory, Vec<String>) {
                 .instances
                 .get(&instance.id)
                 .and_then(|samples| samples.to_series(ahead_ms));
+            let entry = placed_instance(instance, host.id, &host_ids, usage);
             inventory
                 .instances
-                .push(placed_instance(instance, host.id, &host_ids, usage));
+                .push(bind_to_ceph(entry, &snapshot.usage.storages));
             let pin = instance.spec.placement.pin;
             if pin.is_some_and(|pin| !host_ids.contains_key(&pin)) {
                 fixed_instances.push(instance.spec.name.clone());
