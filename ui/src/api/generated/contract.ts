@@ -158,7 +158,7 @@ details: { [key in string]: DetailValue }, };
 /**
  * An operation recorded in the audit log.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backups_check" | "backups_remove_damaged" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "host_change" | "door_open" | "door_close" | "host_power" | "host_link" | "host_unlink" | "notifications_set" | "notifications_test" | "notifications_read" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "host_change" | "door_open" | "door_close" | "host_power" | "host_link" | "host_unlink" | "notifications_set" | "notifications_test" | "notifications_read" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
 
 /**
  * An entry in a host's audit log.
@@ -239,7 +239,7 @@ only?: BackupSelection,
  * Applies the same settings to all other reachable hosts, so that an instance is backed up whichever
  * host runs it.
  */
-everywhere?: boolean, } | { "kind": "new_key" } | { "kind": "end" } | { "kind": "run" } | { "kind": "retry" } | { "kind": "save_job", id: string, spec: BackupJobSpec, } | { "kind": "delete_job", id: string, } | { "kind": "run_job", id: string, } | { "kind": "list_runs", id: string, } | { "kind": "check" } | { "kind": "remove_damaged" } | { "kind": "restore", order: RestoreRequest, } | { "kind": "again" } | { "kind": "restore_all", place: BackupLocation, };
+everywhere?: boolean, } | { "kind": "new_key" } | { "kind": "end" } | { "kind": "run" } | { "kind": "retry" } | { "kind": "save_job", id: string, spec: BackupJobSpec, } | { "kind": "delete_job", id: string, } | { "kind": "run_job", id: string, } | { "kind": "list_runs", id: string, } | { "kind": "save_target", id: string, target: SetRemoteTarget, } | { "kind": "delete_target", id: string, } | { "kind": "test_target", id: string, target: SetRemoteTarget, } | { "kind": "get_target_key", id: string, } | { "kind": "set_offsite_copy", job: string, copy?: OffsiteCopy, } | { "kind": "check" } | { "kind": "remove_damaged" } | { "kind": "restore", order: RestoreRequest, } | { "kind": "again" } | { "kind": "restore_all", place: BackupLocation, };
 
 /**
  * Result of a [`BackupAction`]: the host's backup status, or the outcome of setting a new recovery key.
@@ -257,6 +257,14 @@ new_key?: string,
  * The runs that were listed, newest first.
  */
 runs?: Array<BackupRun>, 
+/**
+ * The result of a connection test.
+ */
+target_test?: RemoteTargetTest, 
+/**
+ * The public key of an SFTP target.
+ */
+target_key?: RemoteTargetKey, 
 /**
  * Set when an entire pool is being restored.
  */
@@ -310,11 +318,12 @@ recovery_key: string,
 only?: BackupSelection, };
 
 /**
- * Where backups are written: a directory, or a host.
+ * Where backups are written: a directory, a remote target, or a host.
  */
 export type BackupDestination = { 
 /**
- * Directory on each host, where another disk or a network share is mounted. Empty if the target is a host.
+ * Directory on each host, where another disk or a network share is mounted, or `target:ID` for a remote
+ * target. Empty if the target is a host.
  */
 folder: string, 
 /**
@@ -426,6 +435,14 @@ next_run_at?: Timestamp,
  */
 last_run?: BackupRun, 
 /**
+ * The job's restore tests. Absent if it has none.
+ */
+restore_tests?: JobRestoreTests, 
+/**
+ * The job's off-site copy, if it has one.
+ */
+offsite?: OffsiteCopyStatus, 
+/**
  * Why this host cannot use the job's target.
  */
 problem?: ApiError, };
@@ -436,7 +453,7 @@ problem?: ApiError, };
  */
 export type BackupLocation = { 
 /**
- * Directory that contains the backups of one or more hosts.
+ * Directory that contains the backups of one or more hosts, or `target:ID` for a remote target.
  */
 folder?: string, 
 /**
@@ -553,6 +570,10 @@ keep?: BackupConfig,
  * The pool's backup jobs. Absent if the agent predates them.
  */
 jobs?: Array<BackupJobStatus>, 
+/**
+ * The pool's remote targets. Absent if the agent predates them and off-site copies.
+ */
+remote_targets?: Array<RemoteTarget>, 
 /**
  * Where the host writes its backups. Absent if it has no target, or if the agent predates jobs.
  */
@@ -1262,6 +1283,19 @@ mib_per_second?: number,
 requests_per_second?: number, };
 
 /**
+ * A disk move in progress. Its task has the steps and the progress.
+ */
+export type DiskMoveStatus = { 
+/**
+ * Zero-based position of the disk in the instance's spec.
+ */
+disk: number, 
+/**
+ * Name of the target storage pool. Absent for the host's default storage pool.
+ */
+storage?: string, };
+
+/**
  * A point-in-time snapshot of an instance's disks.
  */
 export type DiskSnapshot = { 
@@ -1314,7 +1348,7 @@ export type DiskSpec = {
  */
 size_mib: Mib, 
 /**
- * Name of the storage pool, which cannot be changed later. Defaults to the host's default storage pool.
+ * Name of the storage pool, which only a disk move can change. Defaults to the host's default storage pool.
  */
 storage?: string, 
 /**
@@ -1385,7 +1419,7 @@ error: ApiError | null, };
  *
  * Agent, connection and desktop errors share one enum, so that the UI translates them in one place.
  */
-export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "notification_failed" | "power_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
+export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "disk_move_failed" | "notification_failed" | "power_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
 
 /**
  * A position in a host's event stream.
@@ -2771,6 +2805,10 @@ snapshot_schedule?: SnapshotScheduleStatus,
  */
 pending_hardware?: HardwareConfig, 
 /**
+ * The disk that is being moved to another storage pool, if any.
+ */
+disk_move?: DiskMoveStatus, 
+/**
  * MAC address of each NIC, in order. Older agents omit it.
  */
 macs?: Array<string>, 
@@ -2823,7 +2861,11 @@ is_left_out: boolean,
 /**
  * Error of the last attempt. The backup is retried.
  */
-problem?: ApiError, };
+problem?: ApiError, 
+/**
+ * The state of its restore tests. Absent if the agent predates them.
+ */
+restore_test?: RestoreTestStatus, };
 
 /**
  * A request for several identical instances.
@@ -2931,9 +2973,13 @@ export type InstanceReplication = {
  */
 machine: string, 
 /**
- * Replication interval, in minutes.
+ * Replication interval, in minutes. 0 means synchronous.
  */
 every_minutes: number, 
+/**
+ * State of a synchronous replica. Absent with an interval, and while the instance is not running.
+ */
+sync?: SyncState, 
 /**
  * Whether HA is requested: the replica's host should start the instance if this host fails.
  */
@@ -2943,7 +2989,8 @@ failover?: boolean,
  */
 is_guarded?: boolean, 
 /**
- * Point in time of the replica's data. Absent until the first replica is complete.
+ * Point in time of the replica's data, or of a synchronous replica's last checkpoint. Absent until the
+ * first replica is complete.
  */
 taken_at?: Timestamp, 
 /**
@@ -3091,6 +3138,19 @@ cpu_percent: number,
  * Resident memory of the hypervisor process.
  */
 memory_mib: Mib, };
+
+/**
+ * The restore tests of a backup job, as one host sees them.
+ */
+export type JobRestoreTests = { 
+/**
+ * When the job's instances are tested.
+ */
+schedule: Schedule, 
+/**
+ * The next start time. Absent while the job is paused.
+ */
+next_run_at?: Timestamp, };
 
 /**
  * The local network that a host is attached to, such as an office or home LAN.
@@ -3580,6 +3640,48 @@ generation: number,
  * Why the last notification was not delivered. Absent if it was.
  */
 failure?: string, };
+
+/**
+ * A second target to which a job's backups are copied. Body of `PUT /v1/backup-jobs/{id}/offsite-copy`.
+ */
+export type OffsiteCopy = { 
+/**
+ * Where the backups are copied to. It differs from the job's target.
+ */
+target: BackupDestination, 
+/**
+ * How long the copies of scheduled backups are retained.
+ */
+retention: BackupRetention, 
+/**
+ * Upload limit of each host, in Mbit/s. Absent means unlimited.
+ */
+upload_mbit_per_s?: number, };
+
+/**
+ * The off-site copy of a job as one host sees it.
+ */
+export type OffsiteCopyStatus = { 
+/**
+ * The copy's settings.
+ */
+copy: OffsiteCopy, 
+/**
+ * When this host last finished copying. Absent if it has not yet.
+ */
+copied_at?: Timestamp, 
+/**
+ * Since when backups have been waiting to be copied. Absent if none is.
+ */
+pending_since?: Timestamp, 
+/**
+ * Whether backups have been waiting for more than a day.
+ */
+is_late: boolean, 
+/**
+ * Why the last attempt failed. It is retried.
+ */
+problem?: ApiError, };
 
 /**
  * Other virtualization or container software found on a host.
@@ -4283,6 +4385,19 @@ machine: string, } | { "change": "sleep",
 machine: string, };
 
 /**
+ * The public key that an SFTP server presented.
+ */
+export type PresentedHostKey = { 
+/**
+ * The key, in the form that `host_key` takes.
+ */
+key: string, 
+/**
+ * Its fingerprint, as `ssh-keygen -l` prints it.
+ */
+fingerprint: string, };
+
+/**
  * A problem on a host that needs an administrator's attention.
  */
 export type Problem = { "kind": "lacks", 
@@ -4361,11 +4476,39 @@ folder: string,
 /**
  * Number of backups known to be unrestorable.
  */
-backups: number, } | { "kind": "backup_settings_unreadable", 
+backups: number, } | { "kind": "offsite_copy_failing", 
+/**
+ * Name of the job.
+ */
+job: string, 
+/**
+ * The off-site target.
+ */
+target: string, } | { "kind": "offsite_copy_late", 
+/**
+ * Name of the job.
+ */
+job: string, 
+/**
+ * The off-site target.
+ */
+target: string, } | { "kind": "backup_settings_unreadable", 
 /**
  * The path of the settings file.
  */
-file: string, } | { "kind": "state_file_damaged", 
+file: string, } | { "kind": "restore_test_failed", 
+/**
+ * Instance ID.
+ */
+id: string, 
+/**
+ * Instance name.
+ */
+name: string, } | { "kind": "restore_tests_overdue", 
+/**
+ * The names of the instances.
+ */
+instances: Array<string>, } | { "kind": "state_file_damaged", 
 /**
  * The path of the renamed file. Removing the file clears the problem.
  */
@@ -4698,6 +4841,84 @@ newest: string | null,
 page: string, };
 
 /**
+ * A remote backup target of the pool. A job or a backup location names it with the `folder` `target:ID`.
+ */
+export type RemoteTarget = { 
+/**
+ * Target ID.
+ */
+id: string, 
+/**
+ * The target's settings.
+ */
+spec: RemoteTargetSpec, 
+/**
+ * Time of the last change. Of two versions of a target, the later one wins.
+ */
+changed_at: Timestamp, };
+
+/**
+ * Why a connection test failed.
+ */
+export type RemoteTargetFailure = { 
+/**
+ * The kind of failure.
+ */
+fault: RemoteTargetFault, 
+/**
+ * What the server or the connection reported.
+ */
+cause: string, 
+/**
+ * What to do about it.
+ */
+remedy: string, 
+/**
+ * The key to confirm, if the host key is unconfirmed or has changed.
+ */
+host_key?: PresentedHostKey, };
+
+/**
+ * Why a remote target cannot be used.
+ */
+export type RemoteTargetFault = "unreachable" | "certificate" | "credentials" | "clock_skew" | "wrong_region" | "bucket_missing" | "folder_missing" | "access_denied" | "read_only" | "host_key_unconfirmed" | "host_key_changed" | "unknown";
+
+/**
+ * The key with which the pool's hosts log in to an SFTP target.
+ */
+export type RemoteTargetKey = { 
+/**
+ * The public key, as a line for `authorized_keys`.
+ */
+public_key: string, };
+
+/**
+ * The settings of a remote target, without its secret. Exactly one of `s3` and `sftp` is present.
+ */
+export type RemoteTargetSpec = { 
+/**
+ * Display name: 1 to 64 characters.
+ */
+name: string, 
+/**
+ * The bucket of an S3 target.
+ */
+s3?: S3Bucket, 
+/**
+ * The folder of an SFTP target.
+ */
+sftp?: SftpFolder, };
+
+/**
+ * Response of `POST /v1/backup-targets/{id}/test`.
+ */
+export type RemoteTargetTest = { 
+/**
+ * Absent if the host could list, write, read and delete.
+ */
+failure?: RemoteTargetFailure, };
+
+/**
  * Host and age of a complete replica.
  */
 export type ReplicaLocation = { 
@@ -4800,6 +5021,73 @@ new_name?: string,
  * prefers the disks' original storage pool.
  */
 storage?: string, };
+
+/**
+ * The result of a restore test.
+ */
+export type RestoreTest = { 
+/**
+ * When the test started.
+ */
+started_at: Timestamp, 
+/**
+ * What the test has shown.
+ */
+outcome: RestoreTestOutcome, 
+/**
+ * Point in time of the tested backup. Absent if the repository could not be listed.
+ */
+backup_taken_at?: Timestamp, 
+/**
+ * Time that it took to restore the backup, in milliseconds. Absent if that failed.
+ */
+restore_ms?: number, 
+/**
+ * Time from power-on until the guest was ready, in milliseconds. Absent unless the test passed.
+ */
+boot_ms?: number, 
+/**
+ * Why the test failed.
+ */
+problem?: ApiError, 
+/**
+ * The end of the guest's console output, unless the test passed. `GET /v1/backups` omits it.
+ */
+console_tail?: string, };
+
+/**
+ * What a restore test has shown.
+ */
+export type RestoreTestOutcome = "passed" | "inconclusive" | "boot_failed" | "restore_failed" | "unknown";
+
+/**
+ * The state of an instance's restore tests on its host.
+ */
+export type RestoreTestStatus = { 
+/**
+ * The latest result.
+ */
+last?: RestoreTest, 
+/**
+ * The latest test that passed.
+ */
+last_passed?: RestoreTest, 
+/**
+ * Whether a backup job tests the instance on a schedule.
+ */
+is_scheduled: boolean, 
+/**
+ * Whether a test is queued or running.
+ */
+is_running: boolean, 
+/**
+ * Whether the instance has missed two scheduled tests in a row.
+ */
+is_overdue: boolean, 
+/**
+ * Why the host has skipped the last attempt, such as a lack of memory. It tries again later.
+ */
+postponed?: ApiError, };
 
 /**
  * Summary of restoring a lost pool from its backups.
@@ -4991,6 +5279,39 @@ other: string, };
  * ```
  */
 export type RunState = "creating" | "stopped" | "starting" | "running" | "paused" | "stopping" | "failed" | "deleting" | "unknown";
+
+/**
+ * A bucket on S3-compatible storage.
+ */
+export type S3Bucket = { 
+/**
+ * URL of the service without the bucket, such as `https://s3.eu-central-1.amazonaws.com`.
+ */
+endpoint: string, 
+/**
+ * Name of the bucket, which must exist.
+ */
+bucket: string, 
+/**
+ * Folder in the bucket. Empty for its top level.
+ */
+prefix: string, 
+/**
+ * Region for signing requests. Empty means `us-east-1`.
+ */
+region: string, 
+/**
+ * ID of the access key.
+ */
+access_key_id: string, 
+/**
+ * Whether the bucket is addressed as a subdomain of the endpoint instead of in the path.
+ */
+is_dns_style: boolean, 
+/**
+ * CA certificates in PEM format, which are trusted instead of the host's.
+ */
+ca_certificate?: string, };
 
 /**
  * A file that the app wrote for the user.
@@ -5388,6 +5709,19 @@ save_power?: boolean,
 address?: string, };
 
 /**
+ * Body of `PUT /v1/backup-targets/{id}` and of `POST /v1/backup-targets/{id}/test`.
+ */
+export type SetRemoteTarget = { 
+/**
+ * The target's settings.
+ */
+spec: RemoteTargetSpec, 
+/**
+ * The secret access key of an S3 target. If absent, the stored one is kept.
+ */
+secret_access_key?: string, };
+
+/**
  * Body of `POST /v1/users`.
  */
 export type SetUsers = { 
@@ -5445,6 +5779,31 @@ source: string | null,
  * SSH servers that VMs were listed on, most recent first.
  */
 import_servers?: Array<SavedImportServer>, };
+
+/**
+ * A folder on an SFTP server.
+ */
+export type SftpFolder = { 
+/**
+ * Host name or IP address.
+ */
+host: string, 
+/**
+ * SSH port.
+ */
+port: number, 
+/**
+ * User name.
+ */
+user: string, 
+/**
+ * An existing folder: absolute, or relative to the user's home.
+ */
+path: string, 
+/**
+ * The server's public key, such as `ssh-ed25519 AAAA…`. A test without it reports the key to confirm.
+ */
+host_key?: string, };
 
 /**
  * A folder that the host's administrator has made available to guests.
@@ -5950,6 +6309,11 @@ host: string | null, };
 export type SuggestionSource = "pool" | "ssh_config";
 
 /**
+ * State of a running instance's synchronous replica.
+ */
+export type SyncState = "in_sync" | "resynchronizing" | "stale" | "unknown";
+
+/**
  * A running or finished operation on a host.
  */
 export type Task = { 
@@ -6018,7 +6382,7 @@ export type TaskAction = "cancel" | "retry" | "dismiss";
 /**
  * The operation that a task performs.
  */
-export type TaskKind = "image_download" | "image_upload" | "image_save" | "disk_copy" | "replication" | "migration" | "backup" | "restore" | "snapshot" | "plan" | "vm_import" | "vm_export" | "unknown";
+export type TaskKind = "image_download" | "image_upload" | "image_save" | "disk_copy" | "disk_move" | "replication" | "migration" | "backup" | "restore" | "backup_browse" | "offsite_copy" | "restore_test" | "snapshot" | "plan" | "vm_import" | "vm_export" | "unknown";
 
 /**
  * The merged tasks of the connected hosts.
@@ -6058,7 +6422,7 @@ state: TaskState, };
 /**
  * The work that one step does.
  */
-export type TaskStepKind = "wait" | "locate" | "receive" | "verify" | "import" | "snapshot" | "copy_disks" | "copy_memory" | "shut_down" | "hand_over" | "migrate" | "unknown";
+export type TaskStepKind = "wait" | "locate" | "receive" | "verify" | "import" | "start_appliance" | "snapshot" | "copy_disks" | "switch_disk" | "remove_copy" | "copy_memory" | "boot" | "shut_down" | "hand_over" | "migrate" | "unknown";
 
 /**
  * The object of a task.
