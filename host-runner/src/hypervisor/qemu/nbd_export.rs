@@ -64,7 +64,7 @@ impl NbdExport {
             .stdout(Stdio::null())
             .stderr(Stdio::piped())
             .kill_on_drop(true);
-        kill_on_agent_exit(command.as_std_mut());
+        kill_on_agent_exit(&mut command);
         let mut child = command.spawn()?;
         loop {
             if let Ok(stream) = UnixStream::connect(&socket).await {
