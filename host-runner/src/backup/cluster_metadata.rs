@@ -139,30 +139,42 @@ impl BackupManager {
         if is_backing_off || lock(&self.settings).metadata_revision == revision {
             return;
         }
-        let metadata = ClusterMetadata {
-            version: 1,
-            written_at: now(),
-            pool,
-            users,
-            templates,
-        };
         let result = async {
             self.ensure_repository_exists(target).await?;
-            let text =
-                serde_json::to_vec(&metadata).map_err(|error| BackupError::RecoveryKey(error.to_string()))?;
-            let encrypted = recovery_key::encrypt(&text, &recovery_key::parse_public(&config.recovery_key)?)?;
+            let encrypted = self.encrypt_cluster_metadata(pool, &config.recovery_key)?;
             self.write_metadata_files(target, vec![(CLUSTER_METADATA_FILE, encrypted)])
                 .await
         };
         let result = result.await;
         *lock(&self.metadata_failed_at) = result.is_err().then(Instant::now);
         match result {
-            Ok(()) => self.update_settings_or_log(|settings| settings.metadata_revision = revision),
+            Ok(()) => {
+                self.update_settings_or_log(|settings| settings.metadata_revision = revision);
+                self.offsite.wake();
+            }
             Err(error) => tracing::warn!(
                 error = &error as &dyn std::error::Error,
                 "cannot write the cluster metadata to the backup target"
             ),
         }
+    }
+
+    /// Returns the contents of the cluster metadata file.
+    pub(super) fn encrypt_cluster_metadata(
+        &self,
+        pool: ClusterConfig,
+        public_key: &str,
+    ) -> Result<Vec<u8>, BackupError> {
+        let metadata = ClusterMetadata {
+            version: 1,
+            written_at: now(),
+            pool,
+            users: self.users.registry.user_set(),
+            templates: self.templates.all(),
+        };
+        let text =
+            serde_json::to_vec(&metadata).map_err(|error| BackupError::RecoveryKey(error.to_string()))?;
+        recovery_key::encrypt(&text, &recovery_key::parse_public(public_key)?)
     }
 
     /// Returns the newest cluster metadata stored with these repositories that the private key decrypts.

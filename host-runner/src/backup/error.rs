@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
-use api::{ApiError, BACKUP_INTERVAL_HOURS_MAX, BACKUP_JOBS_MAX, ErrorCode, Mib};
+use api::{ApiError, BACKUP_INTERVAL_HOURS_MAX, BACKUP_JOBS_MAX, ErrorCode, Mib, REMOTE_TARGETS_MAX};
 use uuid::Uuid;
 
 use super::diagnostics::ResticDiagnostics;
+use super::remote::RemoteError;
 use crate::replication::ReplicationError;
 use crate::sys::blocking::BlockingTaskError;
 use crate::sys::fs::FileError;
@@ -81,13 +82,36 @@ pub enum BackupError {
     /// The target directory no longer contains the repository.
     #[error("no backup repository at {}; check that its disk is attached or its share is mounted", path.display())]
     RepositoryMissing { path: PathBuf },
-    /// The target host no longer has the repository.
+    /// The target host or the remote target no longer has the repository.
     #[error("the backup repository no longer exists on {host_name}")]
     RemoteRepositoryMissing { host_name: String },
     #[error("host-runner on the target host is too old to store backups; update it")]
     TargetHostTooOld,
     #[error("the backup target is not responding")]
     TargetUnresponsive,
+    /// An S3 or SFTP target rejected a request or is unreachable.
+    #[error("cannot use backup target {target}: {error}")]
+    Remote { target: String, error: Box<RemoteError> },
+    #[error("backup target {id} was deleted, or has not reached this host yet")]
+    NoSuchTarget { id: Uuid },
+    #[error("cannot create the backup target: a pool has at most {REMOTE_TARGETS_MAX}; delete one first")]
+    TooManyTargets,
+    #[error("cannot {operation} backup target {target}: {user} uses it; give the job another target first")]
+    TargetInUse {
+        operation: &'static str,
+        target: String,
+        user: String,
+    },
+    #[error("cannot copy the backups to the repository that they are in; choose another off-site target")]
+    OffsiteIsPrimary,
+    #[error("cannot copy this host's backups to this host; choose another off-site target")]
+    OffsiteIsThisHost,
+    #[error(
+        "the off-site copy is damaged, and is not pruned: {reason}; give the job another off-site target, or repair the copy with restic"
+    )]
+    OffsiteDamaged { reason: String },
+    #[error("cannot retry the off-site copy: this host no longer makes it; dismiss the task")]
+    NoOffsiteCopy,
     /// A field of the request is invalid.
     #[error("{field} {rule}")]
     InvalidField {
@@ -162,6 +186,7 @@ impl BackupError {
             Self::PermissionDenied { .. } => with_remedy(
                 "choose a dedicated directory for this host's backups that is writable by that user",
             ),
+            Self::Remote { error, .. } => with_remedy(error.remedy()),
             Self::InvalidField { field, .. } => {
                 ApiError::new(ErrorCode::OutOfRange, message).with("field", *field)
             }

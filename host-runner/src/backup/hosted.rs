@@ -17,6 +17,8 @@ use std::time::Duration;
 
 use api::{HostedRepository, Mib};
 use axum::body::{Body, Bytes};
+use axum::http::HeaderMap;
+use axum::http::header::RANGE;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::StreamExt as _;
@@ -55,6 +57,8 @@ const UPLOAD_STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Number of chunks of a file listing that are buffered ahead of the reader.
 const LISTING_BUFFER_CHUNKS: usize = 2;
 
+/// Media type of a restic file listing that includes sizes.
+pub const LIST_MEDIA_TYPE: &str = "application/vnd.x.restic.rest.v2";
 /// The file types of a restic repository, except `config`.
 const FILE_KINDS: [&str; 5] = ["data", "keys", "locks", "snapshots", "index"];
 
@@ -108,6 +112,32 @@ impl ResticResource {
                 }))
             }
             _ => None,
+        }
+    }
+}
+
+impl ResticFile {
+    /// Returns the path relative to the repository.
+    pub fn path(&self) -> &str {
+        &self.path
+    }
+}
+
+/// Parses the `Range` forms that restic sends, `bytes=2-5` and `bytes=2-`, into an offset and an optional
+/// length.
+pub fn parse_range(headers: &HeaderMap) -> Option<(u64, Option<u64>)> {
+    let (start, end) = headers
+        .get(RANGE)?
+        .to_str()
+        .ok()?
+        .strip_prefix("bytes=")?
+        .split_once('-')?;
+    let start: u64 = start.parse().ok()?;
+    match end {
+        "" => Some((start, None)),
+        end => {
+            let last: u64 = end.parse().ok()?;
+            Some((start, Some(last.checked_sub(start)?.saturating_add(1))))
         }
     }
 }
@@ -512,5 +542,26 @@ mod tests {
             (1, owner, false)
         );
         assert_eq!(repositories[0].password, Some(STANDARD.encode("sealed")));
+    }
+
+    #[test]
+    fn parses_closed_and_open_ended_ranges() {
+        let parse = |text: &'static str| {
+            parse_range(&HeaderMap::from_iter([(
+                RANGE,
+                axum::http::HeaderValue::from_static(text),
+            )]))
+        };
+        assert_eq!(parse("bytes=2-5"), Some((2, Some(4))));
+        assert_eq!(parse("bytes=7-"), Some((7, None)));
+        for invalid in [
+            "bytes=-5",
+            "bytes=5-2",
+            "bytes=1-2,4-5",
+            "lines=1-2",
+            "bytes=99999999999999999999-",
+        ] {
+            assert_eq!(parse(invalid), None, "{invalid}");
+        }
     }
 }

@@ -3,7 +3,6 @@
 //! Every host stores all jobs and backs up the selected instances that it has at the time. There is no
 //! coordinator, so a job needs no quorum and follows its instances through migration and failover.
 
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use api::client::RequestContext;
@@ -17,10 +16,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::settings::TargetConfig;
-use super::{
-    BackupError, BackupManager, MOUNT_LOCATIONS, RETRY_DELAY, TargetFailure, is_bare_mount_point, job_rules,
-    lock, with_io_timeout,
-};
+use super::{BackupError, BackupManager, RETRY_DELAY, TargetFailure, ensure_is_mounted, job_rules, lock};
 use crate::state::registry::InstanceRecords;
 use crate::sys::clock::now;
 use crate::sys::periodic::Periodic;
@@ -61,6 +57,7 @@ impl BackupManager {
                 rule: rule.to_owned(),
             });
         }
+        self.ensure_target_is_known(&request.spec.target)?;
         let target_guard = self.target_lock.lock().await;
         let mut jobs = self.jobs();
         let is_known_target = jobs.jobs.iter().any(|job| job.spec.target == request.spec.target);
@@ -119,6 +116,9 @@ impl BackupManager {
             return;
         };
         let is_alone = pool.is_alone(self.replication.host_id());
+        if let Err(error) = self.targets.follow_pool(pool.id, is_alone) {
+            tracing::warn!(%error, "cannot record the pool of the backup targets");
+        }
         match self.job_registry.follow_pool(pool.id, is_alone) {
             Ok(true) => self.wake_backups.notify_one(),
             Ok(false) => {}
@@ -170,7 +170,7 @@ impl BackupManager {
                 .read(|history| history.of_job(job.id).into_iter().next().cloned()),
             restore_tests: self.job_restore_tests(&job),
             problem: self.target_problem(&job),
-            offsite: None,
+            offsite: self.offsite_status(job.id),
             job,
         };
         self.jobs().jobs.into_iter().map(status).collect()
@@ -236,13 +236,8 @@ impl BackupManager {
         let Some(wanted) = wanted else {
             return self.update_settings(|settings| settings.job_target = None);
         };
-        // Nobody watches this setup. A repository in a mount point would fill the host's own disk, be lost with
-        // it, and disappear when the share is mounted.
-        let dir = wanted.destination.folder.clone();
-        let path = PathBuf::from(&dir);
-        if with_io_timeout(move || is_bare_mount_point(&path, &MOUNT_LOCATIONS)).await? {
-            return Err(BackupError::NotMounted { dir });
-        }
+        // Nobody watches this setup.
+        ensure_is_mounted(&wanted.destination).await?;
         self.set_up_target(&wanted, |settings| settings.job_target = Some(wanted.clone()))
             .await
     }
@@ -269,9 +264,11 @@ impl BackupManager {
             .collect()
     }
 
-    /// Merges the jobs of those peers that respond.
+    /// Merges the remote targets and the jobs of those peers that respond.
     pub(super) async fn fetch_jobs(&self, peers: Vec<Uuid>) {
         let requests = peers.into_iter().map(|peer| async move {
+            // The targets go first, because the jobs refer to them.
+            Box::pin(self.gossip_targets(peer)).await;
             let client = self.replication.client(peer).ok()?;
             client.backup_jobs(&RequestContext::generate()).await.ok()
         });

@@ -9,6 +9,8 @@
 //!       backups-spare.json                     spare copy of the password and the configuration
 //!       backups-jobs.json                      the pool's backup jobs
 //!       backups-runs.json                      this host's part of their runs
+//!       backups-targets.json                   the pool's S3 and SFTP targets, and its off-site copies
+//!       backups-offsite.json                   the state of this host's off-site copies
 //!       backups-scratch/                       backups that are unpacked to be read or tested
 //!       backups-appliance/                     the cached image of the VM that reads them
 //! ```
@@ -27,11 +29,13 @@ mod integrity_state;
 mod job_registry;
 mod job_rules;
 mod jobs;
+mod offsite;
 mod placement;
 mod proxy;
 mod quarantine;
 mod queue;
 mod recovery_key;
+mod remote;
 mod restic;
 mod restic_process;
 mod restore;
@@ -64,7 +68,7 @@ use uuid::Uuid;
 
 pub use self::browse::{BackupBrowser, BrowseError};
 pub use self::error::BackupError;
-pub use self::hosted::{HostedRepositoryError, ResticResource};
+pub use self::hosted::{HostedRepositoryError, LIST_MEDIA_TYPE, ResticResource, parse_range};
 pub use self::proxy::{QUARANTINE_QUERY, READ_TOKEN_HEADER};
 
 use self::cluster_metadata::TemplateStore;
@@ -73,6 +77,8 @@ use self::integrity::LastCheck;
 use self::integrity_state::IntegrityState;
 use self::job_registry::JobRegistry;
 use self::job_rules::Schedules;
+use self::offsite::OffsiteCopies;
+use self::remote::{RemoteFolder, TargetRegistry};
 use self::restic::{RepositoryLocation, ResticRepository, RetentionOwner};
 use self::restore::OpenRepository;
 use self::restore_test::RestoreTests;
@@ -119,6 +125,8 @@ pub struct BackupManager {
     pub hosted: HostedRepositories,
     templates: TemplateStore,
     job_registry: JobRegistry,
+    targets: Arc<TargetRegistry>,
+    offsite: OffsiteCopies,
     run_store: RunStore,
     restore_tests: RestoreTests,
     /// Held while the target is chosen and set up, so that two changes do not initialize one repository.
@@ -187,6 +195,8 @@ impl BackupManager {
             hosted: HostedRepositories::open(state_dir),
             templates: TemplateStore::open(state_dir),
             job_registry: JobRegistry::open(state_dir),
+            targets: Arc::new(TargetRegistry::open(state_dir)),
+            offsite: OffsiteCopies::open(state_dir),
             run_store: RunStore::open(state_dir),
             restore_tests: RestoreTests::open(state_dir, instances),
             target_lock: tokio::sync::Mutex::default(),
@@ -299,7 +309,7 @@ impl BackupManager {
                 .map(|error| error.to_api()),
             keep: settings.config,
             jobs: Some(self.job_statuses()),
-            remote_targets: None,
+            remote_targets: Some(self.targets.list().targets),
             target: target.map(|target| target.destination),
             work: restore.or_else(|| lock(&self.backup_progress).clone()),
             problem: failed_restores.last().map(|last| last.problem.clone()),
@@ -357,7 +367,12 @@ impl BackupManager {
                 backups: u32::try_from(damage.damaged_backups.len()).unwrap_or(u32::MAX),
             });
         let prune_problem = is_prune_failing.then_some(Problem::BackupsStay { folder: target_name });
-        damaged.into_iter().chain(late).chain(prune_problem).collect()
+        damaged
+            .into_iter()
+            .chain(late)
+            .chain(prune_problem)
+            .chain(self.offsite_problems())
+            .collect()
     }
 
     /// Returns whether an instance has not succeeded in the open scheduled run of a job.
@@ -389,8 +404,7 @@ impl BackupManager {
         config: &TargetConfig,
         commit: impl FnOnce(&mut BackupSettings),
     ) -> Result<(), BackupError> {
-        let folder = &config.destination.folder;
-        let recipient = recovery_key::parse_public(&config.recovery_key)?;
+        recovery_key::parse_public(&config.recovery_key)?;
         // Persist the password first: a repository is useless without it.
         self.update_settings(|_| {})?;
         let owner = self.owner();
@@ -402,41 +416,15 @@ impl BackupManager {
                 .map(|previous| configured_target(&previous.destination, owner.id));
             (settings.password.clone(), previous.as_ref() == Some(&target))
         };
-        let repository = self.repository(&target, password.clone());
-        match self.probe_target(&target).await? {
-            TargetState::Initialized => {}
-            TargetState::DirectoryMissing if is_same_target || !may_create_dir(Path::new(folder)) => {
-                return Err(BackupError::DirectoryNotFound { dir: folder.clone() });
-            }
-            // This target had a repository before, so the directory is probably the mount point of a missing
-            // disk or share.
-            TargetState::Empty if is_same_target => return Err(self.missing_repository_error(&target)),
-            TargetState::Empty | TargetState::DirectoryMissing => {
-                if let BackupTarget::Directory(path) = &target {
-                    let path = path.clone();
-                    let dir = folder.clone();
-                    let create = move || match fs::create_dir_all(&path) {
-                        Err(err) if err.kind() == ErrorKind::PermissionDenied => {
-                            Err(BackupError::PermissionDenied { dir })
-                        }
-                        result => Ok(result.map_err(file_error("create", &path))?),
-                    };
-                    with_io_timeout(create).await??;
-                }
-                repository.init().await?;
-            }
+        let repository = self.repository(&target, password);
+        if self.prepare_target(&config.destination, is_same_target).await? {
+            repository.init().await?;
         }
         // An existing repository may have been created with another password by an earlier installation on
         // this host.
         repository.verify_password().await?;
-        let encrypted_password = recovery_key::encrypt(password.as_bytes(), &recipient)?;
-        let owner =
-            serde_json::to_vec_pretty(&owner).map_err(|error| BackupError::RecoveryKey(error.to_string()))?;
-        self.write_metadata_files(
-            &target,
-            vec![(PASSWORD_FILE, encrypted_password), (OWNER_FILE, owner)],
-        )
-        .await?;
+        let files = self.recovery_files(&config.recovery_key)?;
+        self.write_metadata_files(&target, files).await?;
         let is_on_own_disk = self.is_on_own_disk(&target).await;
         self.update_settings(|settings| {
             settings.is_on_own_disk = is_on_own_disk;
@@ -451,6 +439,46 @@ impl BackupManager {
         *lock(&self.target_failure) = None;
         self.cancel_retry_delays();
         Ok(())
+    }
+
+    /// Makes a target ready for this host's repository. Returns whether the repository has yet to be initialized.
+    async fn prepare_target(
+        &self,
+        destination: &BackupDestination,
+        had_repository: bool,
+    ) -> Result<bool, BackupError> {
+        let (target, dir) = (
+            configured_target(destination, self.replication.host_id()),
+            destination.folder.clone(),
+        );
+        match self.probe_target(&target).await? {
+            TargetState::Initialized => return Ok(false),
+            TargetState::DirectoryMissing if had_repository || !may_create_dir(Path::new(&dir)) => {
+                return Err(BackupError::DirectoryNotFound { dir });
+            }
+            // The directory is probably the mount point of a missing disk or share.
+            TargetState::Empty if had_repository => return Err(self.missing_repository_error(&target)),
+            TargetState::Empty | TargetState::DirectoryMissing => {}
+        }
+        if let BackupTarget::Directory(path) = target {
+            let create = move || match fs::create_dir_all(&path) {
+                Err(err) if err.kind() == ErrorKind::PermissionDenied => {
+                    Err(BackupError::PermissionDenied { dir })
+                }
+                result => Ok(result.map_err(file_error("create", &path))?),
+            };
+            with_io_timeout(create).await??;
+        }
+        Ok(true)
+    }
+
+    /// Returns the metadata files with which the holder of a recovery key finds and opens this host's repository.
+    fn recovery_files(&self, public_key: &str) -> Result<Vec<(&'static str, Vec<u8>)>, BackupError> {
+        let password = lock(&self.settings).password.clone();
+        let encrypted = recovery_key::encrypt(password.as_bytes(), &recovery_key::parse_public(public_key)?)?;
+        let owner = serde_json::to_vec_pretty(&self.owner());
+        let owner = owner.map_err(|error| BackupError::RecoveryKey(error.to_string()))?;
+        Ok(vec![(PASSWORD_FILE, encrypted), (OWNER_FILE, owner)])
     }
 
     /// Removes the host's own backup settings. Existing backups are kept.
@@ -473,6 +501,7 @@ impl BackupManager {
         lock(&self.backup_failed_at).clear();
         self.cancel_target_retry_delay();
         self.wake_backups.notify_one();
+        self.retry_failed_copies();
     }
 
     fn cancel_target_retry_delay(&self) {
@@ -576,6 +605,9 @@ impl BackupManager {
         ResticRepository {
             location: match target {
                 BackupTarget::Directory(dir) => RepositoryLocation::Directory(dir.join("repository")),
+                BackupTarget::Remote { target, owner } => {
+                    RepositoryLocation::Remote(self.remote_folder(*target, *owner))
+                }
                 BackupTarget::Host { target_host, owner } => {
                     RepositoryLocation::Host(self.remote_repository(*target_host, *owner, &password))
                 }
@@ -583,6 +615,10 @@ impl BackupManager {
             password,
             cache_dir: self.state_dir.join("backups-cache"),
         }
+    }
+
+    fn remote_folder(&self, target: Uuid, owner: Uuid) -> RemoteFolder {
+        RemoteFolder::new(&self.targets, target, owner)
     }
 
     /// Returns this host's configuration and repository, or `None` if backups are disabled.
@@ -623,16 +659,20 @@ impl BackupManager {
     fn missing_repository_error(&self, target: &BackupTarget) -> BackupError {
         match target {
             BackupTarget::Directory(path) => BackupError::RepositoryMissing { path: path.clone() },
+            BackupTarget::Remote { target, .. } => BackupError::RemoteRepositoryMissing {
+                host_name: self.target_name(&BackupDestination::remote(*target)),
+            },
             BackupTarget::Host { target_host, .. } => BackupError::RemoteRepositoryMissing {
                 host_name: self.replication.host_name(*target_host),
             },
         }
     }
 
-    /// Returns the display name of the target: a host name or a directory.
+    /// Returns the display name of the target: the name of a host or a remote target, or a directory.
     fn target_name(&self, destination: &BackupDestination) -> String {
         let host = destination.machine.map(|host| self.replication.host_name(host));
-        host.unwrap_or_else(|| destination.folder.clone())
+        host.or_else(|| self.targets.name(destination.remote_target()?).ok())
+            .unwrap_or_else(|| destination.folder.clone())
     }
 
     /// Lists the backups at a location, newest first. An unreadable repository does not hide the others.
@@ -741,10 +781,22 @@ fn migration_conflict(record: &InstanceRecord) -> Option<BackupError> {
 
 /// Returns the target that a configuration selects for the backups of host `owner`.
 fn configured_target(destination: &BackupDestination, owner: Uuid) -> BackupTarget {
-    match destination.machine {
-        Some(target_host) => BackupTarget::Host { target_host, owner },
-        None => BackupTarget::in_dir(Path::new(&destination.folder), owner),
+    match (destination.machine, destination.remote_target()) {
+        (Some(target_host), _) => BackupTarget::Host { target_host, owner },
+        (None, Some(target)) => BackupTarget::Remote { target, owner },
+        (None, None) => BackupTarget::in_dir(Path::new(&destination.folder), owner),
     }
+}
+
+/// Fails if the destination is a mount point without its disk or share. A repository there would fill the host's own
+/// disk, be lost with it, and disappear when the share is mounted.
+async fn ensure_is_mounted(destination: &BackupDestination) -> Result<(), BackupError> {
+    let dir = destination.folder.clone();
+    let path = PathBuf::from(&dir);
+    if with_io_timeout(move || is_bare_mount_point(&path, &MOUNT_LOCATIONS)).await? {
+        return Err(BackupError::NotMounted { dir });
+    }
+    Ok(())
 }
 
 /// Runs blocking I/O on the backup target with a timeout, because a disk or share can hang forever.

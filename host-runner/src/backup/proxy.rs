@@ -72,6 +72,37 @@ pub struct ResticProxy {
     _server_task: AbortOnDropHandle<()>,
 }
 
+impl ResticProxy {
+    /// Opens a port, and passes each connection to `serve_connection` with the secret that its requests must have.
+    pub async fn start<F: Future<Output = ()> + Send + 'static>(
+        serve_connection: impl Fn(TcpStream, String) -> F + Send + 'static,
+    ) -> Result<Self, BackupError> {
+        let bind_error = |error: std::io::Error| BackupError::Restic {
+            reason: format!("cannot open a local proxy port: {error}"),
+        };
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
+            .await
+            .map_err(bind_error)?;
+        let port = listener.local_addr().map_err(bind_error)?.port();
+        let secret = URL_SAFE_NO_PAD.encode(rand::random::<[u8; 24]>());
+        let server = serve(listener, serve_connection, secret.clone());
+        Ok(Self {
+            url: format!("rest:http://127.0.0.1:{port}/{secret}/"),
+            secret,
+            _server_task: AbortOnDropHandle::new(tokio::spawn(server)),
+        })
+    }
+}
+
+/// Returns the settings for serving a connection from restic.
+pub fn http_server() -> hyper::server::conn::http1::Builder {
+    let mut builder = hyper::server::conn::http1::Builder::new();
+    builder
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEADER_READ_TIMEOUT);
+    builder
+}
+
 impl RemoteRepository {
     /// Creates a handle to the repository that `target_host` stores for `owner`.
     pub fn new(replication: Arc<ReplicationManager>, target_host: Uuid, owner: Uuid, password: &str) -> Self {
@@ -90,20 +121,8 @@ impl RemoteRepository {
     pub async fn start_proxy(&self) -> Result<ResticProxy, BackupError> {
         // Fail now rather than after restic's many retries.
         self.replication.client(self.target_host)?;
-        let bind_error = |error: std::io::Error| BackupError::Restic {
-            reason: format!("cannot open a local proxy port: {error}"),
-        };
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
-            .await
-            .map_err(bind_error)?;
-        let port = listener.local_addr().map_err(bind_error)?.port();
-        let secret = URL_SAFE_NO_PAD.encode(rand::random::<[u8; 24]>());
-        let server = serve(listener, self.clone(), secret.clone());
-        Ok(ResticProxy {
-            url: format!("rest:http://127.0.0.1:{port}/{secret}/"),
-            secret,
-            _server_task: AbortOnDropHandle::new(tokio::spawn(server)),
-        })
+        let remote = self.clone();
+        ResticProxy::start(move |stream, secret| serve_connection(stream, remote.clone(), secret)).await
     }
 
     /// Downloads a repository file, given by its path in restic's REST protocol, and returns its SHA-256.
@@ -174,13 +193,17 @@ impl RemoteRepository {
 }
 
 /// Accepts restic's connections. Dropping this future closes them all.
-async fn serve(listener: TcpListener, remote: RemoteRepository, secret: String) {
+async fn serve<F: Future<Output = ()> + Send + 'static>(
+    listener: TcpListener,
+    serve_connection: impl Fn(TcpStream, String) -> F,
+    secret: String,
+) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
                 Ok((stream, _)) => {
-                    connections.spawn(serve_connection(stream, remote.clone(), secret.clone()));
+                    connections.spawn(serve_connection(stream, secret.clone()));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection from restic");
@@ -213,10 +236,7 @@ async fn serve_connection(stream: TcpStream, remote: RemoteRepository, secret: S
             }
         }
     });
-    let connection = hyper::server::conn::http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEADER_READ_TIMEOUT)
-        .serve_connection(TokioIo::new(stream), service);
+    let connection = http_server().serve_connection(TokioIo::new(stream), service);
     if let Err(error) = connection.await {
         tracing::debug!(%error, "connection from restic failed");
     }

@@ -32,12 +32,16 @@ pub struct RepositoryFile {
 }
 
 impl RepositoryFile {
+    /// Returns the path relative to the repository.
+    fn path(&self) -> String {
+        match self.kind {
+            RepositoryFileKind::Pack => format!("data/{}/{}", self.id.get(..2).unwrap_or_default(), self.id),
+            RepositoryFileKind::Snapshot => format!("snapshots/{}", self.id),
+        }
+    }
+
     fn local_path(&self, repository: &Path) -> PathBuf {
-        let dir = match self.kind {
-            RepositoryFileKind::Pack => repository.join("data").join(self.id.get(..2).unwrap_or_default()),
-            RepositoryFileKind::Snapshot => repository.join("snapshots"),
-        };
-        dir.join(&self.id)
+        repository.join(self.path())
     }
 
     fn rest_path(&self) -> String {
@@ -91,6 +95,10 @@ impl ResticRepository {
                 }
             }
             RepositoryLocation::Host(remote) => remote.sha256_of(&file.rest_path()).await?,
+            RepositoryLocation::Remote(folder) => {
+                let content = folder.read(&format!("repository/{}", file.path())).await?;
+                hex(&Sha256::digest(content.unwrap_or_default()))
+            }
         };
         Ok(digest == file.id)
     }
@@ -107,6 +115,18 @@ impl ResticRepository {
                 Ok(within_timeout(move || move_to_quarantine(&repository, &path)).await??)
             }
             RepositoryLocation::Host(remote) => remote.quarantine(&file.rest_path()).await,
+            RepositoryLocation::Remote(folder) => {
+                let (store, path) = (
+                    folder.store()?,
+                    folder.path(&format!("repository/{}", file.path())),
+                );
+                if let Some(content) = store.read(&path, None).await? {
+                    store
+                        .write(&folder.path(&format!("{QUARANTINE_DIR}/{}", file.id)), content)
+                        .await?;
+                }
+                store.delete(&path).await
+            }
         }
     }
 }

@@ -14,12 +14,15 @@ use uuid::Uuid;
 use super::BackupError;
 use super::diagnostics::{RepositoryFileKind, ResticDiagnostics, indicates_damage};
 use super::proxy::RemoteRepository;
-use super::restic_process::ResticProcess;
+use super::remote::RemoteFolder;
+use super::restic_process::{RepositoryAccess, ResticProcess};
 use super::target::RepositoryOwner;
 
 const PROGRAM: &str = "restic";
 /// The version in which `rebuild-index` became `repair index`.
 const REPAIR_INDEX_SINCE: (u32, u32) = (0, 16);
+/// The version in which `copy` and `init` began to take their source as the "from" repository.
+const FROM_REPOSITORY_SINCE: (u32, u32) = (0, 14);
 /// Prefixes of the tags that record a backup's instance ID and name.
 const INSTANCE_TAG_PREFIX: &str = "instance:";
 const NAME_TAG_PREFIX: &str = "name:";
@@ -57,6 +60,8 @@ pub enum RepositoryLocation {
     Directory(PathBuf),
     /// Another host, reached through a proxy.
     Host(RemoteRepository),
+    /// S3-compatible storage or an SFTP server.
+    Remote(RemoteFolder),
 }
 
 /// A restic repository.
@@ -110,6 +115,22 @@ pub struct BackupFile {
     node_type: String,
 }
 
+/// A backup that an agent made.
+#[derive(Debug)]
+pub struct StoredBackup {
+    pub id: String,
+    pub owner: RetentionOwner,
+    pub instance: Uuid,
+    /// A copy has the time of its original, but another ID.
+    pub taken_at: Timestamp,
+}
+
+/// The output of `restic cat config`.
+#[derive(Debug, Deserialize)]
+struct RepositoryConfig {
+    id: String,
+}
+
 /// An entry in the output of `restic snapshots --json`.
 #[derive(Debug, Deserialize)]
 struct ResticSnapshot {
@@ -136,23 +157,76 @@ impl ResticSnapshot {
 }
 
 impl ResticRepository {
-    async fn spawn(&self, arguments: &[&str]) -> Result<ResticProcess, BackupError> {
-        let (url, proxy) = match &self.location {
-            RepositoryLocation::Directory(dir) => (dir.clone().into_os_string(), None),
-            RepositoryLocation::Host(remote) => {
-                let proxy = remote.start_proxy().await?;
-                (proxy.url.clone().into(), Some(proxy))
-            }
-        };
+    async fn access(&self) -> Result<RepositoryAccess, BackupError> {
+        Ok(match &self.location {
+            RepositoryLocation::Directory(dir) => RepositoryAccess::Directory(dir.clone()),
+            RepositoryLocation::Host(remote) => RepositoryAccess::Proxy(remote.start_proxy().await?),
+            RepositoryLocation::Remote(folder) => RepositoryAccess::Remote(folder.restic_settings()?),
+        })
+    }
+
+    fn command(&self, access: &RepositoryAccess) -> Command {
         let mut command = Command::new(PROGRAM);
         command
-            .args(arguments)
-            .env("RESTIC_REPOSITORY", url)
+            .env("RESTIC_REPOSITORY", access.url())
             .env("RESTIC_PASSWORD", &self.password)
             .env("RESTIC_CACHE_DIR", &self.cache_dir)
             .env("LC_ALL", "C")
             .current_dir("/");
-        ResticProcess::spawn(command, proxy)
+        if let RepositoryAccess::Remote(settings) = access {
+            settings.apply(&mut command);
+        }
+        command
+    }
+
+    async fn spawn(&self, arguments: &[&str]) -> Result<ResticProcess, BackupError> {
+        let access = self.access().await?;
+        let mut command = self.command(&access);
+        command.args(arguments);
+        ResticProcess::spawn(command, vec![access])
+    }
+
+    /// Runs `copy` or `init`, which write to this repository and read `source`. Both have the same password.
+    async fn run_with_source(
+        &self,
+        source: &Self,
+        arguments: &[&str],
+        on_line: impl FnMut(&str),
+    ) -> Result<(), BackupError> {
+        let is_legacy = self.is_older_than(FROM_REPOSITORY_SINCE).await?;
+        let from = match &source.location {
+            RepositoryLocation::Remote(folder) => RepositoryAccess::Proxy(folder.start_gateway().await?),
+            RepositoryLocation::Directory(_) | RepositoryLocation::Host(_) => source.access().await?,
+        };
+        let to = self.access().await?;
+        let mut command = self.command(&to);
+        command.args(arguments).env("RESTIC_PROGRESS_FPS", "1");
+        if is_legacy {
+            // The second repository is the destination of `copy`, but the source of `init`.
+            let (first, second) = if arguments.contains(&"copy") {
+                (&from, &to)
+            } else {
+                (&to, &from)
+            };
+            command
+                .env("RESTIC_REPOSITORY", first.url())
+                .env("RESTIC_REPOSITORY2", second.url())
+                .env("RESTIC_PASSWORD2", &self.password);
+        } else {
+            command
+                .env("RESTIC_FROM_REPOSITORY", from.url())
+                .env("RESTIC_FROM_PASSWORD", &self.password);
+        }
+        let mut restic = ResticProcess::spawn(command, vec![from, to])?;
+        restic.read_lines(on_line).await?;
+        restic.wait_for_success().await
+    }
+
+    async fn is_older_than(&self, release: (u32, u32)) -> Result<bool, BackupError> {
+        let mut version = None;
+        self.run(&["version"], |line| version = version.or(parse_version(line)))
+            .await?;
+        Ok(version.is_some_and(|version| version < release))
     }
 
     /// Runs restic to completion, passing each line of its output to `on_line`.
@@ -173,6 +247,39 @@ impl ResticRepository {
     /// Initializes an empty repository.
     pub async fn init(&self) -> Result<(), BackupError> {
         self.run(&["init"], |_| {}).await
+    }
+
+    /// Initializes an empty repository that splits files as `source` does, so that they deduplicate alike.
+    pub async fn init_like(&self, source: &Self) -> Result<(), BackupError> {
+        self.run_with_source(source, &["init", "--copy-chunker-params"], |_| {})
+            .await
+    }
+
+    /// Copies one backup from `source` without locking that, reporting progress in percent.
+    pub async fn copy_from(
+        &self,
+        source: &Self,
+        backup: &str,
+        upload_mbit_per_s: Option<u32>,
+        on_progress: impl Fn(u8),
+    ) -> Result<(), BackupError> {
+        let limit =
+            upload_mbit_per_s.map(|mbit| format!("--limit-upload={}", u64::from(mbit) * 125_000 / 1024));
+        let mut arguments = vec!["copy", "--no-lock"];
+        arguments.extend(limit.as_deref());
+        arguments.push(check_id(backup)?);
+        let on_line = |line: &str| {
+            if let Some(percent) = parse_copy_progress(line) {
+                on_progress(percent);
+            }
+        };
+        self.run_with_source(source, &arguments, on_line).await
+    }
+
+    /// Returns the ID that the repository got when it was initialized.
+    pub async fn id(&self) -> Result<String, BackupError> {
+        let config: RepositoryConfig = self.run_json(&["cat", "config", "--no-lock", "--quiet"]).await?;
+        Ok(config.id)
     }
 
     /// Verifies that the password opens the repository.
@@ -229,6 +336,20 @@ impl ResticRepository {
 
     async fn snapshots(&self) -> Result<Vec<ResticSnapshot>, BackupError> {
         self.run_json(&["snapshots", "--json", "--no-lock"]).await
+    }
+
+    /// Lists the backups with the owners of their retention.
+    pub async fn stored_backups(&self) -> Result<Vec<StoredBackup>, BackupError> {
+        let backups = self.snapshots().await?.into_iter().filter_map(|snapshot| {
+            let (owner, instance) = snapshot.origin()?;
+            Some(StoredBackup {
+                id: snapshot.id,
+                owner,
+                instance,
+                taken_at: snapshot.time,
+            })
+        });
+        Ok(backups.collect())
     }
 
     /// Lists all backups in the repository, attributing them to `owner`.
@@ -299,11 +420,8 @@ impl ResticRepository {
 
     /// Makes the index match the packs that exist, so that the next backup stores again what is missing.
     pub async fn rebuild_index(&self) -> Result<(), BackupError> {
-        let mut version = None;
-        self.run(&["version"], |line| version = version.or(parse_version(line)))
-            .await?;
         // The cache would hide a damaged index file behind a good copy.
-        let arguments: &[&str] = if version.is_some_and(|version| version < REPAIR_INDEX_SINCE) {
+        let arguments: &[&str] = if self.is_older_than(REPAIR_INDEX_SINCE).await? {
             &["rebuild-index", "--no-cache"]
         } else {
             &["repair", "index", "--no-cache"]
@@ -370,6 +488,12 @@ fn check_id(backup: &str) -> Result<&str, BackupError> {
     } else {
         Err(BackupError::NoBackups)
     }
+}
+
+/// Parses the percentage in a line such as `[0:01] 50.00%  2 / 4 packs copied`, which restic prints since 0.14.
+fn parse_copy_progress(line: &str) -> Option<u8> {
+    let percent = line.strip_suffix("packs copied")?.split_whitespace().nth(1)?;
+    percent.split_once('.')?.0.parse().ok()
 }
 
 /// Parses the major and minor version from a line such as `restic 0.14.0 compiled with go1.19.8`.

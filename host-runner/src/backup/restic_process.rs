@@ -1,7 +1,9 @@
 //! A running restic process, with a watchdog for repositories that stop responding.
 
+use std::ffi::OsString;
 use std::fs::File;
 use std::io;
+use std::path::PathBuf;
 use std::pin::pin;
 use std::process::Stdio;
 use std::time::Duration;
@@ -13,21 +15,46 @@ use tokio::task::JoinHandle;
 use super::BackupError;
 use super::diagnostics::ResticDiagnostics;
 use super::proxy::ResticProxy;
+use super::remote::ResticSettings;
 use crate::hypervisor::kill_on_agent_exit;
 
 /// How long restic may go without any I/O. Access to an unreachable network share blocks forever.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
+/// How one process reaches a repository. It must outlive the process.
+pub enum RepositoryAccess {
+    Directory(PathBuf),
+    Proxy(ResticProxy),
+    Remote(ResticSettings),
+}
+
+impl RepositoryAccess {
+    /// Returns the location of the repository, in restic's syntax.
+    pub fn url(&self) -> OsString {
+        match self {
+            Self::Directory(dir) => dir.into(),
+            Self::Proxy(proxy) => (&proxy.url).into(),
+            Self::Remote(settings) => (&settings.url).into(),
+        }
+    }
+
+    fn secret(&self) -> Option<String> {
+        match self {
+            Self::Proxy(proxy) => Some(proxy.secret.clone()),
+            Self::Directory(_) | Self::Remote(_) => None,
+        }
+    }
+}
+
 /// A restic process. Dropping it kills the process.
 pub struct ResticProcess {
     child: Child,
     diagnostics: JoinHandle<ResticDiagnostics>,
-    /// The proxy to a repository on another host; it must outlive the process.
-    _proxy: Option<ResticProxy>,
+    _repositories: Vec<RepositoryAccess>,
 }
 
 impl ResticProcess {
-    pub fn spawn(mut command: Command, proxy: Option<ResticProxy>) -> Result<Self, BackupError> {
+    pub fn spawn(mut command: Command, repositories: Vec<RepositoryAccess>) -> Result<Self, BackupError> {
         command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -39,11 +66,11 @@ impl ResticProcess {
             _ => io_failure(&error),
         })?;
         let stderr = child.stderr.take().ok_or_else(missing_pipe)?;
-        let secret = proxy.as_ref().map(|proxy| proxy.secret.clone());
+        let secrets = repositories.iter().filter_map(RepositoryAccess::secret).collect();
         Ok(Self {
             child,
-            diagnostics: tokio::spawn(read_diagnostics(stderr, secret)),
-            _proxy: proxy,
+            diagnostics: tokio::spawn(read_diagnostics(stderr, secrets)),
+            _repositories: repositories,
         })
     }
 
@@ -97,16 +124,17 @@ impl ResticProcess {
     }
 }
 
-async fn read_diagnostics(stderr: ChildStderr, secret: Option<String>) -> ResticDiagnostics {
+async fn read_diagnostics(stderr: ChildStderr, secrets: Vec<String>) -> ResticDiagnostics {
     let mut diagnostics = ResticDiagnostics::default();
     let mut lines = BufReader::new(stderr).split(b'\n');
     while let Ok(Some(line)) = lines.next_segment().await {
-        let line = String::from_utf8_lossy(&line);
+        let line = String::from_utf8_lossy(&line).into_owned();
         // restic prints the repository's URL, which contains the proxy's secret.
-        match &secret {
-            Some(secret) => diagnostics.push(&line.replace(secret, "…")),
-            None => diagnostics.push(&line),
-        }
+        diagnostics.push(
+            &secrets
+                .iter()
+                .fold(line, |line, secret| line.replace(secret, "…")),
+        );
     }
     diagnostics
 }

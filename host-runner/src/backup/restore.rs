@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use api::{BackupLocation, ErrorCode, PromoteReplica, ReplicaOffer, RestoreRequest};
+use api::{BackupDestination, BackupLocation, ErrorCode, PromoteReplica, ReplicaOffer, RestoreRequest};
 use uuid::Uuid;
 
 use super::placement::{self, StorageCandidate};
@@ -50,7 +50,8 @@ pub struct OpenRepository {
 }
 
 impl BackupManager {
-    /// Opens the repositories at a location, decrypting their passwords with the recovery key.
+    /// Opens the repositories at a location, decrypting their passwords with the recovery key. This host's own
+    /// repository and its off-site copies need no key.
     ///
     /// # Errors
     /// Fails if none can be opened, or if the location is unreachable.
@@ -58,12 +59,18 @@ impl BackupManager {
         &self,
         location: &BackupLocation,
     ) -> Result<Vec<OpenRepository>, BackupError> {
+        let destination = BackupDestination {
+            folder: location.folder.clone().unwrap_or_default(),
+            machine: location.machine,
+        };
         let search = match (location.machine, &location.folder) {
             (Some(host), _) => SearchLocation::Host(host),
-            (None, Some(dir)) => SearchLocation::Directory(dir.into()),
+            (None, Some(dir)) => (destination.remote_target())
+                .map_or_else(|| SearchLocation::Directory(dir.into()), SearchLocation::Remote),
             (None, None) => {
                 self.ensure_settings_are_readable()?;
                 let setup = self.current_setup().ok_or(BackupError::NoBackups)?;
+                self.ensure_remote_is_reachable(&setup.target).await?;
                 return Ok(vec![OpenRepository {
                     owner: self.owner(),
                     target: setup.target,
@@ -73,9 +80,15 @@ impl BackupManager {
             }
         };
         let private_key = location.key.clone().unwrap_or_default();
+        let opens_own_copy = private_key.is_empty() && self.is_offsite_target(&destination);
         let (mut repositories, mut last_error) = (Vec::new(), BackupError::NoBackups);
         for discovered in self.discover_repositories(search).await? {
-            let password = match recovery_key::decrypt(&discovered.encrypted_password, &private_key) {
+            let password = if opens_own_copy && discovered.owner.id == self.replication.host_id() {
+                Ok(lock(&self.settings).password.clone().into_bytes())
+            } else {
+                recovery_key::decrypt(&discovered.encrypted_password, &private_key)
+            };
+            let password = match password {
                 Ok(password) => String::from_utf8_lossy(&password).into_owned(),
                 // The location may also contain backups of another pool.
                 Err(error) => {
@@ -97,6 +110,14 @@ impl BackupManager {
             return Err(last_error);
         }
         Ok(repositories)
+    }
+
+    /// Reports an unusable remote target with its cause. restic would retry for up to 15 minutes.
+    async fn ensure_remote_is_reachable(&self, target: &BackupTarget) -> Result<(), BackupError> {
+        match target {
+            BackupTarget::Remote { .. } => self.ensure_repository_exists(target).await,
+            BackupTarget::Directory(_) | BackupTarget::Host { .. } => Ok(()),
+        }
     }
 
     /// Turns a restore request into a queue entry, without side effects.
@@ -171,6 +192,7 @@ impl BackupManager {
             (setup.target, setup.repository)
         };
         self.wait_for_repository(&target).await;
+        self.ensure_remote_is_reachable(&target).await?;
         let contents = BackupContents::read(&repository, backup).await?;
         self.check_quota(restore, &contents.offer).await?;
         let storage = self.choose_storage(restore, &contents.offer)?;

@@ -231,6 +231,9 @@ pub fn validate_destination(destination: &BackupDestination) -> Result<(), Backu
             rule("folder", "must be empty if the backup target is another host")
         };
     }
+    if destination.remote_target().is_some() {
+        return Ok(());
+    }
     let dir = Path::new(&destination.folder);
     if !dir.is_absolute()
         || destination.folder.len() > 1_000

@@ -1,5 +1,5 @@
-//! Backup targets: a directory, or another host of the pool. Both kinds store a restic repository with the
-//! same metadata files next to it.
+//! Backup targets: a directory, another host of the pool, or a remote target. All kinds store a restic repository
+//! with the same metadata files next to it.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -53,6 +53,13 @@ pub enum BackupTarget {
         /// The host that stores the repository.
         #[serde(rename = "holder")]
         target_host: Uuid,
+        /// The host whose instances are backed up.
+        owner: Uuid,
+    },
+    /// S3-compatible storage or an SFTP server.
+    Remote {
+        /// ID of the remote target.
+        target: Uuid,
         /// The host whose instances are backed up.
         owner: Uuid,
     },
@@ -126,6 +133,13 @@ impl BackupManager {
                 };
                 with_io_timeout(probe).await
             }
+            BackupTarget::Remote { target, owner } => {
+                let config = self
+                    .remote_folder(*target, *owner)
+                    .read("repository/config")
+                    .await?;
+                Ok(config.map_or(TargetState::Empty, |_| TargetState::Initialized))
+            }
             BackupTarget::Host { target_host, owner } => {
                 let repositories = self.repositories_on_host(*target_host).await?;
                 let is_initialized = repositories
@@ -165,6 +179,14 @@ impl BackupManager {
                 });
                 Ok(written.await??)
             }
+            BackupTarget::Remote { target, owner } => {
+                let folder = self.remote_folder(*target, *owner);
+                let store = folder.store()?;
+                for (name, content) in files {
+                    store.write(&folder.path(name), content).await?;
+                }
+                Ok(())
+            }
             BackupTarget::Host { target_host, .. } => {
                 let client = self.replication.client(*target_host)?;
                 for (name, content) in files {
@@ -189,6 +211,11 @@ impl BackupManager {
                 let path = dir.join(CLUSTER_METADATA_FILE);
                 with_io_timeout(move || read_metadata_file(&path)).await
             }
+            BackupTarget::Remote { target, owner } => {
+                self.remote_folder(*target, *owner)
+                    .read(CLUSTER_METADATA_FILE)
+                    .await
+            }
             BackupTarget::Host { target_host, owner } => {
                 let client = self.replication.client(*target_host)?;
                 let encoded = client
@@ -209,6 +236,7 @@ impl BackupManager {
             SearchLocation::Host(target_host) if target_host != self.replication.host_id() => target_host,
             SearchLocation::Host(_) => return discover_in_dir(self.hosted.root().to_owned()).await,
             SearchLocation::Directory(dir) => return discover_in_dir(dir).await,
+            SearchLocation::Remote(target) => return self.discover_on_remote(target).await,
         };
         let discovered = self
             .repositories_on_host(target_host)
@@ -233,6 +261,29 @@ impl BackupManager {
         Ok(discovered.collect())
     }
 
+    async fn discover_on_remote(&self, target: Uuid) -> Result<Vec<DiscoveredRepository>, BackupError> {
+        let (store, mut discovered) = (self.targets.store(target)?, Vec::new());
+        let entries = store.list(BACKUPS_DIR).await?;
+        let hosts: Vec<Uuid> = entries
+            .iter()
+            .filter_map(|entry| entry.name.parse().ok())
+            .collect();
+        for id in hosts {
+            let folder = self.remote_folder(target, id);
+            let owner = store.read(&folder.path(OWNER_FILE), None).await?;
+            let password = store.read(&folder.path(PASSWORD_FILE), None).await?;
+            let owner: Option<RepositoryOwner> = owner.and_then(|owner| serde_json::from_slice(&owner).ok());
+            if let (Some(owner), Some(encrypted_password)) = (owner, password) {
+                discovered.push(DiscoveredRepository {
+                    target: BackupTarget::Remote { target, owner: id },
+                    owner: RepositoryOwner { id, ..owner },
+                    encrypted_password,
+                });
+            }
+        }
+        Ok(discovered)
+    }
+
     /// Returns a handle to a repository on another host.
     pub(super) fn remote_repository(
         &self,
@@ -251,6 +302,8 @@ pub enum SearchLocation {
     Directory(PathBuf),
     /// The repositories that a host stores for others. This may be the local host.
     Host(Uuid),
+    /// A remote target.
+    Remote(Uuid),
 }
 
 async fn discover_in_dir(dir: PathBuf) -> Result<Vec<DiscoveredRepository>, BackupError> {

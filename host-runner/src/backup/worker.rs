@@ -54,6 +54,7 @@ impl BackupManager {
             () = cancel.cancelled() => {}
             () = backup_loop => {}
             () = self.run_job_gossip(&cancel) => {}
+            () = self.run_offsite_copies(&cancel) => {}
             () = self.run_restore_queue() => {}
         }
     }
@@ -205,6 +206,9 @@ impl BackupManager {
             self.run_store
                 .update(|history| history.finish(run, id, outcome, now()));
         }
+        if result.is_ok() {
+            self.offsite.note_backup(backup.run.map(|run| run.job));
+        }
         if let Err(error) = result {
             tracing::warn!(instance = %id, error = error as &dyn std::error::Error, "backup failed");
             lock(&self.backup_failed_at).insert(id, Instant::now());
@@ -300,7 +304,7 @@ impl BackupManager {
 
     /// Returns whether the jobs are unchanged after asking all peers. A host that was offline must not prune with
     /// a retention that has since been extended.
-    async fn confirm_policies(&self, setup: &BackupSetup) -> bool {
+    pub(super) async fn confirm_policies(&self, setup: &BackupSetup) -> bool {
         if setup.schedules.jobs.is_empty() {
             return true;
         }

@@ -65,7 +65,12 @@ pub async fn record_request(State(api): State<ApiState>, request: Request, next:
         .path()
         .split('/')
         .nth(3)
-        .filter(|_| action != AuditAction::ImportScan)
+        .filter(|_| {
+            !matches!(
+                action,
+                AuditAction::ImportScan | AuditAction::BackupTargetsExchange
+            )
+        })
         .unwrap_or_default()
         .to_owned();
     let name_before = subject_name(&api, &name_or_id).await;
@@ -127,6 +132,9 @@ async fn subject_name(api: &ApiState, name_or_id: &str) -> Option<String> {
     if let Some(job) = api.backups.jobs().jobs.into_iter().find(|job| job.id == id) {
         return Some(job.spec.name);
     }
+    if let Some(target) = (api.backups.remote_targets().targets.into_iter()).find(|target| target.id == id) {
+        return Some(target.spec.name);
+    }
     if let Some(user) = api.users.registry.filter(|user| user.id == id).pop() {
         return Some(user.spec.name);
     }
@@ -169,6 +177,11 @@ fn audit_action(method: &Method, route: &str) -> Option<AuditAction> {
         ("DELETE", "backup-jobs/{id}") => AuditAction::BackupJobDelete,
         ("POST", "backup-jobs/{id}/runs") => AuditAction::BackupJobRun,
         ("PATCH", "backup-jobs") => AuditAction::BackupJobsMerge,
+        ("PUT", "backup-targets/{id}") => AuditAction::BackupTargetSet,
+        ("DELETE", "backup-targets/{id}") => AuditAction::BackupTargetDelete,
+        ("POST", "backup-targets/{id}/test") => AuditAction::BackupTargetTest,
+        ("POST", "backup-targets/exchange") => AuditAction::BackupTargetsExchange,
+        ("PUT" | "DELETE", "backup-jobs/{id}/offsite-copy") => AuditAction::OffsiteCopySet,
         ("POST", "backups/run" | "backups/run/again") => AuditAction::BackupsRun,
         ("POST", "backups/check") => AuditAction::BackupsCheck,
         ("DELETE", "backups/damaged") => AuditAction::BackupsRemoveDamaged,

@@ -8,8 +8,8 @@ use axum::Extension;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
-use axum::http::header::{CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, RANGE};
-use axum::http::{HeaderMap, Method, StatusCode};
+use axum::http::header::{CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE};
+use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use base64::Engine as _;
@@ -20,12 +20,11 @@ use super::ApiState;
 use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::RawBody;
-use crate::backup::{HostedRepositoryError, QUARANTINE_QUERY, READ_TOKEN_HEADER, ResticResource};
+use crate::backup::{
+    HostedRepositoryError, LIST_MEDIA_TYPE, QUARANTINE_QUERY, READ_TOKEN_HEADER, ResticResource, parse_range,
+};
 use crate::cluster::mesh::PeerIdentity;
 use crate::sys::blocking::spawn_blocking_thread;
-
-/// Media type of a restic file listing that includes sizes.
-const LIST_MEDIA_TYPE: &str = "application/vnd.x.restic.rest.v2";
 
 type OptionalPeer = Option<Extension<PeerIdentity>>;
 
@@ -193,48 +192,4 @@ async fn handle_restic_request(
     };
     result.map_err(|error| error_response(&error))?;
     Ok(StatusCode::OK.into_response())
-}
-
-/// Parses the `Range` forms that restic sends, `bytes=2-5` and `bytes=2-`, into an offset and an optional
-/// length.
-fn parse_range(headers: &HeaderMap) -> Option<(u64, Option<u64>)> {
-    let (start, end) = headers
-        .get(RANGE)?
-        .to_str()
-        .ok()?
-        .strip_prefix("bytes=")?
-        .split_once('-')?;
-    let start: u64 = start.parse().ok()?;
-    match end {
-        "" => Some((start, None)),
-        end => {
-            let last: u64 = end.parse().ok()?;
-            Some((start, Some(last.checked_sub(start)?.saturating_add(1))))
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use axum::http::HeaderValue;
-
-    use super::*;
-
-    #[test]
-    fn parses_closed_and_open_ended_ranges() {
-        let parse = |text: &'static str| {
-            parse_range(&HeaderMap::from_iter([(RANGE, HeaderValue::from_static(text))]))
-        };
-        assert_eq!(parse("bytes=2-5"), Some((2, Some(4))));
-        assert_eq!(parse("bytes=7-"), Some((7, None)));
-        for invalid in [
-            "bytes=-5",
-            "bytes=5-2",
-            "bytes=1-2,4-5",
-            "lines=1-2",
-            "bytes=99999999999999999999-",
-        ] {
-            assert_eq!(parse(invalid), None, "{invalid}");
-        }
-    }
 }

@@ -11,6 +11,7 @@ mod audit;
 pub(crate) mod audit_log;
 mod backup_files;
 mod backup_jobs;
+mod backup_targets;
 mod backups;
 mod caller;
 mod cluster_network;
@@ -182,6 +183,15 @@ fn endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(backup_jobs::list, backup_jobs::merge))
         .routes(routes!(backup_jobs::set, backup_jobs::delete))
         .routes(routes!(backup_jobs::runs, backup_jobs::run))
+        .routes(routes!(backup_targets::list))
+        .routes(routes!(backup_targets::set, backup_targets::delete))
+        .routes(routes!(backup_targets::test))
+        .routes(routes!(backup_targets::key))
+        .routes(routes!(backup_targets::exchange))
+        .routes(routes!(
+            backup_targets::set_offsite_copy,
+            backup_targets::disable_offsite_copy
+        ))
         .routes(routes!(restore_tests::list, restore_tests::start))
         .routes(routes!(
             restore_tests::set_schedule,
@@ -288,6 +298,8 @@ fn peer_endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(mirrors::open_stream))
         .routes(routes!(mirrors::prepare_migration))
         .routes(routes!(backup_jobs::list))
+        .routes(routes!(backup_targets::list))
+        .routes(routes!(backup_targets::exchange))
         .routes(routes!(restore_tests::schedules))
         .routes(routes!(hosted_backups::list))
         .routes(routes!(hosted_backups::cluster_metadata))

@@ -108,6 +108,9 @@ pub async fn retry(State(api): State<ApiState>, PathId(id): PathId) -> Result<St
             let request = api::StartRestoreTest::default();
             api.backups.start_restore_test(instance, request).await?;
         }
+        (TaskKind::OffsiteCopy, Some(job), _) => {
+            (api.backups.retry_offsite_copy(job)).map_err(|error| error.to_api())?;
+        }
         (TaskKind::Snapshot, Some(instance), _) => {
             run_write(&api, |instances| async move {
                 instances.retry_scheduled_snapshot(instance).await

@@ -2,6 +2,7 @@
 //! pool.
 
 mod jobs;
+mod remote_targets;
 mod restore_tests;
 
 use std::fs::{self, File};
@@ -44,6 +45,16 @@ impl BackupHost {
     }
 
     async fn start_with(agent: TestAgent, disk: DiskSpec) -> Self {
+        let host = Self::without_backups(agent, disk).await;
+        host.enable_backups().await.expect::<BackupStatus>(StatusCode::OK);
+        host.wait_for_status("the first backup exists", |backups| {
+            last_backup_time(backups).is_some()
+        })
+        .await;
+        host
+    }
+
+    async fn without_backups(agent: TestAgent, disk: DiskSpec) -> Self {
         let (instance, mut body) = (Uuid::now_v7(), tiny_request("shop"));
         let is_local = disk.storage.is_none();
         (body.start, body.spec.disks) = (false, vec![disk]);
@@ -65,11 +76,6 @@ impl BackupHost {
                 .join(format!("instances/{instance}/disk.raw"));
             overwrite(&disk, 0, &host.data);
         }
-        host.enable_backups().await.expect::<BackupStatus>(StatusCode::OK);
-        host.wait_for_status("the first backup exists", |backups| {
-            last_backup_time(backups).is_some()
-        })
-        .await;
         host
     }
 

@@ -16,7 +16,7 @@ use crate::error::AppError;
 /// Updates the hosts whose jobs, remote targets or restore test schedules are out of date.
 pub(crate) async fn sync(app: &App, context: &RequestContext, hosts: &[Uuid]) {
     // The targets go first, because the jobs refer to them.
-    backup_targets::sync(app, context, hosts).await;
+    Box::pin(backup_targets::sync(app, context, hosts)).await;
     super::restore_tests::sync(app, context, hosts).await;
     let copies = fetch_copies(app, context, hosts).await;
     let merged = &merge(&copies);

@@ -37,7 +37,7 @@ impl TaskKey {
     fn is_periodic(&self) -> bool {
         matches!(
             self.kind,
-            TaskKind::Replication | TaskKind::Backup | TaskKind::Snapshot
+            TaskKind::Replication | TaskKind::Backup | TaskKind::OffsiteCopy | TaskKind::Snapshot
         )
     }
 }
@@ -185,6 +185,7 @@ impl TaskEntry {
                 | ImageSave
                 | Backup
                 | Plan
+                | TaskKind::OffsiteCopy
                 | TaskKind::BackupBrowse
                 | TaskKind::RestoreTest
                 | TaskKind::VmExport => true,
@@ -205,6 +206,7 @@ impl TaskEntry {
                     | Migration
                     | Backup
                     | Restore
+                    | TaskKind::OffsiteCopy
                     | TaskKind::RestoreTest
                     | Snapshot
                     | Plan
@@ -454,11 +456,11 @@ impl TaskTable {
     }
 }
 
-/// Returns whether the task is a scheduled backup, restore test or snapshot that succeeded.
+/// Returns whether the task is a scheduled backup, off-site copy, restore test or snapshot that succeeded.
 fn is_routine(task: &Task) -> bool {
     matches!(
         task.kind,
-        TaskKind::Backup | TaskKind::RestoreTest | TaskKind::Snapshot
+        TaskKind::Backup | TaskKind::OffsiteCopy | TaskKind::RestoreTest | TaskKind::Snapshot
     ) && task.state == TaskState::Succeeded
         && task.started_by.is_none()
 }

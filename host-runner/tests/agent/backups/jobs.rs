@@ -4,7 +4,7 @@ use api::{BackupJobSet, BackupRun};
 
 use super::*;
 
-const LONG_AGO: &str = "2020-01-01T00:00:00Z";
+pub const LONG_AGO: &str = "2020-01-01T00:00:00Z";
 
 impl BackupHost {
     /// Returns a daily job that keeps one backup and has missed all its runs for years.
@@ -27,7 +27,7 @@ impl BackupHost {
     }
 
     /// Waits until a job has `count` runs with a result each, and returns them.
-    async fn wait_for_runs(&self, job: Uuid, count: usize) -> Vec<BackupRun> {
+    pub(super) async fn wait_for_runs(&self, job: Uuid, count: usize) -> Vec<BackupRun> {
         eventually("the runs have finished", BOOT_TIMEOUT, async || {
             let runs: Vec<BackupRun> = self.agent.get(&format!("/v1/backup-jobs/{job}/runs")).await;
             (runs.len() == count && runs.iter().all(|run| run.results[0].finished_at.is_some()))
