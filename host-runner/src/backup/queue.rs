@@ -99,7 +99,7 @@ impl BackupManager {
     }
 
     /// Returns whether an instance has been backed up to the current target since it arrived on this host.
-    fn has_backup(&self, id: Uuid) -> bool {
+    pub(super) fn has_backup(&self, id: Uuid) -> bool {
         let settings = lock(&self.settings);
         let state = settings.instances.get(&id);
         state.and_then(InstanceBackupState::last_taken_at).is_some()

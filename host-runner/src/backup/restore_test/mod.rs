@@ -214,9 +214,8 @@ impl BackupManager {
     }
 
     fn has_testable_backup(&self, id: Uuid) -> bool {
-        let settings = lock(&self.settings);
-        let state = settings.instances.get(&id);
-        settings.target_config().is_some() && state.is_some_and(|state| state.last_taken_at().is_some())
+        let has_target = lock(&self.settings).target_config().is_some();
+        has_target && self.has_backup(id)
     }
 
     /// Opens the next due test once no other is ready to run, so that a manual test waits for one at most.
