@@ -128,6 +128,7 @@ export function ActiveDialog() {
     case 'backup_runs':
     case 'backup_settings':
     case 'restore':
+    case 'restore_test_schedule':
     case 'replace_recovery_key':
     case 'recovery_key':
       return <BackupDialogs dialog={dialog} />;

@@ -138,6 +138,8 @@ const PAGE_BY_PROBLEM: Readonly<Partial<Record<MessageKey, RemedyPage>>> = {
   'problem.backups_late': 'backups',
   'problem.backups_damaged': 'backups',
   'problem.backup_settings_unreadable': 'backups',
+  'problem.restore_test_failed': 'backups',
+  'problem.restore_tests_overdue': 'backups',
   'problem.replication_failing': 'ha',
   'problem.replication_late': 'ha',
   'problem.ha_unavailable': 'ha',

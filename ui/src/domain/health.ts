@@ -116,6 +116,10 @@ function describeProblem(problem: Problem, locale: string): HostProblem {
       const descriptionKey = count === 0 ? 'problem.backups_damaged.line' : 'problem.backups_damaged.lost.line';
       return createProblem(`${kind} ${folder}`, { key: 'problem.backups_damaged' }, { key: descriptionKey, values: { count, folder } });
     }
+    case 'restore_test_failed':
+      return createProblem(`${kind} ${problem.id}`, { key: 'problem.restore_test_failed', values: { name: problem.name } }, { key: 'problem.restore_test_failed.line' });
+    case 'restore_tests_overdue':
+      return createProblem(kind, { key: 'problem.restore_tests_overdue' }, { key: 'problem.restore_tests_overdue.line', values: { names: formatList(problem.instances, locale) } });
     case 'backup_settings_unreadable':
       return createProblem(kind, { key: 'problem.backup_settings_unreadable' }, { key: 'problem.backup_settings_unreadable.line', values: { file: problem.file } });
     case 'state_file_damaged': {

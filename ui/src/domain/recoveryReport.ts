@@ -1,6 +1,6 @@
 // Summarizes and describes the recovery report: what would happen if a host failed now.
 
-import type { DataLoss, HostRecovery, InstanceRecovery, RecoveryFix, RecoveryGap, RecoveryOutcome } from '../api/generated/contract';
+import type { BackupGap, DataLoss, HostRecovery, InstanceRecovery, RecoveryFix, RecoveryGap, RecoveryOutcome } from '../api/generated/contract';
 import type { I18n } from '../i18n/useI18n';
 import { formatDuration } from './format';
 import { describeRefusal } from './placement';
@@ -107,6 +107,20 @@ export function groupGaps(instances: readonly InstanceRecovery[]): readonly GapG
     groups.set(key, { key, gap, fix, instances: [...(group?.instances ?? []), instance], isSevere });
   }
   return [...groups.values()].sort((a, b) => Number(b.isSevere) - Number(a.isSevere));
+}
+
+/** Instances whose backups have the same gap. */
+export interface BackupGapGroup {
+  readonly gap: BackupGap;
+  readonly instances: readonly string[];
+}
+
+const BACKUP_GAPS: readonly BackupGap[] = ['test_failed', 'test_overdue', 'test_inconclusive', 'untested'];
+
+/** Groups instances by what their restore tests leave open, worst first. */
+export function groupBackupGaps(instances: readonly InstanceRecovery[]): readonly BackupGapGroup[] {
+  const groups = BACKUP_GAPS.map((gap) => ({ gap, instances: instances.filter(({ backup }) => backup?.gap === gap).map(({ instance }) => instance) }));
+  return groups.filter((group) => group.instances.length > 0);
 }
 
 export function describeOutcome(outcome: RecoveryOutcome, nameOf: NameLookup, i18n: I18n): string {

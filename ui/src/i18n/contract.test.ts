@@ -14,6 +14,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   ActivityKind: (kind) => [`activity.${kind}`],
   AfterImport: (then) => [`import.then.${then}`, `import.then.${then}.line`],
   AuditAction: (action) => [`audit.${action}`],
+  BackupGap: (gap) => [`restore_tests.gap.${gap}`, `restore_tests.gap.${gap}.fix`],
   BootDeviceKind: (kind) => [`hardware.part.${kind}`],
   CapabilityName: (name) => [`capability.${name}`, `capability.${name}.lacks`, `capability.${name}.fix`],
   CapabilityState: (state) => [`host.capability.${state}`],
@@ -62,6 +63,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   RecoveryOutcome: (outcome) => [`report.outcome.${outcome}`],
   // A missing feature is named by its `HostFeature`.
   Refusal: (reason) => (reason === 'feature_missing' ? [] : [`refusal.${reason}`]),
+  RestoreTestOutcome: (outcome) => [`restore_tests.state.${outcome}`],
   // `running` is displayed as either the `booting` or the `ready` phase and has no message of its own.
   RunState: (state) => (state === 'running' ? ['phase.booting', 'phase.ready'] : [`phase.${state}`, `blocked.${state}`]),
   RosterProblem: (problem) => [`classes.roster.${problem}`],

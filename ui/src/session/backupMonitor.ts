@@ -6,7 +6,7 @@ import type { BackupReport, BackupReports } from '../domain/backupCoverage';
 import { CommandRefused, type Platform } from '../platform';
 import type { PoolStore } from './pool';
 
-/** Applies to a host that is backing up, restoring or checking its repository. */
+/** Applies to a host that is backing up, restoring, testing a restore or checking its repository. */
 const ACTIVE_POLL_INTERVAL_MS = 2000;
 
 /** One poll loop for each connected host, shared by all watchers. */
@@ -46,7 +46,7 @@ export function createBackupMonitor(platform: Pick<Platform, 'call'>, pool: Pool
     const { reports } = store.getState();
     // Most polls change nothing, and must not re-render tables with thousands of rows.
     if (JSON.stringify(reports.get(hostId)) !== JSON.stringify(report)) store.setState({ reports: new Map(reports).set(hostId, report) });
-    const isActive = report.status?.work !== undefined || report.status?.check?.is_running === true;
+    const isActive = report.status?.work !== undefined || report.status?.check?.is_running === true || report.status?.instances.some(({ restore_test: tests }) => tests?.is_running) === true;
     current.timer = setTimeout(() => void poll(hostId), isActive ? ACTIVE_POLL_INTERVAL_MS : Math.min(...[...watchers].map(({ intervalMs }) => intervalMs)));
   };
 

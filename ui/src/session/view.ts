@@ -110,6 +110,8 @@ export type OpenDialog =
   | { readonly kind: 'delete_backup_job'; readonly job: BackupJob; readonly host: string }
   /** Show the runs of a backup job. */
   | { readonly kind: 'backup_runs'; readonly job: string; readonly name: string }
+  /** Schedule the restore tests of a backup job. */
+  | { readonly kind: 'restore_test_schedule'; readonly job: BackupJob }
   /** Edit the backup settings of a single host. */
   | { readonly kind: 'backup_settings'; readonly host: string }
   /**

@@ -3,6 +3,7 @@
 import i18next from 'i18next';
 
 import type { AddHostOutcome, ApiError, PoolSnapshot, StackTemplate } from '../api/generated/contract';
+import { listPoolJobs } from '../domain/backupJobs';
 import type { HostTab, InstanceTab, Route } from '../domain/route';
 import { listServices } from '../domain/services';
 import { defaultSchedule } from '../domain/schedule';
@@ -296,6 +297,22 @@ export const VIEWS: Readonly<Record<string, View>> = {
       await showBackupJob(session);
       await showDialog(session, { kind: 'backup_runs', job: 'nightly', name: 'Nightly' });
       await waitForElement('dialog tbody th');
+    },
+  },
+  'failed restore test': {
+    scene: 'backed_up',
+    open: async ({ session }) => {
+      const id = findInstanceId(session, 'mail');
+      await session.platform.call('machine_backups', { machine: session.pool.getState().pool.order[0] ?? '', action: { kind: 'test_restore', instance: id } });
+      await showPageWith(session, { page: 'instance', id, tab: 'backups' }, 'main details pre');
+    },
+  },
+  'restore test schedule': {
+    scene: 'office',
+    open: async ({ session }) => {
+      await showBackupJob(session);
+      const [first] = listPoolJobs(session.backups.store.getState().reports);
+      if (first) await showDialog(session, { kind: 'restore_test_schedule', job: first.job });
     },
   },
   'host backup settings': { scene: 'classroom', open: ({ session }) => showBackupForm(session, 'backup_settings', 1) },

@@ -5,9 +5,10 @@ import { JobDialog } from './JobDialog';
 import { RecoveryKeyDialog } from './RecoveryKeyDialog';
 import { ReplaceKeyDialog } from './ReplaceKeyDialog';
 import { RestoreDialog } from './RestoreDialog';
+import { RestoreTestScheduleDialog } from './RestoreTestScheduleDialog';
 import { RunHistoryDialog } from './RunHistoryDialog';
 
-type BackupDialog = Extract<OpenDialog, { kind: 'backup_job' | 'delete_backup_job' | 'backup_runs' | 'backup_settings' | 'restore' | 'replace_recovery_key' | 'recovery_key' }>;
+type BackupDialog = Extract<OpenDialog, { kind: 'backup_job' | 'delete_backup_job' | 'backup_runs' | 'backup_settings' | 'restore' | 'restore_test_schedule' | 'replace_recovery_key' | 'recovery_key' }>;
 
 /** The backup dialogs load together, so that a new recovery key replaces the form that requested it without a gap. */
 export function BackupDialogs({ dialog }: { dialog: BackupDialog }) {
@@ -22,6 +23,8 @@ export function BackupDialogs({ dialog }: { dialog: BackupDialog }) {
       return <BackupSettingsDialog key={dialog.host} hostId={dialog.host} />;
     case 'restore':
       return <RestoreDialog request={dialog} />;
+    case 'restore_test_schedule':
+      return <RestoreTestScheduleDialog key={dialog.job.id} job={dialog.job} />;
     case 'replace_recovery_key':
       return <ReplaceKeyDialog hostId={dialog.host} />;
     case 'recovery_key':

@@ -13,6 +13,7 @@ import { Card, Item, Items } from '../../primitives/Page';
 import { Disclosure } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { DamageItem } from './DamageItem';
+import { hasRestoreTestProblem, RestoreTestProblem } from './RestoreTestProblem';
 import { RunBackupButton } from './RunBackupButton';
 import { useBackupAction } from './useBackupAction';
 import type { RestorePoints } from './useRestorePoints';
@@ -55,6 +56,7 @@ export function BackupProblems({ reports, restorePoints }: { reports: BackupRepo
         />
       )),
       status?.check?.damage && <DamageItem key={`${hostId} damage`} hostId={hostId} hostName={host} damage={status.check.damage} isChecking={status.check.is_running} />,
+      ...(status?.instances ?? []).filter(hasRestoreTestProblem).map((record) => <RestoreTestProblem key={`${hostId} test ${record.instance}`} record={record} />),
       errorItem('check', status?.check?.problem),
       errorItem('prune', status?.untidy),
       errorItem('listing', restorePoints.errors.get(hostId), retryListing),

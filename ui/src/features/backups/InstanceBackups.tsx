@@ -21,6 +21,8 @@ import { InstanceResult } from './BackupResult';
 import styles from './Backups.module.css';
 import { ErrorNotice } from './ErrorNotice';
 import { RestoreButton } from './RestoreButton';
+import { RestoreTestSummary } from './RestoreTestResult';
+import { RestoreTestsCard } from './RestoreTestsCard';
 import { RunBackupButton } from './RunBackupButton';
 import { useRestorePoints } from './useRestorePoints';
 
@@ -39,7 +41,13 @@ export function InstanceBackups({ host, instance }: { host: PoolHost; instance: 
     );
   }
   if (host.link.state !== 'connected') return <UnreachableHost coverage={coverage} reports={reports} />;
-  return <Columns main={<RestorePointsCard coverage={coverage} reports={reports} />} aside={<StatusCard coverage={coverage} reports={reports} />} />;
+  const main = (
+    <>
+      <RestorePointsCard coverage={coverage} reports={reports} />
+      {coverage.record && <RestoreTestsCard coverage={coverage} record={coverage.record} reports={reports} />}
+    </>
+  );
+  return <Columns main={main} aside={<StatusCard coverage={coverage} reports={reports} />} />;
 }
 
 /** Offers a restore on another host, or shows its progress. */
@@ -93,6 +101,11 @@ function StatusCard({ coverage, reports }: { coverage: BackupCoverage; reports: 
             <Fact name={i18n.t('backups.column.size')} note={i18n.t('backups.added', { size: formatMib(record.added_mib, i18n.locale) })}>
               {record.size_mib ? formatMib(record.size_mib, i18n.locale) : '–'}
             </Fact>
+            {record.restore_test && (
+              <Fact name={i18n.t('restore_tests.column.test')}>
+                <RestoreTestSummary tests={record.restore_test} now={new Date(now)} />
+              </Fact>
+            )}
           </>
         )}
         {jobs.map(({ job: { id, spec } }) => (

@@ -6,6 +6,7 @@ import { summarizeBackups, type BackupCoverage, type BackupReports } from '../..
 import { listCoveredInstances, listJobHosts, listPoolJobs, type PoolJob } from '../../domain/backupJobs';
 import { formatBackupInterval, formatBackupTarget, formatRetention, listBackupHosts } from '../../domain/backups';
 import { createHostNamer } from '../../domain/displayNames';
+import { findRestoreTestSchedule } from '../../domain/restoreTests';
 import { formatSchedule } from '../../i18n/schedule';
 import { useI18n } from '../../i18n/useI18n';
 import { MenuButton } from '../../primitives/MenuButton';
@@ -39,11 +40,13 @@ export function JobTable({ coverage, reports }: { coverage: readonly BackupCover
   const poolJobRow = (poolJob: PoolJob): JobRow => {
     const { id, spec } = poolJob.job;
     const counts = hosts.map((host) => listCoveredInstances(spec, pool, host).length).filter((count) => count > 0);
+    const tests = findRestoreTestSchedule(id, reports);
+    const schedules = [formatSchedule(spec.schedule, i18n), ...(tests ? [i18n.t('restore_tests.schedule.summary', { schedule: formatSchedule(tests, i18n) })] : [])].join(' · ');
     return {
       id,
       name: spec.name,
       instances: i18n.t('backup_jobs.instances', { instances: counts.reduce((sum, count) => sum + count, 0), count: counts.length }),
-      schedule: spec.is_paused ? <Status tone="warn">{i18n.t('backup_jobs.paused')}</Status> : <TruncatedText text={formatSchedule(spec.schedule, i18n)} />,
+      schedule: spec.is_paused ? <Status tone="warn">{i18n.t('backup_jobs.paused')}</Status> : <TruncatedText text={schedules} />,
       target: spec.target,
       retention: spec.retention,
       result: poolJob.lastRun ? <RunSummary run={poolJob.lastRun} /> : <Status tone="plain">{i18n.t('backup_jobs.never')}</Status>,
@@ -110,6 +113,7 @@ function PoolJobActions({ poolJob: { job }, hostId }: { poolJob: PoolJob; hostId
         actions={[
           { label: i18n.t('backup_jobs.history'), run: () => openDialog({ kind: 'backup_runs', job: id, name: spec.name }) },
           { label: i18n.t('backup_jobs.edit'), run: () => openDialog({ kind: 'backup_job', job }) },
+          { label: i18n.t('restore_tests.schedule'), run: () => openDialog({ kind: 'restore_test_schedule', job }) },
           {
             label: i18n.t(spec.is_paused ? 'backup_jobs.resume' : 'backup_jobs.pause'),
             disabledReason: isBusy ? i18n.t('backups.busy') : undefined,

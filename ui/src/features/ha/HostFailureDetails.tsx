@@ -6,15 +6,16 @@ import { Link } from '../../components/Link';
 import { canJoinHosts } from '../../domain/clusterNetwork';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
 import { findInstance, type Pool } from '../../domain/pool';
-import { describeFix, describeGap, describeOutcome, groupGaps, lossSeverity, RECOVERY_VERDICTS, verdictOf } from '../../domain/recoveryReport';
+import { describeFix, describeGap, describeOutcome, groupBackupGaps, groupGaps, lossSeverity, RECOVERY_VERDICTS, verdictOf } from '../../domain/recoveryReport';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Card, Columns, EmptyState, Item, Items, Status } from '../../primitives/Page';
 import { useSession } from '../../session';
 import { useNameLookup } from '../../session/useNameLookup';
-import { BackAfter, DataLossCell, VERDICT_TONES } from './RecoveryCells';
+import { BackupGapItem } from './BackupGapItem';
+import { BackAfter, BackupProofCell, DataLossCell, VERDICT_TONES } from './RecoveryCells';
 
-const backAfterSeconds = ({ outcome }: InstanceRecovery) => ('back_after_s' in outcome ? outcome.back_after_s : undefined);
+const backAfterSeconds = ({ outcome, backup }: InstanceRecovery) => ('back_after_s' in outcome ? outcome.back_after_s : (backup?.back_after_s ?? undefined));
 
 /** The outcome for each instance if one host failed now, and the gaps with their fixes. */
 export function HostFailureDetails({ pool, host, recovery }: { pool: Pool; host: PoolHost; recovery: HostRecovery }) {
@@ -44,11 +45,13 @@ export function HostFailureDetails({ pool, host, recovery }: { pool: Pool; host:
       },
       { id: 'back', label: i18n.t('report.column.back'), width: 110, sortKey: (row) => backAfterSeconds(row) ?? Infinity, cell: (row) => <BackAfter seconds={backAfterSeconds(row)} /> },
       { id: 'loss', label: i18n.t('report.column.loss'), sortKey: (row) => lossSeverity(row.data_loss), cell: (row) => <DataLossCell loss={row.data_loss} /> },
+      { id: 'proven', label: i18n.t('restore_tests.column.proven'), width: 120, sortKey: ({ backup }) => backup?.proven_at ?? '', cell: ({ backup }) => backup && <BackupProofCell proof={backup} /> },
     ],
     [i18n, nameOf],
   );
   const title = i18n.t('report.host', { host: createHostNamer(i18n).within(host) });
   const gaps = groupGaps(instances);
+  const backupGaps = groupBackupGaps(instances);
   const formatNames = (ids: readonly string[]) => formatNameList(ids.map((id) => nameOf(id)), i18n);
   const simulateButton = (
     <Button small onClick={() => void session.plans.generate({ ask: 'failure', machine: host.id })}>
@@ -82,7 +85,10 @@ export function HostFailureDetails({ pool, host, recovery }: { pool: Pool; host:
                 {i18n.join(i18n.t('report.gap.affects', { names: formatNames(ids) }), fix ? describeFix(fix, nameOf, i18n) : undefined)}
               </Item>
             ))}
-            {gaps.length + recovery.fenced.length === 0 && <Item icon="check" tone="ok" title={i18n.t('report.gaps.none')} />}
+            {backupGaps.map((group) => (
+              <BackupGapItem key={group.gap} group={group} names={formatNames(group.instances)} />
+            ))}
+            {gaps.length + backupGaps.length + recovery.fenced.length === 0 && <Item icon="check" tone="ok" title={i18n.t('report.gaps.none')} />}
           </Items>
         </Card>
       }

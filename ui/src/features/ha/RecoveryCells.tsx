@@ -1,14 +1,15 @@
 // Table cells that the recovery report uses for both hosts and instances.
 
-import type { DataLoss } from '../../api/generated/contract';
-import { formatElapsed } from '../../domain/format';
+import type { BackupProof, DataLoss } from '../../api/generated/contract';
+import { formatAge, formatElapsed } from '../../domain/format';
 import { describeDataLoss, type RecoveryVerdict } from '../../domain/recoveryReport';
 import { useI18n } from '../../i18n/useI18n';
 import { Status, type Tone } from '../../primitives/Page';
+import { useNow } from '../../primitives/useNow';
 
 export const VERDICT_TONES: Readonly<Record<RecoveryVerdict, Tone>> = { down: 'no', manual: 'warn', automatic: 'ok', idle: 'plain' };
 
-/** The time until an automatic recovery is complete. A manual one has no predictable time. */
+/** The time until a recovery is complete. A manual one has a time only if a restore test has measured it. */
 export function BackAfter({ seconds }: { seconds: number | undefined }) {
   const i18n = useI18n();
   return seconds === undefined ? null : i18n.t('report.back', { time: formatElapsed(seconds * 1000, i18n.locale) });
@@ -18,4 +19,12 @@ export function DataLossCell({ loss }: { loss: DataLoss }) {
   const text = describeDataLoss(loss, useI18n());
   if (loss.kind === 'nothing' || loss.kind === 'recent_writes') return text;
   return <Status tone={loss.kind === 'everything' ? 'no' : 'warn'}>{text}</Status>;
+}
+
+/** When a restore test last passed. A later failure voids that. */
+export function BackupProofCell({ proof: { proven_at: provenAt, gap } }: { proof: BackupProof }) {
+  const i18n = useI18n();
+  const now = new Date(useNow(10_000));
+  if (gap === 'test_failed') return <Status tone="no">{i18n.t('backups.state.failed')}</Status>;
+  return provenAt === null ? i18n.t('restore_tests.never_proven') : formatAge(new Date(provenAt), now, i18n.locale);
 }

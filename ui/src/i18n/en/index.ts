@@ -30,6 +30,7 @@ import { plans } from './plans';
 import { practice } from './practice';
 import { portal } from './portal';
 import { recoveryReport } from './recoveryReport';
+import { restoreTests } from './restoreTests';
 import { replication } from './replication';
 import { schedule } from './schedule';
 import { services } from './services';
@@ -76,6 +77,7 @@ export const en = {
   ...maintenance,
   ...portal,
   ...recoveryReport,
+  ...restoreTests,
   ...services,
   ...stacks,
   ...settings,

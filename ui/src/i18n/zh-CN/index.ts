@@ -31,6 +31,7 @@ import { plans } from './plans';
 import { practice } from './practice';
 import { portal } from './portal';
 import { recoveryReport } from './recoveryReport';
+import { restoreTests } from './restoreTests';
 import { replication } from './replication';
 import { schedule } from './schedule';
 import { services } from './services';
@@ -74,6 +75,7 @@ export const zhCN: Catalogue = {
   ...maintenance,
   ...portal,
   ...recoveryReport,
+  ...restoreTests,
   ...services,
   ...stacks,
   ...settings,

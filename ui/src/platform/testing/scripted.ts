@@ -50,6 +50,7 @@ import { isImportCommand, ScriptedImports } from './imports';
 import { buildMetricsCharts } from './metrics';
 import { listDisksAtStake, generatePlan, checkRecovery, findReserveViolations } from './plans';
 import { predictRecovery } from './recovery';
+import { ScriptedRestoreTests } from './restoreTests';
 import { fixtureId, buildInstance, buildHost, buildStorage, TEMPLATES, withAllocations } from './scenes';
 import { applySnapshotAction, applySnapshotPolicy, completePendingSnapshots } from './snapshots';
 import { findHostGroup, listStackMemberIds, buildStackSecrets, buildRoleService, STACK_TEMPLATES, planStackPlacement, withServices } from './stacks';
@@ -128,6 +129,7 @@ export class ScriptedPlatform implements Platform {
   /** Hosts with backups enabled; initially only the first host. */
   private readonly backupHosts: Set<string>;
   private readonly backupJobs = new ScriptedBackupJobs();
+  private readonly restoreTests = new ScriptedRestoreTests();
   private readonly exports = new ScriptedExports();
   readonly users = new ScriptedUsers({ pool: () => this.pool, update: (update) => this.updatePool(update) });
   readonly imports = new ScriptedImports({
@@ -412,7 +414,7 @@ export class ScriptedPlatform implements Platform {
         this.setDraining({ machine: command.args.host, draining: command.name === 'maintenance_enter' });
         return null;
       case 'machine_backups':
-        return this.handleBackupAction(command.args);
+        return this.restoreTests.handle(this.pool, command.args.action) ?? this.restoreTests.extend(this.handleBackupAction(command.args));
       case 'backups_find':
         return this.findBackups(command.args);
       case 'machine_storage':

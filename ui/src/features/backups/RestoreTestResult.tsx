@@ -1,0 +1,36 @@
+import type { ApiError, RestoreTestStatus } from '../../api/generated/contract';
+import { describeError } from '../../domain/errors';
+import { formatAge } from '../../domain/format';
+import { restoreTestStateOf, type RestoreTestState } from '../../domain/restoreTests';
+import { useI18n, type I18n } from '../../i18n/useI18n';
+import { Status, type Tone } from '../../primitives/Page';
+
+const STATE_TONES: Readonly<Record<RestoreTestState, Tone>> = {
+  restore_failed: 'no',
+  boot_failed: 'no',
+  overdue: 'no',
+  postponed: 'warn',
+  inconclusive: 'warn',
+  unknown: 'plain',
+  untested: 'plain',
+  running: 'accent',
+  passed: 'ok',
+};
+
+export function RestoreTestResult({ state }: { state: RestoreTestState }) {
+  return <Status tone={STATE_TONES[state]}>{useI18n().t(`restore_tests.state.${state}`)}</Status>;
+}
+
+/** The state of an instance's tests, with the age of a pass. */
+export function RestoreTestSummary({ tests, now }: { tests: RestoreTestStatus; now: Date }) {
+  const i18n = useI18n();
+  const state = restoreTestStateOf(tests);
+  if (state !== 'passed' || !tests.last) return <RestoreTestResult state={state} />;
+  return <Status tone="ok">{i18n.t('restore_tests.passed', { age: formatAge(new Date(tests.last.started_at), now, i18n.locale) })}</Status>;
+}
+
+/** Words why a test failed or was skipped. The usual remedies for these codes are about starting an instance. */
+export function describeTestError(error: ApiError, i18n: I18n): string {
+  const { cause, remedy, details } = describeError(error, i18n);
+  return error.code === 'guest_panicked' || error.code === 'insufficient_memory' ? cause : i18n.join(cause, remedy, details);
+}

@@ -1,0 +1,65 @@
+import { useState } from 'react';
+
+import type { BackupJob, PoolHost, Schedule } from '../../api/generated/contract';
+import { ScheduleField } from '../../components/ScheduleField';
+import { listCoveredInstances, listJobHosts } from '../../domain/backupJobs';
+import { createHostNamer, formatNameList } from '../../domain/displayNames';
+import { defaultRestoreTestSchedule, findRestoreTestSchedule } from '../../domain/restoreTests';
+import { isValidSchedule } from '../../domain/schedule';
+import { useI18n } from '../../i18n/useI18n';
+import { Checkbox } from '../../primitives/Field';
+import { FormDialog } from '../../primitives/FormDialog';
+import { Notice } from '../../primitives/Panel';
+import { useSession } from '../../session';
+import { useBackupReports } from '../../session/useBackupReports';
+import { useCloseDialog } from '../../session/useCloseDialog';
+import { ErrorNotice } from './ErrorNotice';
+import { useBackupAction } from './useBackupAction';
+
+/** Sets or disables the schedule on which a job's instances are tested. */
+export function RestoreTestScheduleDialog({ job }: { job: BackupJob }) {
+  const session = useSession();
+  const i18n = useI18n();
+  const pool = session.pool((state) => state.pool);
+  const reports = useBackupReports('foreground');
+  const close = useCloseDialog();
+  const [schedule, setSchedule] = useState<Schedule>(() => findRestoreTestSchedule(job.id, reports) ?? defaultRestoreTestSchedule());
+  const [isEnabled, setEnabled] = useState(true);
+
+  const hosts = listJobHosts(pool, reports);
+  const reportsTests = ({ id }: PoolHost) => reports.get(id)?.status?.instances.some(({ restore_test: tests }) => tests) === true;
+  const outdated = hosts.filter((host) => !reportsTests(host) && listCoveredInstances(job.spec, pool, host).length > 0);
+  const host = hosts.find(reportsTests) ?? hosts[0];
+  const { run, isBusy, error } = useBackupAction(host?.id ?? '', 'inline');
+  const disabledReason = !host ? i18n.t('backups.no_host') : isEnabled && !isValidSchedule(schedule) ? i18n.t('schedule.start.invalid') : undefined;
+  const save = async () => {
+    if (!(await run({ kind: 'schedule_restore_tests', job: job.id, ...(isEnabled && { schedule }) }))) return;
+    void session.backups.refresh(hosts.map(({ id }) => id));
+    close();
+  };
+  return (
+    <FormDialog
+      title={i18n.t('restore_tests.schedule.of', { name: job.spec.name })}
+      subtitle={i18n.t('restore_tests.line')}
+      closeLabel={i18n.t('dialog.close')}
+      cancelLabel={i18n.t('dialog.cancel')}
+      submit={{ label: i18n.t('restore_tests.schedule.save'), disabledReason }}
+      busyLabel={isBusy ? i18n.t('dialog.working') : undefined}
+      note={<ErrorNotice error={error} />}
+      onClose={close}
+      onSubmit={() => {
+        if (!isBusy && disabledReason === undefined) void save();
+      }}
+    >
+      <Checkbox label={i18n.t('restore_tests.schedule.enabled')} checked={isEnabled} onCheck={setEnabled} />
+      {isEnabled && (
+        <>
+          <ScheduleField value={schedule} onChange={setSchedule} />
+          <p>{i18n.t('restore_tests.cost')}</p>
+          {job.spec.is_paused && <Notice tone="warn">{i18n.t('restore_tests.paused')}</Notice>}
+          {outdated.length > 0 && <Notice tone="warn">{i18n.t('restore_tests.outdated', { hosts: formatNameList(outdated.map(createHostNamer(i18n).within), i18n) })}</Notice>}
+        </>
+      )}
+    </FormDialog>
+  );
+}
