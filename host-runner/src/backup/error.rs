@@ -147,6 +147,8 @@ pub enum BackupError {
     NoKernel { reason: String },
     #[error("the guest of the previous restore test does not exit; check the host's disks")]
     TestGuestRemains,
+    #[error("the restore test waits for a restore that is in progress")]
+    RestoreHasPriority,
     /// The quota of the instance's owner does not admit it.
     #[error("{}", .0.message)]
     Quota(Box<ApiError>),

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{
-    ApiError, BackupInfo, InstanceSpec, RESTORE_TEST_BOOT_TIMEOUT_S_MAX, RestoreTest, RestoreTestOutcome,
-    StartRestoreTest, TaskStepKind,
+    ApiError, BackupInfo, InstanceSpec, Mib, RESTORE_TEST_BOOT_TIMEOUT_S_MAX, RestoreTest,
+    RestoreTestOutcome, StartRestoreTest, TaskStepKind,
 };
 use planner::Refusal;
 use tokio::time::Instant;
@@ -15,8 +15,9 @@ use super::boot::BootWatcher;
 use super::sandbox::RestoredGuest;
 use super::{TestError, task_key};
 use crate::backup::restic::ResticRepository;
+use crate::backup::restore_queue::PendingRestore;
 use crate::backup::unpack::{BackupContents, RestoreProgress};
-use crate::backup::{BackupError, BackupManager};
+use crate::backup::{BackupError, BackupManager, lock};
 use crate::state::db::InstanceRecord;
 use crate::sys::clock::now;
 
@@ -87,7 +88,11 @@ impl BackupManager {
             .clear()
             .await
             .map_err(TestError::Postponed)?;
-        self.admit_test(&record.spec).await?;
+        let size = lock(&self.settings)
+            .instances
+            .get(&record.id)
+            .map(|state| state.size);
+        self.admit_test(&record.spec, size.unwrap_or_default()).await?;
         let setup = self
             .current_setup()
             .ok_or(BackupError::Disabled)
@@ -104,7 +109,7 @@ impl BackupManager {
             let contents = BackupContents::read(&setup.repository, &backup.backup).await?;
             self.unpack_to_scratch(contents, &progress).await
         };
-        let unpacked = self.with_copy_progress(record, &progress, unpack).await;
+        let unpacked = self.unless_restore_is_queued(record, &progress, unpack).await?;
         let unpacked = unpacked.map_err(|error| match error {
             BackupError::InsufficientScratchSpace { .. } => postponed(error),
             BackupError::Restic { .. } | BackupError::Damaged { .. } => {
@@ -129,17 +134,21 @@ impl BackupManager {
             .ok_or(BackupError::NoBackups)
     }
 
-    async fn with_copy_progress<T>(
+    /// Reports the progress of unpacking, and abandons it for a real restore, which would have to wait for it.
+    async fn unless_restore_is_queued<T>(
         &self,
         record: &InstanceRecord,
         progress: &RestoreProgress,
         work: impl Future<Output = T>,
-    ) -> T {
+    ) -> Result<T, TestError> {
         let (mut work, key) = (pin!(work), task_key(record.id));
         loop {
+            if (lock(&self.settings).restore_queue.iter()).any(PendingRestore::is_active) {
+                return Err(TestError::Postponed(BackupError::RestoreHasPriority.to_api()));
+            }
             (self.instances.task_log).progress(&key, TaskStepKind::CopyDisks, progress.percent(), None);
             if let Ok(result) = tokio::time::timeout(PROGRESS_INTERVAL, &mut work).await {
-                return result;
+                return Ok(result);
             }
         }
     }
@@ -152,7 +161,7 @@ impl BackupManager {
         result: &mut RestoreTest,
     ) -> Result<(), TestError> {
         let spec = &restored.manifest.spec;
-        self.admit_test(spec).await?;
+        self.admit_test(spec, Mib::ZERO).await?;
         (self.instances.task_log).progress(&task_key(record.id), TaskStepKind::Boot, None, None);
         // An instance has a boot time only if it signalled readiness by itself, not through an open port.
         let usual_boot_ms = (record.launch.as_ref().and_then(|launch| launch.boot_ms))
@@ -180,17 +189,25 @@ impl BackupManager {
         Ok(())
     }
 
-    /// Checks that the host could start one more instance of this size.
-    async fn admit_test(&self, spec: &InstanceSpec) -> Result<(), TestError> {
+    /// Checks that the host could start one more instance of this size, and has not allocated the `disk` space that
+    /// the test is yet to fill.
+    async fn admit_test(&self, spec: &InstanceSpec, disk: Mib) -> Result<(), TestError> {
         let capacity = self.instances.admission.capacity().await;
-        let free_mib = capacity
+        let free = capacity
             .map_err(|error| TestError::Postponed(error.to_api()))?
-            .memory_free;
-        let needed_mib = spec.memory_mib;
+            .free();
         let refusal = if self.host_info.current().draining == Some(true) {
             Refusal::Draining
-        } else if needed_mib > free_mib {
-            Refusal::InsufficientMemory { needed_mib, free_mib }
+        } else if spec.memory_mib > free.memory {
+            Refusal::InsufficientMemory {
+                needed_mib: spec.memory_mib,
+                free_mib: free.memory,
+            }
+        } else if disk > free.disk {
+            Refusal::InsufficientDisk {
+                needed_mib: disk,
+                free_mib: free.disk,
+            }
         } else {
             return Ok(());
         };
@@ -198,12 +215,12 @@ impl BackupManager {
         Err(TestError::Postponed(ApiError::of_refusal(&refusal, message)))
     }
 
-    /// Returns once instances need the guest's memory. The guest has no allocation, so a test never makes the host
-    /// refuse a start or a failover; it gives way instead.
+    /// Returns once instances need the guest's memory. The guest has no allocation, so the host never refuses a start
+    /// or a failover for that memory; the test gives way instead.
     async fn wait_until_displaced(&self, spec: &InstanceSpec) -> TestError {
         loop {
             tokio::time::sleep(ADMISSION_INTERVAL).await;
-            if let Err(error) = self.admit_test(spec).await {
+            if let Err(error) = self.admit_test(spec, Mib::ZERO).await {
                 return error;
             }
         }

@@ -1,4 +1,4 @@
-import type { ApiError, RestoreTestStatus } from '../../api/generated/contract';
+import type { ApiError, ErrorCode, RestoreTestStatus } from '../../api/generated/contract';
 import { describeError } from '../../domain/errors';
 import { formatAge } from '../../domain/format';
 import { restoreTestStateOf, type RestoreTestState } from '../../domain/restoreTests';
@@ -29,8 +29,11 @@ export function RestoreTestSummary({ tests, now }: { tests: RestoreTestStatus; n
   return <Status tone="ok">{i18n.t('restore_tests.passed', { age: formatAge(new Date(tests.last.started_at), now, i18n.locale) })}</Status>;
 }
 
-/** Words why a test failed or was skipped. The usual remedies for these codes are about starting an instance. */
+/** The usual remedies for these codes are about starting an instance. */
+const CODES_WITH_INSTANCE_REMEDY: readonly ErrorCode[] = ['guest_panicked', 'insufficient_memory', 'insufficient_disk', 'draining'];
+
+/** Words why a test failed or was skipped. */
 export function describeTestError(error: ApiError, i18n: I18n): string {
   const { cause, remedy, details } = describeError(error, i18n);
-  return error.code === 'guest_panicked' || error.code === 'insufficient_memory' ? cause : i18n.join(cause, remedy, details);
+  return CODES_WITH_INSTANCE_REMEDY.includes(error.code) ? cause : i18n.join(cause, remedy, details);
 }
