@@ -116,7 +116,7 @@ pub enum AppError {
     },
     #[error("cannot access the desktop app's database")]
     Database(#[from] HistoryError),
-    /// An export failed on the host or in the local folder.
+    /// An export, or a download from a backup, failed on the host or in the local folder.
     #[error("{0}")]
     Export(ApiError),
     #[error("cannot draw the chart")]

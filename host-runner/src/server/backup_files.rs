@@ -57,7 +57,7 @@ pub async fn show(
     Ok(JsonResponse(api.backup_browser.status(id)?))
 }
 
-/// Closes a session and deletes the unpacked backup. Succeeds if it does not exist.
+/// Closes a session once its downloads have ended, and deletes the unpacked backup. Succeeds if it does not exist.
 #[utoipa::path(
     delete, path = "/v1/backup-sessions/{id}",
     operation_id = "close_backup_session",

@@ -1,6 +1,7 @@
 //! Backups with the real restic: repository damage and repair, unreadable settings, and restores to a storage
 //! pool.
 
+mod files;
 mod jobs;
 mod remote_targets;
 mod restore_tests;

@@ -46,6 +46,7 @@ use crate::services::stacks;
 use crate::ssh::default_login;
 use crate::ssh::ssh_aliases;
 use crate::ssh::uploads;
+use crate::storage::backup_files;
 use crate::storage::backups;
 use crate::storage::images;
 use crate::storage::pools;
@@ -315,6 +316,23 @@ async fn run(app: &Arc<App>, context: &RequestContext, command: Command) -> Resu
         Command::TaskControl { host, task, action } => {
             to_json(tasks::control(app, context, host, task, action).await?)
         }
+        Command::BackupSessionOpen { session, request } => {
+            to_json(backup_files::open(app, context, session, &request).await?)
+        }
+        Command::BackupSessionGet { session } => to_json(backup_files::status(app, context, session).await?),
+        Command::BackupSessionClose { session } => to_json(backup_files::close(app, context, session).await?),
+        Command::BackupSessionList { session, query } => {
+            to_json(backup_files::list(app, context, session, &query).await?)
+        }
+        Command::BackupDownloadStart { session, request } => {
+            to_json(backup_files::start_download(app, context, session, &request).await?)
+        }
+        Command::BackupDownloadStep { session, download } => {
+            to_json(backup_files::step(app, context, session, download).await?)
+        }
+        Command::BackupDownloadDiscard { session, download } => {
+            to_json(backup_files::discard(app, context, session, download).await?)
+        }
         Command::ExportStart {
             host,
             target,
@@ -520,6 +538,13 @@ fn wire_name(command: &Command) -> &'static str {
         Command::UserKeyAuthorize { .. } => "machine_key_authorize",
         Command::TasksList {} => "tasks_list",
         Command::TaskControl { .. } => "task_control",
+        Command::BackupSessionOpen { .. } => "backup_session_open",
+        Command::BackupSessionGet { .. } => "backup_session_get",
+        Command::BackupSessionClose { .. } => "backup_session_close",
+        Command::BackupSessionList { .. } => "backup_session_list",
+        Command::BackupDownloadStart { .. } => "backup_download_start",
+        Command::BackupDownloadStep { .. } => "backup_download_step",
+        Command::BackupDownloadDiscard { .. } => "backup_download_discard",
         Command::ExportStart { .. } => "export_start",
         Command::ExportStep { .. } => "export_step",
         Command::ExportDiscard { .. } => "export_discard",
@@ -696,6 +721,13 @@ impl CommandTarget {
             | Command::TemplateSave { .. }
             | Command::TemplateRemove { .. }
             | Command::TemplateExport { .. } => target(None, None, true),
+            Command::BackupSessionOpen { session, .. }
+            | Command::BackupSessionGet { session }
+            | Command::BackupSessionClose { session }
+            | Command::BackupSessionList { session, .. }
+            | Command::BackupDownloadStart { session, .. }
+            | Command::BackupDownloadStep { session, .. }
+            | Command::BackupDownloadDiscard { session, .. } => target(Some(session.host), None, false),
             Command::MetricsCharts { host, .. }
             | Command::HostAudit { host, .. }
             | Command::UserKeyAuthorize { host }

@@ -10,6 +10,16 @@ use uuid::Uuid;
 
 use super::HostOutcome;
 
+/// A backup that is open for browsing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, TS)]
+#[serde(deny_unknown_fields)]
+pub struct BackupSessionRef {
+    /// The host that reads the backup.
+    pub host: Uuid,
+    /// Session ID, chosen by the UI.
+    pub id: Uuid,
+}
+
 /// An operation on a host's backups, or on the pool's backup jobs by way of that host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TS)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]

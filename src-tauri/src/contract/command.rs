@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use ts_rs::TS;
 use uuid::Uuid;
 
-use super::backups::{BackupAction, BackupActionResult};
+use super::backups::{BackupAction, BackupActionResult, BackupSessionRef};
 use super::batch::{BatchOutcome, BatchPreview, InstanceBatch};
 use super::metrics::{ChartStyle, MetricsChart};
 use super::plan::{
@@ -728,6 +728,35 @@ pub enum Command {
         task: Uuid,
         action: TaskAction,
     },
+    /// Starts opening a backup for browsing.
+    BackupSessionOpen {
+        session: BackupSessionRef,
+        request: api::OpenBackup,
+    },
+    /// Returns a session's task and, once that has succeeded, the backup's volumes.
+    BackupSessionGet { session: BackupSessionRef },
+    /// Closes a session once its downloads have ended.
+    BackupSessionClose { session: BackupSessionRef },
+    /// Returns a page of a directory in a backup.
+    BackupSessionList {
+        session: BackupSessionRef,
+        query: api::BackupListingQuery,
+    },
+    /// Starts the download of a file, or of a directory as an archive.
+    BackupDownloadStart {
+        session: BackupSessionRef,
+        request: api::StartBackupDownload,
+    },
+    /// Saves to the Downloads folder for about a second. Repeat it until the result has a path.
+    BackupDownloadStep {
+        session: BackupSessionRef,
+        download: api::BackupDownload,
+    },
+    /// Deletes an unfinished download.
+    BackupDownloadDiscard {
+        session: BackupSessionRef,
+        download: api::BackupDownload,
+    },
     /// Starts exporting an instance to a folder on this computer.
     ExportStart {
         host: Uuid,
@@ -976,6 +1005,13 @@ pub struct CommandResults {
     machine_audit: AuditPage,
     tasks_list: TaskList,
     task_control: (),
+    backup_session_open: api::BackupSession,
+    backup_session_get: api::BackupSession,
+    backup_session_close: (),
+    backup_session_list: api::BackupListing,
+    backup_download_start: api::BackupDownload,
+    backup_download_step: api::BackupSaveProgress,
+    backup_download_discard: (),
     export_start: (),
     export_step: api::ExportProgress,
     export_discard: (),

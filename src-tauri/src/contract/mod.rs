@@ -18,7 +18,7 @@ mod users;
 mod vm_import;
 
 pub use api::BackupRetention;
-pub use backups::{BackupAction, BackupActionResult, RestoredPool};
+pub use backups::{BackupAction, BackupActionResult, BackupSessionRef, RestoredPool};
 pub use batch::{BatchOutcome, BatchPreview, InstanceBatch};
 pub use command::{
     ActivityPage, AddHostOutcome, AddHostRequest, Command, CommandError, CommandRequest, CommandResults,

@@ -5,6 +5,7 @@
 //! - `GET /api/events` streams [`UiEvent`](crate::contract::UiEvent)s.
 //! - `/api/console/{machine}/{instance}`, `/api/screen/{machine}/{instance}` and `/api/shell/{machine}` are
 //!   WebSockets.
+//! - `POST /api/downloads` returns a ticket, with which `GET /api/downloads/{ticket}` sends a file from a backup.
 //! - `/api/portal` has the only routes that a user without the admin role can reach.
 //! - All other paths serve the UI's files.
 //!
@@ -16,6 +17,7 @@ mod admin_watch;
 mod auth;
 mod call;
 mod connections;
+mod downloads;
 mod events;
 mod key_filter;
 mod listener;
@@ -48,6 +50,7 @@ pub use origin::{InvalidPublicUrl, PublicUrl};
 pub use server_url::{record_server_url, server_url};
 pub use tls::{CertificateSource, ServerCertificate, TlsError};
 
+use self::downloads::Downloads;
 use self::sign_in::SignIn;
 use crate::app::App;
 use crate::cli::shutdown_signal;
@@ -59,6 +62,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 pub fn router(app: Arc<App>, ui_files: Router, access: ServerAccess) -> Router {
     let access = Arc::new(access);
     let sign_in = Arc::new(SignIn::new(Arc::clone(&app), Arc::clone(&access)));
+    let downloads = Downloads::new(Arc::clone(&app));
     let portal = portal::router().layer(from_fn_with_state(
         Arc::clone(&access),
         auth::require_user_session,
@@ -69,6 +73,10 @@ pub fn router(app: Arc<App>, ui_files: Router, access: ServerAccess) -> Router {
         .route("/console/{machine}/{instance}", get(streams::console))
         .route("/screen/{machine}/{instance}", get(streams::screen))
         .route("/shell/{machine}", get(streams::shell))
+        .route(
+            "/downloads",
+            post(downloads::issue_ticket).with_state(Arc::clone(&downloads)),
+        )
         .route("/logout", post(auth::logout))
         .fallback(call::no_such_endpoint)
         .layer(from_fn_with_state(
@@ -79,6 +87,10 @@ pub fn router(app: Arc<App>, ui_files: Router, access: ServerAccess) -> Router {
     let api = console
         .nest("/portal", portal)
         .route("/login", post(sign_in::login).with_state(sign_in))
+        .route(
+            "/downloads/{ticket}",
+            get(downloads::download).with_state(downloads),
+        )
         .layer(DefaultBodyLimit::max(api::BODY_BYTES_MAX))
         .layer(map_response(auth::forbid_caching));
     ui_files

@@ -1,5 +1,6 @@
 //! Storage pools, backups, images and templates.
 
+pub(crate) mod backup_files;
 pub(crate) mod backup_jobs;
 pub(crate) mod backup_targets;
 pub(crate) mod backups;

@@ -6,6 +6,7 @@
     reason = "a panic fails the test and reports its location"
 )]
 
+mod backup_files;
 mod batch;
 mod commands;
 mod hardware;

@@ -14,7 +14,7 @@ mod volumes;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use api::{
     BackupDownload, BackupListing, BackupListingQuery, BackupSession, BackupVolume, OpenBackup,
@@ -57,7 +57,9 @@ struct Session {
     /// Set once the backup is open.
     volumes: OnceLock<Vec<BackupVolume>>,
     requests: mpsc::Sender<Request>,
-    /// Fires when the session is closed or the agent stops.
+    /// Fires when the client closes a session that is open.
+    released: CancellationToken,
+    /// Fires when the client closes a session that is not open yet, or the agent stops.
     closed: CancellationToken,
 }
 
@@ -111,6 +113,7 @@ impl BackupBrowser {
             let session = Arc::new(Session {
                 volumes: OnceLock::new(),
                 requests,
+                released: CancellationToken::new(),
                 closed: self.stop.child_token(),
             });
             sessions.insert(id, Arc::clone(&session));
@@ -140,10 +143,14 @@ impl BackupBrowser {
         })
     }
 
-    /// Ends a session. Does nothing if it does not exist.
+    /// Ends a session once its downloads have ended, since a page cannot tell when its browser has finished one.
+    /// Does nothing if the session does not exist.
     pub fn close(&self, id: Uuid) {
         if let Ok(session) = self.find(id) {
-            session.closed.cancel();
+            session.released.cancel();
+            if session.volumes.get().is_none() {
+                session.closed.cancel();
+            }
         }
     }
 
@@ -252,7 +259,9 @@ impl BackupBrowser {
         };
         session.volumes.get_or_init(|| reader.volumes.clone());
         task_log.finish(&key, TaskOutcome::Succeeded);
-        while let Ok(Some(request)) = timeout(IDLE_TIMEOUT, queue.recv()).await {
+        while let Some(request) =
+            next_request(&mut queue, &session.released, reader.downloading_until()).await
+        {
             let is_usable = match request {
                 Request::List(query, reply) => respond(reply, reader.list(&query).await),
                 Request::StartDownload(request, reply) => {
@@ -298,6 +307,24 @@ impl BackupBrowser {
     }
 }
 
+/// Returns `None` once the session is idle, or is released and has no download that may continue.
+async fn next_request(
+    queue: &mut mpsc::Receiver<Request>,
+    released: &CancellationToken,
+    downloading_until: Option<Instant>,
+) -> Option<Request> {
+    let is_unused = async {
+        released.cancelled().await;
+        if let Some(deadline) = downloading_until {
+            tokio::time::sleep_until(deadline.into()).await;
+        }
+    };
+    tokio::select! {
+        request = timeout(IDLE_TIMEOUT, queue.recv()) => request.ok().flatten(),
+        () = is_unused => None,
+    }
+}
+
 fn task_key(session: Uuid) -> TaskKey {
     TaskKey::for_id(TaskKind::BackupBrowse, session)
 }
@@ -308,4 +335,20 @@ fn respond<T>(reply: Reply<T>, result: Result<T, BrowseError>) -> bool {
     // The client may have disconnected.
     let _sent = reply.send(result);
     is_usable
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn session_ends_when_idle_or_released() {
+        let (_requests, mut queue) = mpsc::channel(1);
+        let (released, started_at) = (CancellationToken::new(), tokio::time::Instant::now());
+        assert!(next_request(&mut queue, &released, None).await.is_none());
+        assert_eq!(started_at.elapsed().as_secs(), IDLE_TIMEOUT.as_secs());
+        released.cancel();
+        assert!(next_request(&mut queue, &released, None).await.is_none());
+        assert_eq!(started_at.elapsed().as_secs(), IDLE_TIMEOUT.as_secs());
+    }
 }

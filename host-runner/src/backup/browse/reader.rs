@@ -177,6 +177,12 @@ impl BackupReader {
         chunk
     }
 
+    /// Returns the time at which the unfinished downloads count as abandoned.
+    pub fn downloading_until(&self) -> Option<Instant> {
+        let active_at = self.downloads.iter().filter_map(|download| download.active_at);
+        active_at.max().map(|at| at + ABANDONED_AFTER)
+    }
+
     /// Forgets a download. The next command aborts its transfer.
     pub fn end_download(&mut self, id: Uuid) {
         self.downloads.retain(|download| download.id != id);

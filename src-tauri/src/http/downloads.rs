@@ -1,0 +1,142 @@
+//! Streams a file from a backup to the browser's download manager.
+//!
+//! A browser cannot add the session's token to a download, so the page first exchanges it for a ticket in the URL.
+
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use api::BackupDownload;
+use api::client::{Client, RequestContext};
+use axum::body::{Body, Bytes};
+use axum::extract::{Path, State};
+use axum::http::header;
+use axum::response::{IntoResponse as _, Response};
+use axum::{Extension, Json};
+use serde::Deserialize;
+
+use super::call::error_response;
+use super::rejection::Rejection;
+use super::sessions::{Session, Sessions};
+use crate::app::App;
+use crate::commands::command_error;
+use crate::contract::BackupSessionRef;
+
+const TICKET_LIFETIME: Duration = Duration::from_secs(60);
+
+/// The tickets that have not been used yet.
+pub(super) struct Downloads {
+    app: Arc<App>,
+    tickets: Sessions<Ticket>,
+}
+
+impl Downloads {
+    pub(super) fn new(app: Arc<App>) -> Arc<Self> {
+        Arc::new(Self {
+            app,
+            tickets: Sessions::new(),
+        })
+    }
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct TicketRequest {
+    session: BackupSessionRef,
+    download: BackupDownload,
+}
+
+#[derive(Clone)]
+struct Ticket {
+    validity: Session,
+    /// The browser session that asked for the ticket. The download does not outlast it.
+    issuer: Session,
+    client: Client,
+    request: TicketRequest,
+}
+
+impl AsRef<Session> for Ticket {
+    fn as_ref(&self) -> &Session {
+        &self.validity
+    }
+}
+
+/// `POST /api/downloads`: returns a ticket for a download that has been started on its host.
+pub(super) async fn issue_ticket(
+    State(downloads): State<Arc<Downloads>>,
+    Extension(issuer): Extension<Session>,
+    Json(request): Json<TicketRequest>,
+) -> Response {
+    let client = match downloads.app.hosts().client(request.session.host) {
+        Ok(client) => client,
+        Err(error) => return error_response(command_error(&error, None, &RequestContext::generate())),
+    };
+    let token = downloads
+        .tickets
+        .start(None, Some(TICKET_LIFETIME), SystemTime::now(), |validity, _| {
+            Ticket {
+                validity,
+                issuer,
+                client,
+                request,
+            }
+        });
+    Json(token).into_response()
+}
+
+/// `GET /api/downloads/{ticket}`: sends the file. A ticket works once.
+pub(super) async fn download(
+    State(downloads): State<Arc<Downloads>>,
+    Path(token): Path<String>,
+) -> Result<Response, Rejection> {
+    let ticket = downloads
+        .tickets
+        .find(&token, SystemTime::now())
+        .ok_or(Rejection::NoSession)?;
+    ticket.validity.sign_out();
+    let (name, size_bytes) = (
+        ticket.request.download.local_name(),
+        ticket.request.download.size_bytes,
+    );
+    let name: String = url::form_urlencoded::byte_serialize(name.as_bytes()).collect();
+    // A guest's HTML must never be displayed under the console's origin.
+    let headers = [
+        (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
+        (
+            header::CONTENT_DISPOSITION,
+            format!("attachment; filename*=UTF-8''{}", name.replace('+', "%20")),
+        ),
+    ];
+    let chunks = futures::stream::try_unfold((ticket, 0), next_chunk);
+    let mut response = (headers, Body::from_stream(chunks)).into_response();
+    if let Some(size_bytes) = size_bytes {
+        response
+            .headers_mut()
+            .insert(header::CONTENT_LENGTH, size_bytes.into());
+    }
+    Ok(response)
+}
+
+/// An error breaks the connection, so that the browser does not take a part for the whole file.
+async fn next_chunk((ticket, at): (Ticket, u64)) -> io::Result<Option<(Bytes, (Ticket, u64))>> {
+    let (TicketRequest { session, download }, context) = (&ticket.request, RequestContext::generate());
+    if download.size_bytes == Some(at) && at > 0 {
+        return Ok(None);
+    }
+    let bytes = tokio::select! {
+        biased;
+        () = ticket.issuer.clone().ended() => return Err(io::Error::other("the browser session has ended")),
+        bytes = Box::pin(ticket.client.backup_chunk(&context, session.id, download, at)) => bytes.map_err(io::Error::other)?,
+    };
+    let next = at + bytes.len() as u64;
+    // A body of known length is not read to its end, so the host would wait for a further request.
+    if download.size_bytes == Some(next)
+        && let Err(error) = ticket
+            .client
+            .end_backup_download(&context, session.id, download.id)
+            .await
+    {
+        tracing::debug!(%error, "cannot end a complete download");
+    }
+    Ok((!bytes.is_empty()).then_some((bytes, (ticket, next))))
+}
