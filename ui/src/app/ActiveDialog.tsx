@@ -125,6 +125,7 @@ export function ActiveDialog() {
       return <RemoveHostDialog id={dialog.host} />;
     case 'backup_job':
     case 'delete_backup_job':
+    case 'backup_files':
     case 'backup_runs':
     case 'backup_settings':
     case 'restore':

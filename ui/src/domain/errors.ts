@@ -28,6 +28,7 @@ const REQUIRED_DETAILS: Readonly<Record<ErrorCode, readonly string[]>> = {
   instance_not_found: [],
   snapshot_not_found: [],
   task_not_found: [],
+  backup_session_not_found: [],
   image_not_found: ['image'],
   image_corrupt: ['image', 'file'],
   image_in_use: ['image', 'instances'],

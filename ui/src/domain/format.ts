@@ -37,6 +37,12 @@ export function formatMib(mib: Mib, locale = 'en'): string {
   return `${formatNumber(toUnit(mib, unit), locale)} ${SIZE_UNITS[unit] ?? 'MiB'}`;
 }
 
+/** Formats the size of a file: "612 B", "47 KiB", "5.1 MiB". */
+export function formatBytes(bytes: number, locale = 'en'): string {
+  if (bytes < 1024) return `${formatNumber(bytes, locale)} B`;
+  return bytes < 1024 ** 2 ? `${formatNumber(Math.floor(bytes / 1024), locale)} KiB` : formatMib(bytes / 1024 ** 2, locale);
+}
+
 /** Formats a part and its total, stating a shared unit only once: "74" and "128 GiB". */
 export function formatPartOfTotal(part: Mib, total: Mib, locale = 'en'): { part: string; whole: string } {
   const unit = unitIndex(total);

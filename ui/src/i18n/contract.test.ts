@@ -15,6 +15,8 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   AfterImport: (then) => [`import.then.${then}`, `import.then.${then}.line`],
   AuditAction: (action) => [`audit.${action}`],
   BackupGap: (gap) => [`restore_tests.gap.${gap}`, `restore_tests.gap.${gap}.fix`],
+  // Only the kinds that cannot be downloaded are explained.
+  BackupEntryKind: (kind) => (kind === 'file' || kind === 'directory' ? [] : [`backup_files.download.${kind}`]),
   BootDeviceKind: (kind) => [`hardware.part.${kind}`],
   CapabilityName: (name) => [`capability.${name}`, `capability.${name}.lacks`, `capability.${name}.fix`],
   CapabilityState: (state) => [`host.capability.${state}`],
@@ -79,6 +81,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   TokenRight: (right) => [`tokens.rights.${right}`],
   UserRole: (role) => [`users.role.${role}`],
   VmFormat: (format) => [`import.format.${format}`],
+  VolumeObstacle: (obstacle) => [`backup_files.obstacle.${obstacle}`],
 
   AddHostOutcome: 'each variant is a dialog step',
   AffinityKind: 'appears in inventories only; not displayed',

@@ -1,6 +1,6 @@
 // `Platform` implementation for a browser: HTTP for commands, server-sent events, and WebSockets for streams.
 
-import type { CommandResults, UiEvent } from '../api/generated/contract';
+import type { BackupDownload, BackupSessionRef, CommandResults, UiEvent } from '../api/generated/contract';
 import { uuidV7 } from '../domain/uuid';
 import { fetchInSession, signOut } from './browserSession';
 import {
@@ -28,6 +28,7 @@ export function createHttpPlatform(token: string): Platform {
     subscribe: (listener) => subscribe(token, listener),
     openStream: (target, host, listener) => openStream(token, target, host, listener),
     signOut: () => signOut(token, '/api/logout'),
+    downloadInBrowser: (session, download) => downloadInBrowser(token, session, download),
     openInBrowser,
     notify,
     setFullscreen,
@@ -61,6 +62,12 @@ export async function requestJson<Result>(token: string, path: string, requestId
     throw toCommandRefused(thrown, requestId);
   }
   throw toCommandRefused(body, requestId);
+}
+
+/** A link cannot send the token, so it carries a ticket that works once. */
+async function downloadInBrowser(token: string, session: BackupSessionRef, download: BackupDownload): Promise<void> {
+  const ticket = await requestJson<string>(token, '/api/downloads', uuidV7(), { session, download });
+  Object.assign(document.createElement('a'), { href: `/api/downloads/${ticket}`, download: '' }).click();
 }
 
 function openInBrowser(address: string): Promise<void> {

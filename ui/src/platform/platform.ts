@@ -1,6 +1,6 @@
 // The `Platform` interface between the UI and its backend, and the error type for failed commands.
 
-import type { ApiError, Command, CommandError, CommandResults, InitialState, UiEvent } from '../api/generated/contract';
+import type { ApiError, BackupDownload, BackupSessionRef, Command, CommandError, CommandResults, InitialState, UiEvent } from '../api/generated/contract';
 import type { PlatformFeature } from '../domain/platformFeatures';
 import type { Clock } from '../primitives/useNow';
 import type { PracticeController } from './practice/controller';
@@ -84,6 +84,8 @@ export interface Platform {
   readonly clock?: Clock;
   /** Controls the simulation. Available only in the practice pool. */
   readonly practice?: PracticeController;
+  /** Hands a download that has been started to the browser. Without it, the backend saves the file. */
+  readonly downloadInBrowser?: (session: BackupSessionRef, download: BackupDownload) => Promise<void>;
   /** Ends the session. Available only in a browser. */
   readonly signOut?: () => Promise<void>;
   /** Sets the page's zoom factor. Unavailable in a browser, which has its own zoom shortcuts. */

@@ -50,6 +50,7 @@ const PATHS = {
   chip: 'M4 4h8v8H4zM6.5 6.5h3v3h-3zM6 2v2M10 2v2M6 12v2M10 12v2M2 6h2M2 10h2M12 6h2M12 10h2',
   memory: 'M1.5 4.5h13v6h-13zM4.5 7v1M8 7v1M11.5 7v1M3.5 10.5v2M6.5 10.5v2M9.5 10.5v2M12.5 10.5v2',
   card: 'M2 2v12M2 4h12v7H2M6 11v2h5v-2M10.5 6a1.5 1.5 0 1 0 0 3 1.5 1.5 0 0 0 0-3',
+  file: 'M4 2h5l3 3v9H4zM9 2v3h3',
   folder: 'M2 3.5h4l1.5 2H14v7H2z',
   clock: 'M8 2a6 6 0 1 0 0 12A6 6 0 0 0 8 2M8 5v3.3l2 1.2',
   dash: 'M5 8h6',

@@ -2,7 +2,7 @@
 
 import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
-import type { ApiError, BackupJob, InstanceAction, InstanceRequest, HostAddress, HostOutcome, PowerAction, SavedUser, StackTemplate, Template, User } from '../api/generated/contract';
+import type { ApiError, BackupInfo, BackupJob, BackupLocation, InstanceAction, InstanceRequest, HostAddress, HostOutcome, PowerAction, SavedUser, StackTemplate, Template, User } from '../api/generated/contract';
 import type { AddablePart, HardwareTarget } from '../domain/hardware';
 import type { Message } from '../domain/message';
 import { HOME, type Route } from '../domain/route';
@@ -108,6 +108,8 @@ export type OpenDialog =
   | { readonly kind: 'backup_job'; readonly job?: BackupJob }
   /** Delete a backup job by way of `host`. */
   | { readonly kind: 'delete_backup_job'; readonly job: BackupJob; readonly host: string }
+  /** Browse the files in a backup by way of `host`. */
+  | { readonly kind: 'backup_files'; readonly host: string; readonly backup: BackupInfo; readonly place: BackupLocation }
   /** Show the runs of a backup job. */
   | { readonly kind: 'backup_runs'; readonly job: string; readonly name: string }
   /** Schedule the restore tests of a backup job. */

@@ -1,6 +1,7 @@
 import type { OpenDialog } from '../../session/view';
 import { BackupSettingsDialog } from './BackupSettingsDialog';
 import { DeleteJobDialog } from './DeleteJobDialog';
+import { BackupFilesDialog } from './files/BackupFilesDialog';
 import { JobDialog } from './JobDialog';
 import { RecoveryKeyDialog } from './RecoveryKeyDialog';
 import { ReplaceKeyDialog } from './ReplaceKeyDialog';
@@ -8,7 +9,7 @@ import { RestoreDialog } from './RestoreDialog';
 import { RestoreTestScheduleDialog } from './RestoreTestScheduleDialog';
 import { RunHistoryDialog } from './RunHistoryDialog';
 
-type BackupDialog = Extract<OpenDialog, { kind: 'backup_job' | 'delete_backup_job' | 'backup_runs' | 'backup_settings' | 'restore' | 'restore_test_schedule' | 'replace_recovery_key' | 'recovery_key' }>;
+type BackupDialog = Extract<OpenDialog, { kind: 'backup_job' | 'delete_backup_job' | 'backup_files' | 'backup_runs' | 'backup_settings' | 'restore' | 'restore_test_schedule' | 'replace_recovery_key' | 'recovery_key' }>;
 
 /** The backup dialogs load together, so that a new recovery key replaces the form that requested it without a gap. */
 export function BackupDialogs({ dialog }: { dialog: BackupDialog }) {
@@ -17,6 +18,8 @@ export function BackupDialogs({ dialog }: { dialog: BackupDialog }) {
       return <JobDialog key={dialog.job?.id} job={dialog.job} />;
     case 'delete_backup_job':
       return <DeleteJobDialog job={dialog.job} hostId={dialog.host} />;
+    case 'backup_files':
+      return <BackupFilesDialog key={dialog.backup.backup} request={dialog} />;
     case 'backup_runs':
       return <RunHistoryDialog key={dialog.job} jobId={dialog.job} name={dialog.name} />;
     case 'backup_settings':

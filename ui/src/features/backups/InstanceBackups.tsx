@@ -20,6 +20,7 @@ import { AddToJobButton } from './AddToJobButton';
 import { InstanceResult } from './BackupResult';
 import styles from './Backups.module.css';
 import { ErrorNotice } from './ErrorNotice';
+import { BrowseFilesButton } from './files/BrowseFilesButton';
 import { RestoreButton } from './RestoreButton';
 import { RestoreTestSummary } from './RestoreTestResult';
 import { RestoreTestsCard } from './RestoreTestsCard';
@@ -155,8 +156,9 @@ function RestorePointsCard({ coverage, reports }: { coverage: BackupCoverage; re
   };
   const columns: readonly Column<RestorePoint>[] = [
     { id: 'time', label: i18n.t('backups.restore.point'), width: 170, cell: ({ backup }) => formatDateTime(new Date(backup.taken_at), i18n.locale) },
-    { id: 'age', label: i18n.t('backups.column.age'), cell: ({ backup }) => formatAge(new Date(backup.taken_at), now, i18n.locale) },
+    { id: 'age', label: i18n.t('backups.column.age'), optional: true, cell: ({ backup }) => formatAge(new Date(backup.taken_at), now, i18n.locale) },
     { id: 'host', label: i18n.t('backups.column.host'), cell: madeBy },
+    { id: 'files', label: i18n.t('backup_files.entries'), hideLabel: true, width: 130, align: 'end', cell: ({ hostId, backup }) => <BrowseFilesButton host={hostId} backup={backup} /> },
     { id: 'actions', label: i18n.t('table.actions'), hideLabel: true, width: 110, align: 'end', cell: (point) => <RestoreButton coverage={coverage} point={point} /> },
   ];
   const empty = error ? (

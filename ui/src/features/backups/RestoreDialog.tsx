@@ -24,6 +24,7 @@ import { Progress } from '../../primitives/Progress';
 import { useSession } from '../../session';
 import { useCloseDialog } from '../../session/useCloseDialog';
 import type { OpenDialog } from '../../session/view';
+import { BrowseFilesButton } from './files/BrowseFilesButton';
 import { FolderField } from './FolderField';
 import { ErrorNotice } from './ErrorNotice';
 import { useBackupAction } from './useBackupAction';
@@ -303,6 +304,7 @@ function RestoreForm({ host, report, request, onHostChange }: SharedProps & { ho
             }))}
             onValue={setRestorePoint}
           />
+          {listing && <BrowseFilesButton host={host.id} backup={backup} place={listing.place} />}
           {!existsOnOtherHost && (
             <Select
               label={i18n.t('backups.restore.as')}

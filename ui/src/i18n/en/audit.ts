@@ -38,6 +38,8 @@ export const audit = {
   'audit.backup_jobs_merge': 'synchronized the backup jobs',
   'audit.backups_key': 'generated a recovery key',
   'audit.backups_find': 'listed backups',
+  'audit.backup_browse': 'opened a backup to browse its files',
+  'audit.backup_download': 'downloaded files from a backup',
   'audit.backups_restore': 'restored an instance from a backup',
   'audit.plan_begin': 'executed a plan',
   'audit.plan_steer': 'paused or resumed a plan',

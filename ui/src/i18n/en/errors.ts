@@ -21,6 +21,7 @@ export const errors = {
   'error.no_such_endpoint': 'host-runner on that host is too old for this operation.',
   'error.no_such_endpoint.remedy': 'Upgrade host-runner on that host.',
   'error.instance_not_found': 'This instance no longer exists.',
+  'error.backup_session_not_found': 'The backup is no longer open on the host.',
   'error.task_not_found': 'This task no longer exists.',
   'error.snapshot_not_found': 'This snapshot no longer exists.',
   'error.image_not_found': 'The image {{image}} does not exist on that host.',

@@ -1,6 +1,7 @@
 import { activity } from './activity';
 import { app } from './app';
 import { audit } from './audit';
+import { backupFiles } from './backupFiles';
 import { backups } from './backups';
 import { classes } from './classes';
 import { clusterNetwork } from './clusterNetwork';
@@ -83,6 +84,7 @@ export const en = {
   ...settings,
   ...users,
   ...classes,
+  ...backupFiles,
   ...backups,
   ...audit,
   ...health,

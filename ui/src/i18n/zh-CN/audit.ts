@@ -41,6 +41,8 @@ export const audit: InWords<typeof english> = {
   'audit.backup_jobs_merge': '同步了备份作业',
   'audit.backups_key': '生成了恢复密钥',
   'audit.backups_find': '查看了备份列表',
+  'audit.backup_browse': '打开了备份以浏览文件',
+  'audit.backup_download': '从备份下载了文件',
   'audit.backups_restore': '从备份还原了实例',
   'audit.plan_begin': '执行了计划',
   'audit.plan_steer': '暂停或继续执行了计划',

@@ -24,6 +24,7 @@ export const errors: InWords<typeof english> = {
   'error.no_such_endpoint': '该主机上的 host-runner 版本过低，不支持此操作。',
   'error.no_such_endpoint.remedy': '请升级该主机上的 host-runner。',
   'error.instance_not_found': '此实例已不存在。',
+  'error.backup_session_not_found': '该备份已不在主机上处于打开状态。',
   'error.task_not_found': '此任务已不存在。',
   'error.snapshot_not_found': '此快照已不存在。',
   'error.image_not_found': '该主机上不存在镜像 {{image}}。',

@@ -2,6 +2,7 @@ import type { Catalogue } from '../en';
 import { activity } from './activity';
 import { app } from './app';
 import { audit } from './audit';
+import { backupFiles } from './backupFiles';
 import { backups } from './backups';
 import { classes } from './classes';
 import { clusterNetwork } from './clusterNetwork';
@@ -81,6 +82,7 @@ export const zhCN: Catalogue = {
   ...settings,
   ...users,
   ...classes,
+  ...backupFiles,
   ...backups,
   ...audit,
   ...health,

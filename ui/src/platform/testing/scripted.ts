@@ -44,6 +44,7 @@ import { DEFAULT_SETTINGS } from '../../session/settings';
 import { ScriptedBackupJobs } from './backupJobs';
 import { BACKUP_STATUS, DAMAGED_REPOSITORY, listBackupRecords, listStoredBackups, LOST_HOST_BACKUPS } from './backups';
 import { previewBatch } from './batch';
+import { handleBackupFilesCommand, isBackupFilesCommand } from './backupFiles';
 import { isExportCommand, ScriptedExports } from './exports';
 import { applyHardware, applyPendingHardware, withoutPendingHardware } from './hardware';
 import { isImportCommand, ScriptedImports } from './imports';
@@ -272,6 +273,7 @@ export class ScriptedPlatform implements Platform {
   }
 
   private handleCommand(command: Command): Results[CommandName] {
+    if (isBackupFilesCommand(command)) return handleBackupFilesCommand(command);
     if (isExportCommand(command)) return this.exports.handle(command);
     if (isImportCommand(command)) return this.imports.handle(command);
     if (isUserCommand(command)) return this.users.handle(command);
