@@ -328,6 +328,18 @@ impl Contract1Response for PlanExecution {
     fn to_contract_1(_answer: &mut Value) {}
 }
 
+impl Contract1Response for crate::BackupSession {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
+impl Contract1Response for crate::BackupListing {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
+impl Contract1Response for crate::BackupDownload {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
 impl Contract1Response for crate::InstanceExport {
     fn to_contract_1(_answer: &mut Value) {}
 }
