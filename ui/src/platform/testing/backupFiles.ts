@@ -9,6 +9,7 @@ type BackupFilesCommand = Extract<Command, { name: `backup_${'session' | 'downlo
 const STEP_MS = 50;
 const PAGE_ENTRIES = 4;
 const GIB = 2 ** 30;
+const TASK = { kind: 'backup_browse', target: { name: 'web', instance: null, destination: null } } as const;
 
 const VOLUMES: BackupVolume[] = [
   { name: 'sda1', file_system: 'vfat', label: 'EFI', size_bytes: GIB / 2, obstacle: null },
@@ -38,9 +39,9 @@ export function isBackupFilesCommand(command: Command): command is BackupFilesCo
 export function handleBackupFilesCommand(command: BackupFilesCommand): BackupSession | BackupListing | BackupDownload | Promise<BackupSaveProgress> | null {
   switch (command.name) {
     case 'backup_session_open':
-      return { task: buildTask(900, { kind: 'backup_browse', percent: 40, steps: [{ kind: 'copy_disks', subject: null, state: 'running' }] }, 0), volumes: [] };
+      return { task: buildTask(900, { ...TASK, percent: 40, steps: [{ kind: 'copy_disks', subject: null, state: 'running' }] }, 0), volumes: [] };
     case 'backup_session_get':
-      return { task: buildTask(900, { kind: 'backup_browse', state: 'succeeded' }, 0), volumes: VOLUMES };
+      return { task: buildTask(900, { ...TASK, state: 'succeeded' }, 0), volumes: VOLUMES };
     case 'backup_session_list': {
       const { path, offset } = command.args.query;
       const entries = ENTRIES.filter((entry) => (entry.path.replace(/\/[^/]*$/, '') || '/') === path);
