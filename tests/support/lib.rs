@@ -5,6 +5,7 @@
 //! [`PassRecord`] so that they are skipped while their inputs are unchanged.
 
 mod agent;
+mod ceph_cluster;
 mod debian_rootfs;
 mod exec_target;
 mod guests;
@@ -21,6 +22,7 @@ mod wait;
 mod window;
 
 pub use agent::{AgentOptions, AgentProcess};
+pub use ceph_cluster::{CephCluster, CephOptions};
 pub use debian_rootfs::{DebianRootfs, in_mount_namespace};
 pub use exec_target::ExecTarget;
 pub use guests::{all_pids, guest_cgroups, kill_guests};

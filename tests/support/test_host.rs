@@ -104,6 +104,11 @@ impl TestHost {
         veth_name(self.number)
     }
 
+    /// Returns the name of this host's network namespace.
+    pub fn namespace(&self) -> String {
+        namespace_name(self.number)
+    }
+
     /// Returns a scratch directory that is visible both on this host and on the local computer.
     pub fn dir(&self) -> &Path {
         self.dir.path()
