@@ -263,7 +263,7 @@ impl BackupManager {
         let others = pools
             .list()
             .into_iter()
-            .filter(|storage| storage.problem.is_none());
+            .filter(|storage| storage.problem.is_none() && storage.ceph().is_none());
         let others = others.map(|storage| {
             StorageCandidate::new(Some(storage.name), storage.space.total, storage.space.available)
         });

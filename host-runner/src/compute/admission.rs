@@ -62,9 +62,9 @@ pub fn storage_usage(records: &InstanceRecords, status: &[StorageStatus]) -> Vec
             id: status.id,
             name: status.name.clone(),
             path: status.path.display().to_string(),
-            kind: api::StorageKind::Directory,
-            source: None,
-            ceph: None,
+            kind: status.backend.kind(),
+            source: status.backend.source(),
+            ceph: status.backend.ceph_to_api(),
             state: if status.problem.is_none() {
                 StorageState::Ready
             } else {

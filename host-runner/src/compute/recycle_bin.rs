@@ -318,9 +318,10 @@ pub async fn reclaim_space(recycle_bin: &Arc<RecycleBin>, admission: &AdmissionC
                 let is_full = |storage: &&StorageStatus| {
                     storage.space.available < free_space_margin(storage.space.total)
                 };
+                // Ceph reports freed space only later, so purging until there is enough would purge everything.
                 let mut pools = pools
                     .iter()
-                    .filter(|storage| storage.problem.is_none())
+                    .filter(|storage| storage.problem.is_none() && storage.ceph().is_none())
                     .filter(is_full);
                 pools.try_for_each(|storage| recycle_bin.reclaim_on_pool(&storage.name))
             };

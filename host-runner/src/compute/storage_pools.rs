@@ -1,6 +1,6 @@
 //! Requests to add and remove the storage pools that hold instance disks.
 
-use api::{AddStorage, Storage};
+use api::{AddStorage, AttachCeph, MountShare, Storage};
 
 use crate::compute::manager::{InstanceError, InstanceManager};
 use crate::state::registry::InstanceRecords;
@@ -10,6 +10,28 @@ impl InstanceManager {
     /// Registers a directory as a storage pool.
     pub async fn add_storage(&self, request: AddStorage) -> Result<Storage, InstanceError> {
         let name = self.files.storages().add(request).await?;
+        self.storage_named(name).await
+    }
+
+    /// Mounts a network share and registers it as a storage pool.
+    pub async fn mount_share(&self, request: MountShare) -> Result<Storage, InstanceError> {
+        let name = self.files.storages().mount_share(request).await?;
+        self.storage_named(name).await
+    }
+
+    /// Registers an RBD pool as a storage pool.
+    pub async fn attach_ceph(&self, request: AttachCeph) -> Result<Storage, InstanceError> {
+        let name = self.files.storages().attach_ceph(request).await?;
+        self.storage_named(name).await
+    }
+
+    /// Replaces the key of a Ceph storage pool.
+    pub async fn replace_ceph_key(&self, name: String, key: &str) -> Result<Storage, InstanceError> {
+        self.files.storages().replace_ceph_key(&name, key).await?;
+        self.storage_named(name).await
+    }
+
+    async fn storage_named(&self, name: String) -> Result<Storage, InstanceError> {
         let found = self.admission.storage_usage().await;
         let found = found.into_iter().find(|storage| storage.name == name);
         found.ok_or_else(|| InstanceError::StorageRemoved { name })
@@ -29,6 +51,7 @@ impl InstanceManager {
             }
             self.files.storages().remove(name)
         };
-        Ok(self.registry.read(remove_if_unused).await?)
+        let removed = self.registry.read(remove_if_unused).await?;
+        Ok(removed.release().await?)
     }
 }

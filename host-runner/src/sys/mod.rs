@@ -17,5 +17,6 @@ pub mod process_stat;
 pub mod runtime_dir;
 pub mod sparse;
 pub mod state_file;
+pub(crate) mod subprocess;
 pub mod users;
 pub mod which;

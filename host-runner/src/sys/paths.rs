@@ -40,6 +40,7 @@ const STATE_ENTRY_PREFIXES: &[&str] = &[
     "services-needs.json",
     "services.json",
     "shared-folders.json",
+    "storage-secrets",
     "storages.json",
     "store",
     "tasks.json",

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::disks::DiskUsageTracker;
-use self::problems::{HealthObservations, evaluate};
+use self::problems::{HealthObservations, ceph_problem, evaluate};
 use crate::backup::BackupManager;
 use crate::compute::start_checks::AdmissionController;
 use crate::ha::HaManager;
@@ -135,6 +135,7 @@ impl HealthMonitor {
                 disks: forecasts,
                 kernel,
                 unavailable_pools: unavailable_pools(&pools, &mut unavailable_since, Instant::now()),
+                ceph: pools.iter().filter_map(ceph_problem).collect(),
                 failed_instances: self.failed_instances().await,
                 backups: (self.backups.as_ref()).map_or(Vec::new(), |backups| {
                     [backups.problems(), backups.restore_test_problems()].concat()
@@ -248,6 +249,7 @@ mod tests {
             id: uuid::Uuid::nil(),
             name: "nas".to_owned(),
             path: PathBuf::from("/mnt/nas"),
+            backend: crate::storage::pools::StorageBackend::Directory,
             problem: Some("it has not responded yet".to_owned()),
             space: crate::storage::pools::StorageSpace::default(),
         };

@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 
-use api::{Capability, CapabilityName, CapabilityState, HypervisorKind, Mib, Problem};
+use api::{Capability, CapabilityName, CapabilityState, CephHealthStatus, HypervisorKind, Mib, Problem};
 use uuid::Uuid;
 
 use super::disks::DiskForecast;
 use super::kernel::KernelHealth;
+use crate::storage::pools::StorageStatus;
 
 /// A disk is almost full if its free space is below both this and 5% of its size.
 const LOW_SPACE_THRESHOLD: Mib = Mib(10_240);
@@ -21,6 +22,7 @@ pub(super) struct HealthObservations<'a> {
     pub(super) disks: Vec<DiskForecast>,
     pub(super) kernel: KernelHealth,
     pub(super) unavailable_pools: Vec<String>,
+    pub(super) ceph: Vec<Problem>,
     pub(super) failed_instances: Vec<(Uuid, String)>,
     pub(super) backups: Vec<Problem>,
     /// Unreachable hosts of the pool, if this host is the one responsible for reporting them.
@@ -32,6 +34,18 @@ pub(super) struct HealthObservations<'a> {
     pub(super) agent_errors: u32,
 }
 
+/// Returns the problem of a storage pool whose Ceph cluster reports a warning or an error.
+pub(super) fn ceph_problem(storage: &StorageStatus) -> Option<Problem> {
+    let health = storage.backend.ceph_to_api()?.health?;
+    matches!(health.status, CephHealthStatus::Warning | CephHealthStatus::Error).then(|| {
+        Problem::CephUnhealthy {
+            storage: storage.name.clone(),
+            is_error: health.status == CephHealthStatus::Error,
+            checks: health.checks.into_iter().map(|check| check.summary).collect(),
+        }
+    })
+}
+
 /// Returns all problems that need attention, most urgent first.
 pub(super) fn evaluate(observations: &HealthObservations<'_>) -> Vec<Problem> {
     let mut problems = missing_capabilities(observations);
@@ -40,6 +54,7 @@ pub(super) fn evaluate(observations: &HealthObservations<'_>) -> Vec<Problem> {
     problems.extend(unavailable.map(|storage| Problem::StorageLost { storage }));
     let unreachable = observations.unreachable_hosts.iter().cloned();
     problems.extend(unreachable.map(|host| Problem::MachineSilent { machine: host }));
+    problems.extend(observations.ceph.iter().cloned());
     problems.extend(kernel.degraded.iter().cloned());
     let damaged = kernel.damaged.iter().cloned();
     problems.extend(damaged.map(|device| Problem::FilesystemDamaged { device }));
@@ -137,6 +152,7 @@ mod tests {
             disks: vec![disk("/", 100_000, 50_000)],
             kernel: KernelHealth::default(),
             unavailable_pools: Vec::new(),
+            ceph: Vec::new(),
             failed_instances: Vec::new(),
             backups: Vec::new(),
             unreachable_hosts: Vec::new(),

@@ -36,6 +36,9 @@ const HEARTBEATS_DIR: &str = "alive";
 /// Time for which an unused image is retained, because another host may be about to use it.
 const UNUSED_IMAGE_RETENTION: Duration = Duration::from_secs(60 * 60);
 const MAX_NAME_LENGTH: usize = 63;
+const WRITE_ACCESS_REMEDY: &str = "give the user that host-runner runs as write access to the directory";
+const FILE_SYSTEM_REMEDY: &str =
+    "format the disk with ext4, XFS or Btrfs; FAT and exFAT cannot hold instance disks";
 
 /// Why a directory cannot hold disks.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,6 +69,27 @@ impl UnsuitableDirectory {
         )
     }
 
+    /// Adapts the remedy to an NFS export that the agent has mounted.
+    #[must_use]
+    pub fn on_nfs(self) -> Self {
+        self.on_share("export it with the options `rw,no_root_squash`")
+    }
+
+    /// Adapts the remedy to an SMB share that the agent has mounted.
+    #[must_use]
+    pub fn on_smb(self) -> Self {
+        self.on_share("give the SMB user write access to the share")
+    }
+
+    fn on_share(self, write_access_remedy: &'static str) -> Self {
+        let remedy = match self.remedy {
+            WRITE_ACCESS_REMEDY => write_access_remedy,
+            FILE_SYSTEM_REMEDY => "use a share on a file system that has hard links",
+            remedy => remedy,
+        };
+        Self { remedy, ..self }
+    }
+
     fn new(problem: impl Into<String>, remedy: &'static str) -> Self {
         Self {
             problem: Cow::Owned(problem.into()),
@@ -91,10 +115,7 @@ impl UnsuitableDirectory {
     }
 
     fn from_io(operation: &str, err: &io::Error) -> Self {
-        Self::new(
-            format!("cannot {operation}: {err}"),
-            "give the user that host-runner runs as write access to the directory",
-        )
+        Self::new(format!("cannot {operation}: {err}"), WRITE_ACCESS_REMEDY)
     }
 }
 
@@ -142,7 +163,7 @@ impl StorageMarker {
         match published {
             Err(err) if err.kind() != io::ErrorKind::AlreadyExists => Err(UnsuitableDirectory::new(
                 format!("its file system does not support hard links ({err})"),
-                "format the disk with ext4, XFS or Btrfs; FAT and exFAT cannot hold instance disks",
+                FILE_SYSTEM_REMEDY,
             )),
             _ => Ok(()),
         }

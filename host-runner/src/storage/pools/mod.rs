@@ -1,27 +1,35 @@
-//! Storage pools: additional locations for instance disks, such as a second local disk or a network share
-//! mounted on several hosts.
+//! Storage pools: additional locations for instance disks, such as a second local disk, a network share
+//! mounted on several hosts, or an RBD pool of a Ceph cluster.
 //!
-//! I/O on an unreachable file server can block indefinitely. Each storage pool is therefore probed every two
-//! seconds on its own thread, and all other code reads the cached result. A storage pool that stops
+//! I/O on an unreachable file server can block indefinitely. Each storage pool is therefore probed
+//! periodically on its own thread, and all other code reads the cached result. A storage pool that stops
 //! responding is marked unavailable. Its data is unaffected, and it is used again as soon as it responds.
 
 mod layout;
+mod membership;
+mod probe;
+mod secrets;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
-use api::{AddStorage, ApiError, ErrorCode, Mib, STORAGES_MAX};
+use api::{ApiError, CephHealth, CephStorage, ErrorCode, Mib, STORAGES_MAX, ShareProtocol, StorageKind};
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use self::layout::UnsuitableDirectory;
 pub use self::layout::{instance_disk_dir, read_heartbeat};
+pub use self::membership::RemovedStorage;
+use self::probe::{CEPH_POLL_INTERVAL, Measurement, ProbeOutcome};
+use self::secrets::SecretStore;
 use crate::state::db::InstanceRecord;
 use crate::state::registry::{InstanceRecords, InstanceRegistry};
-use crate::sys::blocking::{BlockingTask, spawn_blocking_thread};
+use crate::storage::ceph::{AttachError, CephPool, InvalidSettings};
+use crate::storage::share::{InvalidShare, MountError, MountPoint, Share};
+use crate::sys::blocking::{BlockingTask, BlockingTaskError, spawn_blocking_thread};
 use crate::sys::fs::{FileError, StorageUnavailable, file_error};
 use crate::sys::periodic::Periodic;
 use crate::sys::state_file::{OnCorruption, StateFile};
@@ -32,8 +40,8 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// Time after which a pending probe marks the storage pool unavailable. A busy file server, or a disk that
 /// has to spin up, takes a few seconds.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(12);
-/// Timeout for preparing a new storage pool.
-const PREPARE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The same for Ceph. Its probe has deadlines of its own, and normally fails sooner, with a cause.
+const CEPH_PROBE_TIMEOUT: Duration = Duration::from_secs(45);
 /// Time without a heartbeat on shared storage after which a host is considered down. Covers several probe
 /// intervals.
 pub const STORAGE_HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -66,6 +74,24 @@ pub enum StorageError {
         /// Names of the instances.
         instances: Vec<String>,
     },
+    /// The settings for a Ceph pool are incomplete or malformed.
+    #[error(transparent)]
+    CephSettings(#[from] InvalidSettings),
+    /// The host cannot use a Ceph pool.
+    #[error("cannot use Ceph pool {pool}: {error}")]
+    Ceph { pool: String, error: AttachError },
+    /// The storage pool has no key to replace.
+    #[error("this host has no Ceph storage pool named {name}")]
+    NotCeph { name: String },
+    /// The settings for a share are malformed.
+    #[error(transparent)]
+    ShareSettings(#[from] InvalidShare),
+    /// A share cannot be mounted or unmounted.
+    #[error(transparent)]
+    Mount(#[from] MountError),
+    /// A check could not be run.
+    #[error(transparent)]
+    Task(#[from] BlockingTaskError),
     /// The list of storage pools cannot be written.
     #[error(transparent)]
     File(#[from] FileError),
@@ -105,6 +131,12 @@ impl StorageError {
             Self::InUse { name, instances } => ApiError::new(ErrorCode::StorageInUse, message)
                 .with("storage", name.as_str())
                 .with("instances", instances.join(", ")),
+            Self::CephSettings(error) => error.to_api(),
+            Self::Ceph { pool, error } => error.to_api(pool),
+            Self::NotCeph { .. } => ApiError::new(ErrorCode::MalformedRequest, message).with("field", "name"),
+            Self::ShareSettings(error) => error.to_api(),
+            Self::Mount(error) => error.to_api(),
+            Self::Task(_) => ApiError::new(ErrorCode::Internal, message),
             Self::File(error) => error.to_api(),
         }
     }
@@ -115,7 +147,79 @@ impl StorageError {
 struct StorageConfig {
     id: Uuid,
     name: String,
+    /// The directory. For Ceph it is a label, which an older agent treats as a directory that is not mounted.
     path: PathBuf,
+    /// The share that the agent mounts at `path`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    share: Option<Share>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    ceph: Option<CephPool>,
+}
+
+impl StorageConfig {
+    fn mount_point(&self) -> Option<MountPoint> {
+        self.share.as_ref().map(|_| MountPoint::at(&self.path))
+    }
+
+    /// Returns the location as the administrator entered it.
+    fn location(&self) -> PathBuf {
+        self.share
+            .as_ref()
+            .map_or_else(|| self.path.clone(), |share| share.source().into())
+    }
+}
+
+/// What provides a storage pool's space.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub enum StorageBackend {
+    #[default]
+    Directory,
+    /// A directory on which the agent mounts this share.
+    Share(Share),
+    /// An RBD pool, which has no directory.
+    Ceph(CephStatus),
+}
+
+/// An RBD pool and the health of its cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CephStatus {
+    pub pool: CephPool,
+    /// `None` while the storage pool is unavailable.
+    pub health: Option<CephHealth>,
+}
+
+impl StorageBackend {
+    /// Returns the type of the storage pool.
+    pub fn kind(&self) -> StorageKind {
+        match self {
+            Self::Directory => StorageKind::Directory,
+            Self::Share(share) if share.protocol == ShareProtocol::Nfs => StorageKind::Nfs,
+            Self::Share(_) => StorageKind::Smb,
+            Self::Ceph(_) => StorageKind::Ceph,
+        }
+    }
+
+    /// Returns the share that the agent mounts.
+    pub fn source(&self) -> Option<String> {
+        match self {
+            Self::Share(share) => Some(share.source()),
+            Self::Directory | Self::Ceph(_) => None,
+        }
+    }
+
+    /// Returns what the API shows of a Ceph pool.
+    pub fn ceph_to_api(&self) -> Option<CephStorage> {
+        let Self::Ceph(CephStatus { pool, health }) = self else {
+            return None;
+        };
+        Some(CephStorage {
+            fsid: pool.fsid,
+            monitors: pool.monitors.iter().map(ToString::to_string).collect(),
+            pool: pool.pool.clone(),
+            user: pool.user.clone(),
+            health: health.clone(),
+        })
+    }
 }
 
 /// Capacity and usage of a storage pool.
@@ -134,7 +238,9 @@ pub struct StorageSpace {
 pub struct StorageStatus {
     pub id: Uuid,
     pub name: String,
+    /// The directory, or only a label for Ceph.
     pub path: PathBuf,
+    pub backend: StorageBackend,
     /// Why the storage pool is unavailable; `None` if it is usable.
     pub problem: Option<String>,
     /// Result of the last successful probe.
@@ -142,6 +248,14 @@ pub struct StorageStatus {
 }
 
 impl StorageStatus {
+    /// Returns the RBD pool, if this is a Ceph storage pool.
+    pub fn ceph(&self) -> Option<&CephPool> {
+        match &self.backend {
+            StorageBackend::Ceph(status) => Some(&status.pool),
+            StorageBackend::Directory | StorageBackend::Share(_) => None,
+        }
+    }
+
     /// Fails with the reason if the storage pool is unavailable.
     pub fn ensure_available(&self) -> Result<(), FileError> {
         let Some(problem) = self.problem.clone() else {
@@ -157,7 +271,10 @@ impl StorageStatus {
 #[derive(Debug)]
 struct StorageEntry {
     config: StorageConfig,
-    space: StorageSpace,
+    /// Result of the last successful probe.
+    measurement: Measurement,
+    /// Minimum time between the last probe and the next one.
+    pause: Duration,
     /// When the last probe completed.
     last_probed_at: Option<Instant>,
     /// The error of the last probe, if it failed.
@@ -170,18 +287,43 @@ impl StorageEntry {
     fn new(config: StorageConfig) -> Self {
         Self {
             config,
-            space: StorageSpace::default(),
+            measurement: Measurement::default(),
+            pause: Duration::ZERO,
             last_probed_at: None,
             last_error: None,
             probe_started_at: None,
         }
     }
 
+    /// Returns the entry of a storage pool that has just been measured.
+    fn verified(config: StorageConfig, measurement: Measurement, now: Instant) -> Self {
+        Self {
+            measurement,
+            pause: if config.ceph.is_some() {
+                CEPH_POLL_INTERVAL
+            } else {
+                Duration::ZERO
+            },
+            last_probed_at: Some(now),
+            ..Self::new(config)
+        }
+    }
+
+    fn is_probe_due(&self, now: Instant) -> bool {
+        let has_paused = |since: Instant| now.saturating_duration_since(since) >= self.pause;
+        self.probe_started_at.is_none() && self.last_probed_at.is_none_or(has_paused)
+    }
+
     /// Returns why the storage pool is unavailable.
     fn problem(&self, now: Instant) -> Option<String> {
+        let timeout = if self.config.ceph.is_some() {
+            CEPH_PROBE_TIMEOUT
+        } else {
+            PROBE_TIMEOUT
+        };
         let elapsed = |since: Instant| now.saturating_duration_since(since);
         match (self.last_probed_at, self.probe_started_at) {
-            (_, Some(started)) if elapsed(started) >= PROBE_TIMEOUT => Some(format!(
+            (_, Some(started)) if elapsed(started) >= timeout => Some(format!(
                 "it has not responded for {} s",
                 elapsed(started).as_secs()
             )),
@@ -191,12 +333,22 @@ impl StorageEntry {
     }
 
     fn status(&self, now: Instant) -> StorageStatus {
+        let problem = self.problem(now);
+        let backend = match (&self.config.ceph, &self.config.share) {
+            (Some(pool), _) => StorageBackend::Ceph(CephStatus {
+                pool: pool.clone(),
+                health: self.measurement.ceph_health.clone().filter(|_| problem.is_none()),
+            }),
+            (None, Some(share)) => StorageBackend::Share(share.clone()),
+            (None, None) => StorageBackend::Directory,
+        };
         StorageStatus {
             id: self.config.id,
             name: self.config.name.clone(),
             path: self.config.path.clone(),
-            problem: self.problem(now),
-            space: self.space,
+            backend,
+            problem,
+            space: self.measurement.space,
         }
     }
 }
@@ -206,6 +358,7 @@ impl StorageEntry {
 pub struct StoragePools {
     /// The persisted list; `None` if nothing is persisted.
     config_file: Option<StateFile<Vec<StorageConfig>>>,
+    secrets: SecretStore,
     entries: Mutex<Vec<StorageEntry>>,
 }
 
@@ -216,8 +369,15 @@ impl StoragePools {
         // older replicas to them.
         let remedy = "repair the file, or remove it and add each storage pool again under its old name; the disks are unaffected";
         let config_file = StateFile::new(state_dir.join(CONFIG_FILE), 1, OnCorruption::Fail { remedy });
-        let configs: Vec<StorageConfig> = config_file.load()?.unwrap_or_default();
+        let mut configs: Vec<StorageConfig> = config_file.load()?.unwrap_or_default();
+        let secrets = SecretStore::open(state_dir);
+        for config in &mut configs {
+            if let Some(pool) = &mut config.ceph {
+                pool.key_file = secrets.ceph_key(config.id, &pool.user);
+            }
+        }
         Ok(Self {
+            secrets,
             config_file: Some(config_file),
             entries: Mutex::new(configs.into_iter().map(StorageEntry::new).collect()),
         })
@@ -243,117 +403,89 @@ impl StoragePools {
         statuses
     }
 
-    /// Returns the directory that holds a storage pool's disks and images.
-    ///
-    /// # Errors
-    /// Fails if the pool is unknown or unavailable.
-    pub fn data_dir(&self, name: &str) -> Result<PathBuf, FileError> {
+    fn find_config(&self, is_match: impl Fn(&StorageConfig) -> bool) -> Option<StorageConfig> {
+        let entries = self.entries();
+        entries
+            .iter()
+            .map(|entry| &entry.config)
+            .find(|config| is_match(config))
+            .cloned()
+    }
+
+    /// Returns where a storage pool's secret is stored, if it has one.
+    fn secret_path(&self, config: &StorageConfig) -> PathBuf {
+        match &config.ceph {
+            Some(pool) => pool.key_file.clone(),
+            None => self.secrets.share_credentials(config.id),
+        }
+    }
+
+    /// Returns a storage pool's last known status. An unknown one is unavailable.
+    fn status(&self, name: &str) -> StorageStatus {
         let found = self.list().into_iter().find(|status| status.name == name);
-        let status = found.unwrap_or_else(|| StorageStatus {
+        found.unwrap_or_else(|| StorageStatus {
             id: Uuid::nil(),
             name: name.to_owned(),
             path: PathBuf::from(name),
+            backend: StorageBackend::Directory,
             problem: Some("it is not configured on this host".to_owned()),
             space: StorageSpace::default(),
-        });
+        })
+    }
+
+    /// Returns the directory that holds a storage pool's disks and images.
+    ///
+    /// # Errors
+    /// Fails if the pool is unknown, unavailable or on Ceph.
+    pub fn data_dir(&self, name: &str) -> Result<PathBuf, FileError> {
+        let status = self.status(name);
         status.ensure_available()?;
+        if status.ceph().is_some() {
+            let reason = format!("storage {name} holds RBD images, not files");
+            let cause = std::io::Error::new(std::io::ErrorKind::Unsupported, reason);
+            return Err(file_error("use", &status.path)(cause));
+        }
         Ok(layout::data_dir(&status.path))
     }
 
-    /// Measures a storage pool's current free space. Fails if the pool is unknown or unavailable.
+    /// Returns a storage pool's RBD pool, or `None` if it is unknown or not on Ceph.
+    ///
+    /// # Errors
+    /// Fails if it is on Ceph and unavailable.
+    pub fn ceph(&self, name: &str) -> Result<Option<CephPool>, FileError> {
+        let status = self.status(name);
+        let pool = status.ceph().cloned();
+        pool.map(|pool| status.ensure_available().map(|()| pool))
+            .transpose()
+    }
+
+    /// Returns a storage pool's RBD pool, available or not.
+    pub fn ceph_config(&self, name: &str) -> Option<CephPool> {
+        self.find_config(|config| config.name == name)?.ceph
+    }
+
+    /// Returns this host's name for a Ceph storage pool, and its RBD pool, available or not.
+    pub fn ceph_by_id(&self, id: Uuid) -> Option<(String, CephPool)> {
+        let config = self.find_config(|config| config.id == id)?;
+        Some((config.name, config.ceph?))
+    }
+
+    /// Returns whether a storage pool is on Ceph, available or not.
+    pub fn is_ceph(&self, name: &str) -> bool {
+        self.ceph_config(name).is_some()
+    }
+
+    /// Measures a storage pool's current free space; for Ceph, returns the result of the last poll. Fails if
+    /// the pool is unknown or unavailable.
     pub fn measure(&self, name: &str) -> Result<StorageSpace, FileError> {
+        if self.ceph(name)?.is_some() {
+            return Ok(self.status(name).space);
+        }
         let dir = self.data_dir(name)?;
         layout::measure_space(&dir).map_err(file_error("measure", &dir))
     }
 
-    /// Adds a directory as a storage pool and returns its name. A storage pool that other hosts already use
-    /// keeps its name, unless that name is taken on this host. Idempotent.
-    ///
-    /// # Errors
-    /// Returns `Unsuitable` if the directory cannot hold disks or does not respond, and `TooMany` at the
-    /// limit.
-    pub async fn add(&self, request: AddStorage) -> Result<String, StorageError> {
-        let path = PathBuf::from(&request.path);
-        let wanted = request.name.clone();
-        let name = request.name.unwrap_or_else(|| layout::default_name(&path));
-        let taken = self
-            .entries()
-            .iter()
-            .map(|entry| entry.config.name.clone())
-            .collect();
-        let name = layout::unique_name(name, &taken);
-        let at = path.clone();
-        let prepared = tokio::time::timeout(
-            PREPARE_TIMEOUT,
-            spawn_blocking_thread(move || layout::prepare(&at, &name)),
-        );
-        let prepared = match prepared.await {
-            Ok(Ok(prepared)) => prepared,
-            Ok(Err(_)) | Err(_) => Err(UnsuitableDirectory::UNRESPONSIVE),
-        };
-        let directory = prepared.map_err(|unfit| StorageError::Unsuitable { path, unfit })?;
-        let (now, mut entries) = (Instant::now(), self.entries());
-        let existing = entries.iter().position(|entry| entry.config.id == directory.id);
-        if let Some(entry) = existing.and_then(|at| entries.get(at)) {
-            if entry.config.path == directory.path {
-                return Ok(entry.config.name.clone());
-            }
-            // If the old path is unavailable, this is the same pool at a new mount point.
-            if entry.problem(now).is_none() {
-                let (path, unfit) = (
-                    directory.path,
-                    UnsuitableDirectory::duplicate_of(&entry.config.path),
-                );
-                return Err(StorageError::Unsuitable { path, unfit });
-            }
-        }
-        let others = entries.iter().filter(|entry| entry.config.id != directory.id);
-        let taken: BTreeSet<String> = others.map(|entry| entry.config.name.clone()).collect();
-        let name = match existing.and_then(|at| entries.get(at)) {
-            Some(entry) => entry.config.name.clone(),
-            None if taken.contains(&directory.name) => {
-                layout::unique_name(wanted.unwrap_or(directory.name), &taken)
-            }
-            None => directory.name,
-        };
-        if existing.is_none() && entries.len() >= STORAGES_MAX {
-            return Err(StorageError::TooMany);
-        }
-        let replaced = existing.map(|at| entries.remove(at));
-        entries.push(StorageEntry {
-            space: directory.space,
-            last_probed_at: Some(now),
-            ..StorageEntry::new(StorageConfig {
-                id: directory.id,
-                name: name.clone(),
-                path: directory.path,
-            })
-        });
-        if let Err(error) = self.save(&entries) {
-            entries.pop();
-            entries.extend(replaced);
-            return Err(error.into());
-        }
-        tracing::info!(storage = name, "added a storage pool");
-        Ok(name)
-    }
-
-    /// Removes a storage pool from this host. Its directory is left intact, so it can be added again.
-    pub fn remove(&self, name: &str) -> Result<(), StorageError> {
-        let mut entries = self.entries();
-        let Some(index) = entries.iter().position(|entry| entry.config.name == name) else {
-            return Ok(());
-        };
-        let removed = entries.remove(index);
-        if let Err(error) = self.save(&entries) {
-            entries.insert(index, removed);
-            return Err(error.into());
-        }
-        tracing::info!(storage = name, "removed a storage pool");
-        Ok(())
-    }
-
-    /// Probes every storage pool that has no probe pending. The returned future completes when those probes
+    /// Probes every storage pool whose probe is due. The returned future completes when those probes
     /// have.
     ///
     /// `instances` lists this host's instances in each pool. `heartbeat_host` returns this host's id for the
@@ -365,31 +497,29 @@ impl StoragePools {
     ) -> impl Future<Output = ()> + use<> {
         let now = Instant::now();
         let mut due = Vec::new();
-        for entry in self
-            .entries()
-            .iter_mut()
-            .filter(|entry| entry.probe_started_at.is_none())
-        {
+        for entry in self.entries().iter_mut().filter(|entry| entry.is_probe_due(now)) {
             entry.probe_started_at = Some(now);
             due.push(entry.config.clone());
         }
-        let probe = |config: StorageConfig| {
+        let start_probe = |config: StorageConfig| {
             let (this, instances) = (
                 Arc::clone(self),
                 instances.get(&config.name).cloned().unwrap_or_default(),
             );
             let heartbeat_host = heartbeat_host(&config.name);
             spawn_blocking_thread(move || {
-                let result = layout::probe(&config.path, config.id, &instances, SystemTime::now());
-                if let Some(heartbeat_host) = heartbeat_host.filter(|_| result.is_ok())
-                    && let Err(error) = layout::write_heartbeat(&config.path, heartbeat_host)
+                let outcome = probe::run(&config, &this.secret_path(&config), &instances, heartbeat_host);
+                this.record_probe(config.id, now, outcome);
+                // The probe may have mounted a share that was removed meanwhile.
+                if let Some(mount_point) = config.mount_point()
+                    && this.find_config(|current| current.path == config.path).is_none()
+                    && let Err(error) = mount_point.release()
                 {
-                    tracing::debug!(%error, storage = config.name, "cannot write the heartbeat to the storage pool");
+                    tracing::warn!(%error, "a removed share stays mounted");
                 }
-                this.record_probe(config.id, result);
             })
         };
-        let probes: Vec<BlockingTask<()>> = due.into_iter().map(probe).collect();
+        let probes: Vec<BlockingTask<()>> = due.into_iter().map(start_probe).collect();
         async move {
             for probe in probes {
                 let _panicked = probe.await;
@@ -430,20 +560,24 @@ impl StoragePools {
         }
     }
 
-    fn record_probe(&self, id: Uuid, result: Result<StorageSpace, String>) {
+    fn record_probe(&self, id: Uuid, started_at: Instant, outcome: ProbeOutcome) {
         let mut entries = self.entries();
-        let Some(entry) = entries.iter_mut().find(|entry| entry.config.id == id) else {
+        // If the settings were replaced during the probe, its outcome says nothing about the new ones.
+        let is_probed =
+            |entry: &&mut StorageEntry| entry.config.id == id && entry.probe_started_at == Some(started_at);
+        let Some(entry) = entries.iter_mut().find(is_probed) else {
             return;
         };
         let was_unavailable = entry.problem(Instant::now()).is_some();
         (entry.probe_started_at, entry.last_probed_at) = (None, Some(Instant::now()));
         let (storage, path) = (entry.config.name.as_str(), entry.config.path.display());
-        match result {
-            Ok(space) => {
+        entry.pause = outcome.pause;
+        match outcome.result {
+            Ok(measurement) => {
                 if was_unavailable {
                     tracing::info!(storage, %path, "storage pool is available");
                 }
-                (entry.space, entry.last_error) = (space, None);
+                (entry.measurement, entry.last_error) = (measurement, None);
             }
             Err(problem) => {
                 if !was_unavailable {

@@ -1,6 +1,9 @@
 use std::fs::Permissions;
 use std::ops::ControlFlow;
 use std::os::unix::fs::PermissionsExt as _;
+use std::time::SystemTime;
+
+use api::AddStorage;
 
 use super::*;
 

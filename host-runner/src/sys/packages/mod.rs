@@ -85,6 +85,34 @@ impl PackagedProgram {
     }
 }
 
+/// A package that has no service for the agent to keep disabled.
+#[derive(Debug, Clone, Copy)]
+pub struct Package {
+    /// Name on Debian and Ubuntu.
+    pub debian: &'static str,
+    /// Name on Fedora and openSUSE.
+    pub rpm: &'static str,
+}
+
+impl Package {
+    /// Installs the package.
+    ///
+    /// # Errors
+    /// Returns the reason for the failure, as a clause.
+    pub async fn install(self) -> Result<(), String> {
+        let manager = PackageManager::detect(search_path()).filter(|_| rustix::process::geteuid().is_root());
+        let manager = manager.ok_or_else(|| format!("this agent cannot install {}", self.debian))?;
+        let _permit = INSTALL_PERMIT.acquire().await;
+        let installed = manager.install_with_retry(self).await;
+        installed.map_err(|reason| format!("cannot install {}: {reason}", self.debian))
+    }
+}
+
+/// Returns the path of an installed program.
+pub fn find_program(name: &str) -> Option<PathBuf> {
+    find_executable(&search_path(), name)
+}
+
 fn search_path() -> OsString {
     let mut path = std::env::var_os("PATH").unwrap_or_default();
     path.push(":");

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::process::Command;
 
-use super::{PackagedProgram, find_executable};
+use super::{Package, PackagedProgram, find_executable};
 
 /// Includes waiting for another package manager to release its lock.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(900);
@@ -29,7 +29,7 @@ impl PackageManagerKind {
         }
     }
 
-    fn install_arguments(self, program: PackagedProgram) -> Vec<&'static str> {
+    fn install_arguments(self, package: Package) -> Vec<&'static str> {
         match self {
             Self::Apt => vec![
                 "-o",
@@ -37,10 +37,10 @@ impl PackageManagerKind {
                 "install",
                 "-y",
                 "--no-install-recommends",
-                program.debian_package,
+                package.debian,
             ],
-            Self::Dnf => vec!["install", "-y", program.name],
-            Self::Zypper => vec!["--non-interactive", "install", program.name],
+            Self::Dnf => vec!["install", "-y", package.rpm],
+            Self::Zypper => vec!["--non-interactive", "install", package.rpm],
         }
     }
 
@@ -94,7 +94,11 @@ impl PackageManager {
         let was_masked = state.is_ok_and(|state| state.stdout.trim_ascii() == b"masked");
         // This fails on a host without systemd, where no unit starts anyway.
         let is_own_mask = !was_masked && self.run("systemctl", &["mask", &unit]).await.is_ok();
-        let installed = self.install_with_retry(program).await;
+        let package = Package {
+            debian: program.debian_package,
+            rpm: program.name,
+        };
+        let installed = self.install_with_retry(package).await;
         if installed.is_err()
             && is_own_mask
             && let Err(error) = self.run("systemctl", &["unmask", &unit]).await
@@ -110,9 +114,10 @@ impl PackageManager {
         })
     }
 
-    async fn install_with_retry(&self, program: PackagedProgram) -> Result<(), String> {
-        let (manager, install) = (self.kind.executable(), self.kind.install_arguments(program));
-        tracing::info!(manager, program = program.name, "installing");
+    /// Installs a package, refreshing the package lists if the first attempt fails.
+    pub async fn install_with_retry(&self, package: Package) -> Result<(), String> {
+        let (manager, install) = (self.kind.executable(), self.kind.install_arguments(package));
+        tracing::info!(manager, package = package.debian, "installing");
         match self.run(manager, &install).await {
             // Stale package lists name files that the mirror no longer has.
             Err(CommandError::Failed(reason)) => tracing::info!(reason, "refreshing the package lists"),
