@@ -22,6 +22,7 @@ use crate::compute::export::ExportManager;
 use crate::compute::fencing::{LeaseManager, watchdog};
 use crate::compute::manager::{CONCURRENT_WRITES_MAX, InstanceManager};
 use crate::compute::metrics::{UsageMonitor, run_sampling_loop};
+use crate::compute::rbd_upkeep::run_rbd_upkeep;
 use crate::compute::reconciler::{
     BootOrder, IoReadings, MAX_CONCURRENT_DISK_COPIES, MAX_CONCURRENT_LAUNCHES, Reconciler,
     ReconcilerContext, ReleasedPorts,
@@ -455,6 +456,7 @@ fn spawn_background_tasks(
     tasks.spawn(Arc::clone(&api.instances).run_snapshot_schedules(stop.clone()));
     tasks.spawn(Arc::clone(&admission.facts).run(stop.clone()));
     tasks.spawn(run_purge_loop(recycle_bin, Arc::clone(admission), stop.clone()));
+    tasks.spawn(run_rbd_upkeep(admission.files.clone(), stop.clone()));
     tasks.spawn(SavedStateCache::new(&config.paths.state_dir).prune_periodically(stop.clone()));
     tasks.spawn(Arc::clone(storage_pools).run(
         Arc::clone(&admission.registry),

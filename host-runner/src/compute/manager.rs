@@ -35,7 +35,7 @@ use crate::state::mac_assignment::{generate_mac, requested_mac};
 use crate::state::registry::{InstanceRecords, InstanceRegistry, UpsertAction};
 use crate::state::tasks::TaskLog;
 use crate::state::validation;
-use crate::storage::disks::PinnedChain;
+use crate::storage::volume::PinnedVolume;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock;
 use crate::sys::fs::{FileError, StorageUnavailable, file_error};
@@ -638,7 +638,7 @@ impl InstanceManager {
         &self,
         id: Uuid,
         snapshot: Option<Uuid>,
-    ) -> Result<(PinnedChain, ImageRef), InstanceError> {
+    ) -> Result<(PinnedVolume, ImageRef), InstanceError> {
         let record = self.registry.get(id).await;
         let record = record.ok_or(InstanceError::NotFound { id })?;
         if let Some(snapshot) = snapshot {
@@ -668,11 +668,11 @@ impl InstanceManager {
         &self,
         record: InstanceRecord,
         layer: Option<String>,
-    ) -> Result<(PinnedChain, ImageRef), InstanceError> {
+    ) -> Result<(PinnedVolume, ImageRef), InstanceError> {
         let image = self.admission.image_of(&record).await;
         let files = self.files.clone();
         let pin = move || {
-            let first = files.disks(record.id, record.spec.disks.get(..1).unwrap_or_default())?;
+            let first = files.volumes(record.id, record.spec.disks.get(..1).unwrap_or_default())?;
             let pinned = first.first().map(|disk| disk.pin(layer.as_deref())).transpose()?;
             Ok((pinned, record.spec))
         };

@@ -10,6 +10,7 @@ pub(crate) mod hardware_rules;
 mod imported;
 pub mod manager;
 pub mod metrics;
+pub mod rbd_upkeep;
 pub mod reconciler;
 pub mod recycle_bin;
 pub mod reinstall;

@@ -128,9 +128,12 @@ impl InstanceManager {
             spec,
             start: body.start,
         };
-        let disks = self.files.disks(id, &create.spec.disks)?;
+        let disks = self.files.volumes(id, &create.spec.disks)?;
         let sources = disks.into_iter().zip(layers);
-        let sources = sources.map(|(disk, layers)| NewDiskSource::Snapshot { disk, layer: layers });
+        let sources = sources.map(|(disk, layer)| NewDiskSource::Snapshot {
+            dir: disk.dir().to_owned(),
+            layer,
+        });
         let source = CloneSource {
             instance: id,
             snapshot,

@@ -3,14 +3,15 @@
 //!
 //! A new instance's files are staged in `ID.new` and renamed to `ID` once the database has the instance. The
 //! lock file is created last and marks the files as complete. Disks on a storage pool are in a separate
-//! directory there, whose name is recorded in `elsewhere.json`.
+//! directory there, whose name is recorded in `elsewhere.json`. A disk on Ceph is a reference file in the
+//! instance directory.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::ControlFlow;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use api::{DiskSpec, Mib};
 use uuid::Uuid;
@@ -19,13 +20,16 @@ use super::firmware_state::FirmwareState;
 use crate::images::BootFiles;
 use crate::state::device_name::device_name;
 use crate::storage::disks::{self, Disk};
+use crate::storage::file_volume::FileVolume;
 use crate::storage::pools::{StoragePools, StorageStatus, instance_disk_dir};
+use crate::storage::rbd::{self, RbdStorage, RbdVolume, RemovalQueue};
+use crate::storage::volume::{Volume, VolumeContents};
 use crate::sys::fs::{
     FileError, create_private_dir, file_error, remove_dir_if_exists, remove_file_if_exists, rename, sync_dir,
     write_atomic,
 };
 use crate::sys::lockfile;
-use crate::sys::sparse::{self, ProgressCallback, SparseCopyError};
+use crate::sys::sparse::ProgressCallback;
 use crate::sys::state_file::{OnCorruption, StateFile};
 
 /// Directory for replicas of other hosts' instances, next to the `instances` directory.
@@ -40,7 +44,7 @@ const POOL_DIRS_FILE: &str = "elsewhere.json";
 const LOCK_FILE: &str = "guest.lock";
 /// Directory of the recycle bin, inside the `instances` directory.
 const RECYCLE_BIN_DIR: &str = "deleted";
-/// Suffix of a directory whose instance may not be in the database yet, and of a disk that may be incomplete.
+/// Suffix of a directory whose instance may not be in the database yet.
 const STAGING_SUFFIX: &str = ".new";
 
 /// Space usage of a file system that holds instance disks.
@@ -74,10 +78,10 @@ pub enum NewDiskSource {
     Blank,
     /// An image's raw disk file, which is no larger than the new disk.
     Image(PathBuf),
-    /// An immutable layer of another instance's disk.
+    /// A snapshot of another instance's disk with the same index, on the same storage.
     Snapshot {
-        disk: Disk,
-        /// File name of the layer.
+        /// The directory of that disk's volume.
+        dir: PathBuf,
         layer: String,
     },
     /// An image that has not been downloaded yet.
@@ -163,6 +167,8 @@ pub struct InstanceFiles {
     state: PathBuf,
     runtime: PathBuf,
     storages: Arc<StoragePools>,
+    /// The last measured space that the instances' images use, by ID of the Ceph storage.
+    rbd_usage: Arc<Mutex<BTreeMap<Uuid, Mib>>>,
 }
 
 /// Returns the name of a snapshot's guest memory file in an instance directory.
@@ -182,6 +188,7 @@ impl InstanceFiles {
             state: state_dir.join("instances"),
             runtime: runtime_dir.join("instances"),
             storages: Arc::default(),
+            rbd_usage: Arc::default(),
         };
         for dir in [&files.state, &files.runtime] {
             create_private_dir(dir)?;
@@ -277,10 +284,109 @@ impl InstanceFiles {
         self.runtime.join(id.to_string())
     }
 
-    /// Returns the instance's disks.
+    /// Returns the instance's disks, on any kind of storage.
     ///
     /// # Errors
-    /// Fails if a disk is on an unavailable storage pool.
+    /// Fails if a disk is on an unavailable file system.
+    pub fn volumes(&self, id: Uuid, disks: &[DiskSpec]) -> Result<Vec<Arc<dyn Volume>>, FileError> {
+        let numbered = disks.iter().enumerate();
+        numbered
+            .map(|(index, disk)| self.volume(id, index, disk))
+            .collect()
+    }
+
+    /// Returns the instance's disk at `index` on the storage that `disk` names. Fails like
+    /// [`volumes`](Self::volumes).
+    pub fn volume(&self, id: Uuid, index: usize, disk: &DiskSpec) -> Result<Arc<dyn Volume>, FileError> {
+        let (dir, storage) = (self.state_dir(id), disk.storage.as_deref());
+        self.volume_in(&dir, index, storage, || self.resolve_disk_dir(&dir, storage))
+    }
+
+    /// Like [`volume`](Self::volume), but prepares the storage for a disk that is about to be created.
+    pub fn ensure_volume(
+        &self,
+        id: Uuid,
+        index: usize,
+        disk: &DiskSpec,
+    ) -> Result<Arc<dyn Volume>, FileError> {
+        let (dir, storage) = (self.state_dir(id), disk.storage.as_deref());
+        self.volume_in(&dir, index, storage, || self.ensure_disk_dir(id, &dir, storage))
+    }
+
+    /// Chooses the kind of volume for a disk of the instance directory `dir`.
+    fn volume_in(
+        &self,
+        dir: &Path,
+        index: usize,
+        storage: Option<&str>,
+        disk_dir: impl FnOnce() -> Result<PathBuf, FileError>,
+    ) -> Result<Arc<dyn Volume>, FileError> {
+        if let Some(volume) = storage.and_then(|storage| self.rbd_volume(dir, index, storage)) {
+            return Ok(Arc::new(volume));
+        }
+        let pool = storage.map(|name| (name.to_owned(), Arc::clone(&self.storages)));
+        Ok(Arc::new(FileVolume::new(disk_dir()?, index, pool)))
+    }
+
+    /// Returns a disk of the instance or replica directory `dir`, or `None` unless `storage` is on Ceph.
+    pub fn rbd_volume(&self, dir: &Path, index: usize, storage: &str) -> Option<RbdVolume> {
+        let storage = self
+            .rbd_storages()
+            .into_iter()
+            .find(|found| found.name == storage)?;
+        Some(RbdVolume::new(
+            dir.to_owned(),
+            index,
+            storage,
+            self.rbd_removals(),
+        ))
+    }
+
+    /// Returns the host's Ceph storages, available or not.
+    pub fn rbd_storages(&self) -> Vec<RbdStorage> {
+        self.storages
+            .list()
+            .iter()
+            .filter_map(RbdStorage::from_status)
+            .collect()
+    }
+
+    pub fn rbd_removals(&self) -> RemovalQueue {
+        RemovalQueue::new(self.agent_state_dir())
+    }
+
+    /// Measures the space that the instances use on each available Ceph storage. Blocks.
+    pub fn measure_rbd_usage(&self) {
+        let entries = std::fs::read_dir(&self.state).into_iter().flatten().flatten();
+        let dirs: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
+        let measure = |storage: &RbdStorage| {
+            let occupied = storage.measure_occupied(&dirs);
+            let occupied = occupied.inspect_err(|error| tracing::debug!(%error, "cannot measure RBD images"));
+            Some((storage.id, occupied.ok()?))
+        };
+        let mut storages = self.rbd_storages();
+        storages.retain(|storage| storage.problem.is_none());
+        let usage = storages.iter().filter_map(measure).collect();
+        *self.rbd_usage.lock().unwrap_or_else(PoisonError::into_inner) = usage;
+    }
+
+    /// Returns the status of each storage pool, with the space that the instances occupy on it.
+    pub fn storage_statuses(&self) -> Vec<StorageStatus> {
+        let mut statuses = self.storages.list();
+        let rbd_usage = self.rbd_usage.lock().unwrap_or_else(PoisonError::into_inner);
+        for status in &mut statuses {
+            status.space.occupied = rbd_usage
+                .get(&status.id)
+                .copied()
+                .unwrap_or(status.space.occupied);
+        }
+        statuses
+    }
+
+    /// Returns the instance's disks as chains of layer files.
+    ///
+    /// # Errors
+    /// Fails if a disk is on Ceph or on an unavailable storage pool.
     pub fn disks(&self, id: Uuid, disks: &[DiskSpec]) -> Result<Vec<Disk>, FileError> {
         let numbered = disks.iter().enumerate();
         numbered.map(|(index, disk)| self.disk(id, index, disk)).collect()
@@ -315,6 +421,8 @@ impl InstanceFiles {
         storage: Option<&str>,
     ) -> Result<PathBuf, FileError> {
         if let Some(storage) = storage {
+            // A storage without directories must not be recorded.
+            self.storages.data_dir(storage)?;
             let mut names = read_pool_dir_names(dir)?;
             if !names.contains_key(storage) {
                 // The suffix avoids a clash with an earlier instance of the same id in the recycle bin.
@@ -378,8 +486,8 @@ impl InstanceFiles {
         self.ensure_disk_dir(id, &dir, storage)
     }
 
-    /// Removes an instance directory together with its directories on storage pools. Succeeds if it does not
-    /// exist.
+    /// Removes an instance directory together with its directories on storage pools, and queues the RBD images
+    /// that it owns for removal. Succeeds if it does not exist.
     ///
     /// # Errors
     /// Fails without removing anything if one of the pools is unavailable.
@@ -395,6 +503,7 @@ impl InstanceFiles {
         disk_dirs?
             .iter()
             .try_for_each(|disk_dir| remove_dir_if_exists(disk_dir))?;
+        self.rbd_removals().push_all(dir)?;
         remove_dir_if_exists(dir)
     }
 
@@ -492,17 +601,12 @@ impl InstanceFiles {
     /// Grows a disk to the size in `disk`, or creates it if it does not exist. The added space reads as
     /// zeroes. No guest may have the disk open.
     pub fn grow_or_create_disk(&self, id: Uuid, index: usize, disk: &DiskSpec) -> Result<(), FileError> {
-        let dir = self.ensure_disk_dir(id, &self.state_dir(id), disk.storage.as_deref())?;
-        let target = Disk::in_dir(&dir, index);
-        if target.exists() {
-            return target.grow(disk.size_mib.bytes());
+        let (volume, size) = (self.ensure_volume(id, index, disk)?, disk.size_mib.bytes());
+        if volume.exists() {
+            volume.grow(size)
+        } else {
+            volume.create(size, &VolumeContents::Blank, &mut ignore_progress)
         }
-        let blank = NewDisk {
-            size: disk.size_mib,
-            storage: disk.storage.clone(),
-            source: NewDiskSource::Blank,
-        };
-        self.create_disk(&dir, index, &blank, &mut ignore_progress)
     }
 
     /// Durably creates `dir` with its disks and lock file. Existing files are kept.
@@ -524,8 +628,9 @@ impl InstanceFiles {
             }
         }
         for (index, disk) in disks.disks.iter().enumerate() {
-            let disk_dir = self.ensure_disk_dir(id, dir, disk.storage.as_deref())?;
-            self.create_disk(&disk_dir, index, disk, on_progress)?;
+            let storage = disk.storage.as_deref();
+            let volume = self.volume_in(dir, index, storage, || self.ensure_disk_dir(id, dir, storage))?;
+            create_disk(volume.as_ref(), index, disk, on_progress)?;
         }
         // The lock file is created last, because it marks the files as complete.
         let path = dir.join(LOCK_FILE);
@@ -534,60 +639,12 @@ impl InstanceFiles {
         sync_dir(dir)
     }
 
-    /// Creates a disk atomically: it appears under its final name with its full contents and size, or not at
-    /// all.
-    fn create_disk(
-        &self,
-        dir: &Path,
-        index: usize,
-        disk: &NewDisk,
-        on_progress: ProgressCallback<'_>,
-    ) -> Result<(), FileError> {
-        let target = Disk::in_dir(dir, index);
-        if target.exists() {
-            return check_disk_size(&target, disk.size);
-        }
-        let mut disk = disk.clone();
-        match &disk.source {
-            NewDiskSource::Snapshot {
-                disk: source_disk,
-                layer,
-            } => return target.create_from_snapshot(source_disk, layer, disk.size.bytes()),
-            NewDiskSource::Image(base) => {
-                // All layers of a backing chain must be on the same storage pool.
-                let base = match &disk.storage {
-                    Some(storage) => self.storages.ensure_image(storage, base, on_progress)?,
-                    None => base.clone(),
-                };
-                // With reflinks, a standalone raw file is just as quick to create and faster to use than an
-                // overlay.
-                if !supports_reflink(dir, &base) && target.create_from_image(&base, disk.size.bytes())? {
-                    return Ok(());
-                }
-                disk.source = NewDiskSource::Image(base);
-            }
-            NewDiskSource::Blank | NewDiskSource::PendingImage => {}
-        }
-        let path = raw_disk_path(dir, index);
-        let partial = partial_disk_path(dir, index);
-        let written = write_disk(&partial, &disk, on_progress);
-        if written.is_err() {
-            // The partial file may be what filled the file system, and a retry starts from scratch anyway.
-            let _removed = std::fs::remove_file(&partial);
-        }
-        written?;
-        std::fs::rename(&partial, &path).map_err(file_error("rename", &partial))?;
-        sync_dir(dir)
-    }
-
-    /// Checks that every layer of each disk exists and that no disk is smaller than recorded, so that a guest
-    /// never boots from the wrong disk.
+    /// Checks that each disk is complete and no smaller than recorded, so that a guest never boots from the
+    /// wrong disk.
     pub fn check_disks(&self, id: Uuid, disks: &[DiskSpec]) -> Result<(), FileError> {
-        let actual = self.disks(id, disks)?;
-        actual
-            .iter()
-            .zip(disks)
-            .try_for_each(|(actual, disk)| check_disk_size(actual, disk.size_mib))
+        let volumes = self.volumes(id, disks)?;
+        let mut pairs = volumes.iter().zip(disks).enumerate();
+        pairs.try_for_each(|(index, (volume, disk))| check_disk_size(volume.as_ref(), index, disk.size_mib))
     }
 
     fn staging_dir(&self, id: Uuid) -> PathBuf {
@@ -701,12 +758,20 @@ impl InstanceFiles {
             match self.remove_instance_dir(&dir) {
                 Err(error) if error.unavailable_storage().is_some() => {
                     tracing::warn!(instance = %id, %error, "leaving files on an unavailable storage pool");
+                    self.rbd_removals().push_all(&dir)?;
                     remove_dir_if_exists(&dir)?;
                 }
                 removed => removed?,
             }
         }
         Ok(())
+    }
+
+    /// Like [`remove`](Self::remove), for an instance that has migrated away. Its RBD images stay, even if the
+    /// destination has yet to claim them.
+    pub fn remove_migrated(&self, id: Uuid) -> Result<(), FileError> {
+        rbd::disown_all(&self.state_dir(id))?;
+        self.remove(id)
     }
 
     /// Removes the instance's runtime directory. Succeeds if it does not exist.
@@ -783,39 +848,26 @@ fn pool_dirs_file(dir: &Path) -> StateFile<BTreeMap<String, String>> {
     StateFile::new(dir.join(POOL_DIRS_FILE), 1, OnCorruption::Fail { remedy })
 }
 
-/// Writes a disk's initial contents and flushes them.
-fn write_disk(path: &Path, disk: &NewDisk, on_progress: ProgressCallback<'_>) -> Result<(), FileError> {
-    let mut file = open_private_file(path).map_err(file_error("create", path))?;
-    if disk.source == NewDiskSource::PendingImage {
-        return Err(file_error("initialize", path)(io::Error::other(
-            "its image has not been downloaded yet",
-        )));
+/// Creates a disk unless it exists, in which case it must be large enough.
+fn create_disk(
+    volume: &dyn Volume,
+    index: usize,
+    disk: &NewDisk,
+    on_progress: ProgressCallback<'_>,
+) -> Result<(), FileError> {
+    if volume.exists() {
+        return check_disk_size(volume, index, disk.size);
     }
-    if let NewDiskSource::Image(base) = &disk.source {
-        // Discard any data from an interrupted copy, which would show through the holes.
-        file.set_len(0).map_err(file_error("truncate", path))?;
-        let mut from = std::fs::File::open(base).map_err(file_error("open", base))?;
-        sparse::copy(&mut from, &mut file, on_progress).map_err(|err| match err {
-            SparseCopyError::Read(err) => file_error("read", base)(err),
-            SparseCopyError::Write(err) => file_error("write", path)(err),
-            SparseCopyError::Cancelled => file_error("write", path)(io::ErrorKind::Interrupted.into()),
-        })?;
-    }
-    file.set_len(disk.size.bytes())
-        .map_err(file_error("resize", path))?;
-    file.sync_all().map_err(file_error("write", path))
-}
-
-/// Returns the path of a disk that has no backing layers.
-pub(crate) fn raw_disk_path(dir: &Path, index: usize) -> PathBuf {
-    dir.join(format!("{}.raw", device_name("disk", index)))
-}
-
-/// Returns the path of a raw disk while it is being written.
-fn partial_disk_path(dir: &Path, index: usize) -> PathBuf {
-    let mut path = raw_disk_path(dir, index).into_os_string();
-    path.push(STAGING_SUFFIX);
-    path.into()
+    let contents = match disk.source.clone() {
+        NewDiskSource::Blank => VolumeContents::Blank,
+        NewDiskSource::Image(base) => VolumeContents::Image(base),
+        NewDiskSource::Snapshot { dir, layer } => VolumeContents::Snapshot { dir, layer },
+        NewDiskSource::PendingImage => {
+            let cause = io::Error::other("its image has not been downloaded yet");
+            return Err(file_error("create a disk in", volume.dir())(cause));
+        }
+    };
+    volume.create(disk.size.bytes(), &contents, on_progress)
 }
 
 /// Progress callback that never cancels.
@@ -823,30 +875,18 @@ fn ignore_progress(_percent: u8) -> ControlFlow<()> {
     ControlFlow::Continue(())
 }
 
-/// Returns whether a file in `dir` can be a reflink of `base`.
-fn supports_reflink(dir: &Path, base: &Path) -> bool {
-    let try_reflink = || -> io::Result<bool> {
-        let probe = tempfile::tempfile_in(dir)?;
-        Ok(sparse::reflink(&std::fs::File::open(base)?, &probe))
-    };
-    try_reflink().unwrap_or(false)
-}
-
-fn check_disk_size(disk: &Disk, expected_size: Mib) -> Result<(), FileError> {
-    let chain = disk.chain()?;
+fn check_disk_size(volume: &dyn Volume, index: usize, expected_size: Mib) -> Result<(), FileError> {
+    let (size, expected) = (volume.size()?, expected_size.bytes());
     // A larger disk is fine: the agent may have exited between growing it and recording the new size.
-    let Some(top) = chain
-        .first()
-        .filter(|top| top.virtual_size < expected_size.bytes())
-    else {
+    if size >= expected {
         return Ok(());
-    };
+    }
     let message = format!(
-        "it has {} bytes, but the instance database expects {}; restore the correct disk or delete the instance",
-        top.virtual_size,
-        expected_size.bytes()
+        "it has {size} bytes, but the instance database expects {expected}; restore the correct disk or delete the instance"
     );
-    Err(file_error("use", &top.path)(io::Error::new(
+    let top = volume.backend()?.files().first().map(|top| top.path.clone());
+    let path = top.unwrap_or_else(|| volume.dir().join(device_name("disk", index)));
+    Err(file_error("use", &path)(io::Error::new(
         io::ErrorKind::InvalidData,
         message,
     )))
@@ -864,6 +904,7 @@ fn open_private_file(path: &Path) -> io::Result<std::fs::File> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::file_volume::{partial_disk_path, raw_disk_path};
 
     fn files() -> (tempfile::TempDir, InstanceFiles) {
         let dir = tempfile::tempdir().unwrap();

@@ -45,6 +45,7 @@ use crate::hypervisor::cloud_init::SeedDisk;
 use crate::images::BootFiles;
 use crate::state::mac_address::MacAddress;
 use crate::storage::disks::DiskFile;
+use crate::storage::volume::{DiskBackend, LiveSnapshot};
 use crate::sys::io_counters::ByteCounters;
 
 /// Maximum length of the hypervisor log tail attached to a failure, in bytes.
@@ -94,10 +95,16 @@ pub enum GuestExitReason {
 /// A disk to attach to a guest.
 #[derive(Debug, Clone)]
 pub struct GuestDisk {
-    /// The backing chain, starting with the writable top layer.
-    pub chain: Vec<DiskFile>,
+    pub backend: DiskBackend,
     /// I/O rate limit.
     pub limit: DiskLimit,
+}
+
+impl GuestDisk {
+    /// Returns the backing chain, starting with the writable top layer. Empty for an RBD image.
+    pub fn chain(&self) -> &[DiskFile] {
+        self.backend.files()
+    }
 }
 
 /// A network interface to attach to a guest.
@@ -311,27 +318,32 @@ pub trait Guest: Send + Sync + std::fmt::Debug {
         self.power_on().await
     }
 
-    /// Takes a live external snapshot: redirects writes to `overlays`, one empty overlay per disk index.
+    /// Returns whether the hypervisor reports a block node for the disk. Only QEMU has such nodes.
+    async fn has_block_node(&mut self, _index: usize) -> Result<bool, HypervisorError> {
+        Ok(false)
+    }
+
+    /// Completes the snapshots of the disks with these indexes, all at the same instant.
     ///
     /// This is transparent to the guest unless its guest agent freezes the file systems meanwhile. The result
     /// indicates whether they were frozen.
     async fn snapshot_disks(
         &mut self,
-        overlays: &[(usize, DiskFile)],
+        disks: &[(usize, LiveSnapshot)],
     ) -> Result<Consistency, HypervisorError>;
 
     /// Like [`snapshot_disks`](Self::snapshot_disks), but also saves the guest's memory at the same instant
     /// to a new file.
     ///
-    /// Returns the file's size, or `None` if the memory could not be saved; the disks switch to the overlays
+    /// Returns the file's size, or `None` if the memory could not be saved; the disks are snapshotted
     /// either way. `_stay_paused` takes effect only if the memory was saved.
     async fn snapshot_with_memory(
         &mut self,
-        overlays: &[(usize, DiskFile)],
+        disks: &[(usize, LiveSnapshot)],
         _memory: &Path,
         _stay_paused: bool,
     ) -> Result<(Consistency, Option<Mib>), HypervisorError> {
-        Ok((self.snapshot_disks(overlays).await?, None))
+        Ok((self.snapshot_disks(disks).await?, None))
     }
 
     /// Replaces the files below a disk's active layer with `backing`, which must have the same contents, and
@@ -457,12 +469,17 @@ pub(crate) mod tests {
     }
 
     pub(crate) fn raw_disk(path: &str) -> GuestDisk {
+        layered_disk(&[(path, LayerFormat::Raw)])
+    }
+
+    pub(crate) fn layered_disk(layers: &[(&str, LayerFormat)]) -> GuestDisk {
+        let file = |(path, format): &(&str, LayerFormat)| DiskFile {
+            path: (*path).into(),
+            format: *format,
+            virtual_size: 1 << 20,
+        };
         GuestDisk {
-            chain: vec![DiskFile {
-                path: path.into(),
-                format: LayerFormat::Raw,
-                virtual_size: 1 << 20,
-            }],
+            backend: DiskBackend::Files(layers.iter().map(file).collect()),
             limit: DiskLimit::default(),
         }
     }

@@ -1,5 +1,7 @@
 //! Selects the hypervisor for an instance and explains the choice.
 
+use std::sync::Arc;
+
 use api::{HardwareVirtualization, HypervisorChoice, HypervisorKind, InstanceSpec};
 use uuid::Uuid;
 
@@ -8,6 +10,7 @@ use super::qemu::{UEFI_INSTALL_HINT, has_uefi};
 use super::{Guest, Hypervisor, HypervisorError};
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::images::BootMethod;
+use crate::storage::pools::StoragePools;
 
 /// Reason a hypervisor cannot run an instance on this host.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -114,6 +117,7 @@ pub struct Hypervisors {
     /// In order of preference.
     drivers: [Box<dyn Hypervisor>; HYPERVISORS.len()],
     hardware: HardwareVirtualization,
+    storages: Arc<StoragePools>,
 }
 
 impl Hypervisors {
@@ -122,6 +126,7 @@ impl Hypervisors {
         Self {
             drivers: HYPERVISORS.map(|hypervisor| (hypervisor.create)(files.clone(), hardware)),
             hardware: hardware.clone(),
+            storages: Arc::clone(files.storages()),
         }
     }
 
@@ -181,6 +186,7 @@ impl Hypervisors {
             let failure = failed.iter().find(|failed| failed.kind == descriptor.kind);
             let failure = failure.map(FailedHypervisor::to_blocker);
             match failure
+                .or_else(|| self.storage_blocker(descriptor, spec))
                 .or_else(|| hypervisor.launch_blocker())
                 .or_else(missing_feature)
             {
@@ -204,6 +210,22 @@ impl Hypervisors {
             }
         }
         Err(unavailable_error(&rejected))
+    }
+
+    /// Checks whether a disk is on a storage that the hypervisor cannot access.
+    fn storage_blocker(
+        &self,
+        hypervisor: &HypervisorDescriptor,
+        spec: &InstanceSpec,
+    ) -> Option<LaunchBlocker> {
+        let mut storages = spec.disks.iter().filter_map(|disk| disk.storage.as_deref());
+        let storage = storages.find(|storage| self.storages.is_ceph(storage))?;
+        (hypervisor.kind != HypervisorKind::Qemu).then(|| LaunchBlocker {
+            reason: format!("{} cannot use disks on Ceph (storage {storage})", hypervisor.name),
+            remedy: "use QEMU, or put the disks on another storage",
+            remedy_without_fallback: "put the disks on another storage",
+            caused_by_cpu: false,
+        })
     }
 
     /// Explains the acceleration mode and, if applicable, why the preferred hypervisor was rejected.

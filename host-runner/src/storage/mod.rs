@@ -1,7 +1,11 @@
-//! Instance disks: chains of layer files, and the storage pools that hold them.
+//! Instance disks, as chains of layer files or as RBD images, and the storage pools that hold them.
 
 pub mod ceph;
 pub mod disks;
+pub mod file_volume;
 mod host_name;
 pub mod pools;
+pub mod rbd;
+pub mod rbd_image;
 pub mod share;
+pub mod volume;

@@ -42,8 +42,15 @@ impl FileError {
         self.err.get_ref()?.downcast_ref()
     }
 
-    /// Converts this error to its API representation.
+    /// Converts this error to its API representation. A cause that is an [`ApiError`] is returned as it is.
     pub fn to_api(&self) -> ApiError {
+        if let Some(error) = self
+            .err
+            .get_ref()
+            .and_then(|cause| cause.downcast_ref::<ApiError>())
+        {
+            return error.clone();
+        }
         let path = self.path.display().to_string();
         if let Some(unavailable) = self.unavailable_storage() {
             return ApiError::new(ErrorCode::StorageLost, unavailable.to_string())

@@ -18,10 +18,11 @@ use super::digests;
 use super::error::VmImportError;
 use super::inventory::{DiskPlace, FoundVm, ListedVm, OpenSource, read_definition};
 use crate::hypervisor::firmware_state::{self, FirmwareStateError, IMPORT_BYTES_MAX};
-use crate::hypervisor::instance_dir::{InstanceFiles, raw_disk_path};
+use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::images::{
     DeclaredBacking, DiskCopier, FileSlice, StagingFile, VirtualDisk, decompress_to, decompressed,
 };
+use crate::storage::file_volume::raw_disk_path;
 use crate::sys::fs::{create_private_dir, sync_dir};
 
 /// How often a copy checks that the VM is still shut down. The check at the end is what makes the copy safe;

@@ -64,7 +64,7 @@ pub async fn take_snapshot_with(agent: &TestAgent, id: Uuid, body: serde_json::V
     .await
 }
 
-async fn roll_back(agent: &TestAgent, id: Uuid, snapshot: &DiskSnapshot) {
+pub async fn roll_back(agent: &TestAgent, id: Uuid, snapshot: &DiskSnapshot) {
     let before = agent.instance(id).await.started_at;
     let response = call_snapshot_api(agent, Method::POST, id, snapshot.id, "/revert", "").await;
     response.expect::<Instance>(StatusCode::ACCEPTED);

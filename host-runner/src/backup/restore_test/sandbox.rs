@@ -25,6 +25,7 @@ use crate::images::{BootFiles, ImageStore, direct_boot};
 use crate::replication::LocalFiles;
 use crate::state::manifest::InstanceManifest;
 use crate::storage::disks::{Disk, DiskFile};
+use crate::storage::volume::DiskBackend;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::{create_private_dir, remove_dir_if_exists, write_private};
 
@@ -221,7 +222,7 @@ impl RestoredGuest {
         let disks = self.chains.iter().zip(&self.manifest.spec.disks);
         disks
             .map(|(chain, disk)| GuestDisk {
-                chain: chain.clone(),
+                backend: DiskBackend::Files(chain.clone()),
                 limit: disk.limit,
             })
             .collect()

@@ -266,6 +266,11 @@ fn write_files(
 ) -> Result<ExportOutput, ExportError> {
     create_private_dir(parent)?;
     let dir = tempfile::tempdir_in(parent).map_err(file_error("create a directory in", parent))?;
+    let done = source.fetch_disks(on_progress)?;
+    let on_progress = &mut |percent: u8| {
+        let rest = u16::from(percent) * u16::from(100 - done) / 100;
+        on_progress(done.saturating_add(u8::try_from(rest).unwrap_or(100)))
+    };
     let names = if request.format == ExportFormat::Ova {
         vec![ova::write(source, dir.path(), on_progress)?]
     } else {

@@ -1,5 +1,6 @@
 //! A stable view of the instance to export: its hardware, firmware state and pinned disks.
 
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -14,7 +15,8 @@ use crate::hypervisor::firmware_state::FirmwareState;
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::images::{BootFiles, ImageStore, KernelFiles, check_free_space};
 use crate::state::db::{InstanceRecord, SnapshotRecord};
-use crate::storage::disks::{DiskReader, HoleFinder, PinnedChain};
+use crate::storage::disks::{DiskReader, HoleFinder};
+use crate::storage::volume::PinnedVolume;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::file_error;
 
@@ -22,6 +24,8 @@ use crate::sys::fs::file_error;
 const STEP_BYTES: usize = 64 * GRAIN_BYTES;
 /// Number of bytes of a hole that are skipped between those checks.
 const HOLE_SEARCH_BYTES: u64 = 1 << 30;
+/// Share of the progress for fetching disks that are not local files.
+const FETCH_SHARE_PERCENT: u8 = 50;
 
 /// Receives the progress in percent, and fails to stop the export.
 pub(super) type ProgressFn<'a> = &'a mut dyn FnMut(u8) -> Result<(), ExportError>;
@@ -33,7 +37,7 @@ pub(super) struct ExportSource {
     pub kernel: Option<KernelFiles>,
     pub firmware_state: FirmwareState,
     pub has_snapshots: bool,
-    disks: Vec<PinnedChain>,
+    disks: Vec<PinnedVolume>,
     /// The writable layers and their modification times. Pinning does not keep a started guest from writing to them.
     top_layers: Vec<(PathBuf, SystemTime)>,
 }
@@ -64,7 +68,7 @@ impl ExportSource {
         snapshot: Option<Uuid>,
     ) -> Result<Self, ExportError> {
         let dir = files.state_dir(record.id);
-        let all_disks = files.disks(record.id, &record.spec.disks)?;
+        let all_disks = files.volumes(record.id, &record.spec.disks)?;
         let (mut disks, mut top_layers) = (Vec::new(), Vec::new());
         let firmware_state = if let Some(snapshot) = snapshot {
             for (disk, layer) in all_disks.iter().zip(snapshot_layers(record, snapshot)?) {
@@ -75,7 +79,7 @@ impl ExportSource {
             // A disk that was added to the spec is created at the next start.
             for disk in all_disks.iter().take_while(|disk| disk.exists()) {
                 let chain = disk.pin(None)?;
-                if let Some(top) = chain.files.first() {
+                if let Some(top) = chain.files.first().filter(|_| !chain.is_copy()) {
                     top_layers.push((top.path.clone(), modified(&top.path)?));
                 }
                 disks.push(chain);
@@ -97,6 +101,27 @@ impl ExportSource {
         self.disks
             .iter()
             .map(|chain| chain.files.first().map_or(0, |top| top.virtual_size))
+    }
+
+    /// Copies the disks that are not local files to this host. Returns the share of the export's progress
+    /// that this has taken, in percent.
+    pub fn fetch_disks(&self, on_progress: ProgressFn<'_>) -> Result<u8, ExportError> {
+        let copies: Vec<&PinnedVolume> = self.disks.iter().filter(|disk| disk.is_copy()).collect();
+        for (index, disk) in copies.iter().enumerate() {
+            let mut failure = None;
+            let fetched = disk.fetch(&mut |percent| {
+                let overall = (index * 100 + usize::from(percent)) / copies.len();
+                let overall = overall * usize::from(FETCH_SHARE_PERCENT) / 100;
+                let reported = on_progress(u8::try_from(overall).unwrap_or(FETCH_SHARE_PERCENT));
+                failure = reported.err();
+                failure
+                    .as_ref()
+                    .map_or(ControlFlow::Continue(()), |_| ControlFlow::Break(()))
+            });
+            failure.map_or(Ok(()), Err)?;
+            fetched?;
+        }
+        Ok(if copies.is_empty() { 0 } else { FETCH_SHARE_PERCENT })
     }
 
     /// Fails if a disk was written to since it was pinned.

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use api::{ApiError, Consistency, Failure, Mib};
 use tokio_util::sync::CancellationToken;
@@ -14,11 +15,10 @@ use crate::hypervisor::firmware_state::{self, FirmwareState};
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::hypervisor::{Guest, GuestDisk, GuestStatus};
 use crate::state::db::{InstanceRecord, SnapshotRecord};
-use crate::storage::disks::{Disk, DiskFile};
+use crate::storage::volume::{LiveSnapshot, RunningGuest, Volume};
 use crate::sys::blocking::{BlockingTask, spawn_blocking_thread};
 use crate::sys::clock;
 use crate::sys::fs::{FileError, file_error, remove_file_if_exists};
-use crate::sys::process_stat::has_file_open;
 
 /// A single operation on an instance's disks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -131,7 +131,7 @@ pub async fn perform(
                 file: context.files.memory_path(record.id, id),
                 stay_paused: record.intent.suspended_to == Some(id),
             });
-            let result = match context.files.disks(record.id, &record.spec.disks) {
+            let result = match context.files.volumes(record.id, &record.spec.disks) {
                 Ok(disks) => {
                     take_snapshot(
                         disks,
@@ -157,7 +157,7 @@ pub async fn perform(
             let retained = retained_layers(record, Some(id));
             let deleted = record.snapshots.iter().filter(|snapshot| snapshot.info.id == id);
             let frozen: Vec<String> = deleted.flat_map(|snapshot| snapshot.layers.clone()).collect();
-            let disks = context.files.disks(record.id, &record.spec.disks);
+            let disks = context.files.volumes(record.id, &record.spec.disks);
             let disks = disks.map_err(|error| error.to_api())?;
             let memory = context.files.memory_path(record.id, id);
             let dir = context.files.state_dir(record.id);
@@ -165,7 +165,7 @@ pub async fn perform(
                 remove_file_if_exists(&memory)?;
                 firmware_state::remove_snapshots(&dir, |snapshot| snapshot == id)?;
                 let mut pairs = disks.iter().zip(&frozen);
-                pairs.try_for_each(|(disk, frozen)| disk.release_layer(frozen, &retained))
+                pairs.try_for_each(|(disk, frozen)| disk.delete_snapshot(frozen, &retained))
             })
             .await?;
             let remove_entry = |record: &mut InstanceRecord| {
@@ -214,7 +214,7 @@ async fn roll_back_disks(
 ) -> Result<(), DiskStepError> {
     let retained = retained_layers(record, None);
     let frozen = target.map_or_else(Vec::new, |snapshot| snapshot.layers.clone());
-    let disks = context.files.disks(record.id, &record.spec.disks);
+    let disks = context.files.volumes(record.id, &record.spec.disks);
     let disks = disks.map_err(|error| error.to_api())?;
     let sizes: Vec<u64> = record
         .spec
@@ -230,17 +230,17 @@ async fn roll_back_disks(
         let firmware = snapshot.map(|snapshot| FirmwareState::read_snapshot(&dir, snapshot));
         let firmware = firmware.transpose()?.unwrap_or_default();
         let per_disk = disks.iter().zip(&frozen).zip(&sizes);
+        let mut is_any_done = false;
         let mut results = per_disk.clone().map(|((disk, frozen), size)| {
             disk.roll_back(frozen, &retained)?;
+            is_any_done = true;
             disk.grow(*size)
         });
         let first_error = results
             .find_map(Result::err)
             .or_else(|| firmware.write(&dir).err());
         let is_any_rolled_back = || {
-            per_disk
-                .clone()
-                .any(|((disk, frozen), _)| disk.is_backed_by(frozen))
+            is_any_done || (per_disk.clone()).any(|((disk, frozen), _)| disk.may_be_rolled_back_to(frozen))
         };
         Ok(first_error.map(|error| DiskStepError {
             error: error.to_api(),
@@ -264,13 +264,13 @@ struct MemoryCapture {
 type TakenSnapshot = (Vec<String>, Consistency, Option<Mib>);
 
 async fn take_snapshot(
-    disks: Vec<Disk>,
-    guest: Option<&mut Box<dyn Guest>>,
+    disks: Vec<Arc<dyn Volume>>,
+    mut guest: Option<&mut Box<dyn Guest>>,
     marker: &Path,
     memory: Option<&MemoryCapture>,
 ) -> Result<TakenSnapshot, ApiError> {
-    let pid = guest.as_ref().map(|guest| guest.pid());
-    if pid.is_some() {
+    let users = disk_users(guest.as_deref_mut(), disks.len()).await?;
+    if guest.is_some() {
         let written = std::fs::write(marker, "").map_err(file_error("write", marker));
         written.map_err(|error| error.to_api())?;
     }
@@ -278,7 +278,8 @@ async fn take_snapshot(
     let freeze_all = move || {
         disks_to_freeze
             .iter()
-            .map(|disk| freeze_disk(disk, pid))
+            .zip(users)
+            .map(|(disk, user)| disk.snapshot(user))
             .collect::<Result<Vec<_>, _>>()
     };
     let (layers, tops): (Vec<_>, Vec<_>) = run_disk_io(freeze_all).await?.into_iter().unzip();
@@ -305,7 +306,8 @@ async fn take_snapshot(
         tracing::warn!(%error, "cannot remove the layer switch marker; compaction is deferred until the guest stops");
     }
     for (index, disk) in disks.into_iter().enumerate() {
-        let has_switched = tops.iter().any(|(switched, _)| *switched == index);
+        let has_switched = (tops.iter())
+            .any(|(switched, top)| *switched == index && matches!(top, LiveSnapshot::Overlay(_)));
         if has_switched && let Err(error) = reopen_backing_chain(guest.as_mut(), index, disk).await {
             tracing::warn!(%error, disk = index, "cannot release the disk's merged layers; retrying after the next snapshot");
         }
@@ -318,9 +320,13 @@ async fn take_snapshot(
 ///
 /// This is safe only after a successful snapshot, when the guest is known to write to the top layer on disk.
 /// Concurrent compaction is harmless, because a merged file has the same contents as the layer it replaces.
-async fn reopen_backing_chain(guest: &mut dyn Guest, index: usize, disk: Disk) -> Result<(), ApiError> {
-    let chain = run_disk_io(move || disk.chain()).await?;
-    match chain.as_slice() {
+async fn reopen_backing_chain(
+    guest: &mut dyn Guest,
+    index: usize,
+    disk: Arc<dyn Volume>,
+) -> Result<(), ApiError> {
+    let backend = run_disk_io(move || disk.backend()).await?;
+    match backend.files() {
         [_top, backing @ ..] if !backing.is_empty() => {
             let reopened = guest.reopen_backing_chain(index, backing).await;
             reopened.map_err(|error| error.to_api())
@@ -329,25 +335,23 @@ async fn reopen_backing_chain(guest: &mut dyn Guest, index: usize, disk: Disk) -
     }
 }
 
-/// Freezes the disk's top layer and returns its name, plus the new top layer if the guest has the disk open.
-/// Reuses an overlay that a crashed agent created before the guest switched to it.
-fn freeze_disk(disk: &Disk, pid: Option<u32>) -> Result<(String, Option<DiskFile>), FileError> {
-    let chain = disk.chain()?;
-    if let [top, layer, ..] = chain.as_slice()
-        && is_open(pid, layer)
-        && !is_open(pid, top)
-    {
-        return Ok((layer.name(), Some(top.clone())));
+/// Describes the guest, if there is one, as each of the first `count` disks sees it.
+async fn disk_users(
+    guest: Option<&mut Box<dyn Guest>>,
+    count: usize,
+) -> Result<Vec<Option<RunningGuest>>, ApiError> {
+    let Some(guest) = guest else {
+        return Ok(vec![None; count]);
+    };
+    let mut users = Vec::new();
+    for index in 0..count {
+        let has_block_node = guest.has_block_node(index).await;
+        users.push(Some(RunningGuest {
+            pid: guest.pid(),
+            has_block_node: has_block_node.map_err(|error| error.to_api())?,
+        }));
     }
-    let is_in_use = chain.first().is_some_and(|top| is_open(pid, top));
-    let layer = disk.freeze_top()?;
-    let top = disk.top()?;
-    Ok((layer, Some(top).filter(|_| is_in_use)))
-}
-
-/// Returns whether the guest has the layer open. If that cannot be determined, assumes that it does.
-fn is_open(pid: Option<u32>, file: &DiskFile) -> bool {
-    pid.is_some_and(|pid| has_file_open(pid, &file.path) != Some(false))
+    Ok(users)
 }
 
 /// Grows and adds disks to match the spec. The hypervisor resizes the disks that the guest has open. New
@@ -355,24 +359,20 @@ fn is_open(pid: Option<u32>, file: &DiskFile) -> bool {
 async fn resize_disks(
     context: &ReconcilerContext,
     record: &InstanceRecord,
-    guest: Option<&mut Box<dyn Guest>>,
+    mut guest: Option<&mut Box<dyn Guest>>,
 ) -> Result<(), ApiError> {
-    let pid = guest.as_ref().map(|guest| guest.pid());
+    let users = disk_users(guest.as_deref_mut(), record.spec.disks.len()).await?;
     let (files, id, disks) = (context.files.clone(), record.id, record.spec.disks.clone());
     let (in_use, detached) = run_disk_io(move || {
         let (mut in_use, mut detached) = (Vec::new(), Vec::new());
-        for (index, disk) in disks.iter().enumerate() {
-            let located = files.disk(id, index, disk);
-            if located
-                .and_then(|located| located.top())
-                .is_ok_and(|top| is_open(pid, &top))
-            {
+        for (index, (disk, user)) in disks.iter().zip(users).enumerate() {
+            let volume = files.ensure_volume(id, index, disk)?;
+            if user.is_some_and(|user| volume.is_open_in(user)) {
                 in_use.push((index, disk.size_mib));
             } else {
                 files.grow_or_create_disk(id, index, disk)?;
-                let chain = files.disk(id, index, disk)?.chain()?;
-                let limit = disk.limit;
-                detached.push((index, GuestDisk { chain, limit }));
+                let (backend, limit) = (volume.backend()?, disk.limit);
+                detached.push((index, GuestDisk { backend, limit }));
             }
         }
         Ok((in_use, detached))
@@ -449,7 +449,7 @@ impl Compaction {
     /// stopped. Returns `None` if a guest may be writing to a layer that could be merged.
     pub fn start(
         files: &InstanceFiles,
-        disks: Vec<Disk>,
+        disks: Vec<Arc<dyn Volume>>,
         record: &InstanceRecord,
         offline: bool,
     ) -> Option<Self> {

@@ -58,7 +58,16 @@ impl GuestLauncher<'_> {
     pub async fn run(mut self) -> Result<Option<Box<dyn Guest>>, ApiError> {
         let (context, record) = (self.context, self.record);
         let (files, id, disks) = (context.files.clone(), record.id, record.spec.disks.clone());
-        run_disk_io(move || files.check_disks(id, &disks)).await?;
+        let is_incoming = record.is_incoming();
+        run_disk_io(move || {
+            // The source of a migration owns the disks until the handover.
+            if !is_incoming {
+                let volumes = files.volumes(id, &disks)?;
+                volumes.iter().try_for_each(|volume| volume.prepare_for_guest())?;
+            }
+            files.check_disks(id, &disks)
+        })
+        .await?;
         let image = context.start_checks.ensure_bound(record).await;
         let boot = context
             .images
@@ -416,14 +425,13 @@ async fn guest_disks(
 ) -> Result<Vec<GuestDisk>, ApiError> {
     let (files, id, disks) = (context.files.clone(), record.id, record.spec.disks.clone());
     run_disk_io(move || {
-        let located = files.disks(id, &disks)?;
-        let disk = |(located, disk): (Disk, &DiskSpec)| {
+        let describe = |(index, disk): (usize, &DiskSpec)| {
             Ok(GuestDisk {
-                chain: located.chain()?,
+                backend: files.volume(id, index, disk)?.backend()?,
                 limit: disk.limit,
             })
         };
-        located.into_iter().zip(&disks).map(disk).collect()
+        disks.iter().enumerate().map(describe).collect()
     })
     .await
 }

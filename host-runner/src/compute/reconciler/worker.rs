@@ -357,7 +357,7 @@ impl InstanceWorker {
             return;
         }
         let offline = observed.guest == ObservedGuest::Absent && !record.intent.wanted_running;
-        let Ok(disks) = self.context.files.disks(self.id, &record.spec.disks) else {
+        let Ok(disks) = self.context.files.volumes(self.id, &record.spec.disks) else {
             return;
         };
         self.compaction = Compaction::start(&self.context.files, disks, record, offline);
@@ -920,6 +920,8 @@ impl InstanceWorker {
                 files.undo_adopt(id, &replica_dir)
             } else if should_recycle {
                 recycle_bin.insert(&manifest)
+            } else if has_migrated {
+                files.remove_migrated(id)
             } else {
                 files.remove(id)
             }

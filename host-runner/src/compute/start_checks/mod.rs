@@ -242,7 +242,7 @@ impl AdmissionController {
 
     /// Returns the current usage of the additional storage pools.
     pub async fn storage_usage(&self) -> Vec<Storage> {
-        let pools = self.files.storages().list();
+        let pools = self.files.storage_statuses();
         self.registry
             .read(|records| admission::storage_usage(records, &pools))
             .await
@@ -277,7 +277,7 @@ impl AdmissionController {
                 .sum();
             Ok(ResourceUsage {
                 disk: files.disk_space(&with_disks, allocatable)?,
-                storage_pools: files.storages().list(),
+                storage_pools: files.storage_statuses(),
                 quarantined_memory: memory,
                 quarantined_disk: quarantined.iter().map(|row| row.disk).sum(),
             })

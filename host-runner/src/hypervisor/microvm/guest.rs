@@ -29,6 +29,7 @@ use crate::hypervisor::process::{self, ProcessHandle};
 use crate::hypervisor::{Guest, GuestIoCounters, GuestReport, HypervisorError};
 use crate::state::device_name::device_name;
 use crate::storage::disks::DiskFile;
+use crate::storage::volume::LiveSnapshot;
 use crate::sys::fs::{file_error, remove_file_if_exists, write_private};
 use crate::sys::io_counters::ByteCounters;
 
@@ -139,8 +140,15 @@ impl MicrovmGuest {
 }
 
 /// Adds an overlay to each disk. The files are passed as descriptors because the VMM cannot open any.
-async fn add_overlays(socket: &Path, overlays: &[(usize, DiskFile)]) -> Result<(), HypervisorError> {
-    for (index, overlay) in overlays {
+async fn add_overlays(socket: &Path, overlays: &[(usize, LiveSnapshot)]) -> Result<(), HypervisorError> {
+    for (index, snapshot) in overlays {
+        let LiveSnapshot::Overlay(overlay) = snapshot else {
+            return Err(HypervisorError::CommandFailed {
+                hypervisor: api::HypervisorKind::Microvm,
+                operation: "snapshot the guest's disks",
+                reason: "the VMM supports only disks that are files".to_owned(),
+            });
+        };
         let file = std::fs::File::options()
             .read(true)
             .write(true)
@@ -321,7 +329,7 @@ impl Guest for MicrovmGuest {
 
     async fn snapshot_disks(
         &mut self,
-        overlays: &[(usize, DiskFile)],
+        overlays: &[(usize, LiveSnapshot)],
     ) -> Result<Consistency, HypervisorError> {
         let socket = self.runtime_file(API_SOCKET);
         // The VMM switches one disk at a time, so pause the guest to keep the disks consistent.
@@ -339,7 +347,7 @@ impl Guest for MicrovmGuest {
 
     async fn snapshot_with_memory(
         &mut self,
-        overlays: &[(usize, DiskFile)],
+        overlays: &[(usize, LiveSnapshot)],
         memory: &Path,
         stand: bool,
     ) -> Result<(Consistency, Option<Mib>), HypervisorError> {

@@ -58,7 +58,7 @@ pub fn build_vm_config(config: &LaunchConfig, kernel: &KernelFiles) -> VmConfig 
     };
     let disks = config.disks.iter().enumerate().filter_map(|(index, disk)| {
         // The VMM follows the backing file names in the image headers, which the agent has validated.
-        let top = disk.chain.first()?;
+        let top = disk.chain().first()?;
         Some(DiskConfig {
             id: device_name("disk", index),
             path: top.path.clone(),
@@ -172,7 +172,7 @@ fn kernel_command_line(name: &str, kernel: &KernelFiles) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::hypervisor::tests::{launch_config, new_member_config, raw_disk};
+    use crate::hypervisor::tests::{launch_config, layered_disk, new_member_config, raw_disk};
 
     fn kernel() -> KernelFiles {
         KernelFiles {
@@ -231,7 +231,7 @@ mod tests {
             std::path::Path::new("/state/a,\"b\"/disk.raw")
         );
         assert_eq!(first_disk(&config).format, DiskFormat::Raw);
-        config.disks[0].chain[0].format = LayerFormat::Qcow2;
+        config.disks = vec![layered_disk(&[("/state/disk.qcow2", LayerFormat::Qcow2)])];
         assert_eq!(first_disk(&config).format, DiskFormat::Qcow2);
     }
 

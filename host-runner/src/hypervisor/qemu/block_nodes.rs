@@ -17,18 +17,23 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::disk_tuning::IoMode;
+use super::rbd_nodes;
 use crate::hypervisor::GuestDisk;
 use crate::storage::disks::{DiskFile, LayerFormat};
+use crate::storage::volume::DiskBackend;
 
 const BACKING_SUFFIX: &str = ".backing";
 
 /// Returns a disk's nodes from bottom to top and, if the disk has a limit, its throttle group. The active layer
-/// is in fd set `fdset`.
+/// is in fd set `fdset`, unless it is an RBD image.
 ///
 /// Add each node on its own, so that QEMU keeps it until it is deleted. QEMU 7.2 aborts if `blockdev-reopen`
 /// drops the last reference to a node that is in an I/O thread.
 pub fn disk_nodes(name: &str, disk: &GuestDisk, fdset: i64, mode: IoMode) -> (Vec<Value>, Option<Value>) {
-    let mut node = active_layer_node(&disk.chain, fdset, mode).unwrap_or(Value::Null);
+    let mut node = match &disk.backend {
+        DiskBackend::Files(chain) => active_layer_node(chain, fdset, mode).unwrap_or(Value::Null),
+        DiskBackend::Rbd(image) => rbd_nodes::layer_node(image),
+    };
     if disk.limit.is_none() {
         node["node-name"] = name.into();
         return (vec![node], None);

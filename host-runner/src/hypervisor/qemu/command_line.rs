@@ -252,7 +252,7 @@ mod tests {
     use crate::hypervisor::TapDevice;
     use crate::hypervisor::cloud_init::SeedDisk;
     use crate::hypervisor::qemu::hardware::AvailableHardware;
-    use crate::hypervisor::tests::{launch_config, raw_disk};
+    use crate::hypervisor::tests::{launch_config, layered_disk, raw_disk};
     use crate::storage::disks::LayerFormat;
     use api::{BootDevice, BootDeviceKind, CpuTopology, GuestOs, PortForward};
     use uuid::Uuid;
@@ -530,10 +530,10 @@ mod tests {
     #[test]
     fn disk_path_may_contain_option_syntax() {
         let mut config = launch_config();
-        config.disks = vec![raw_disk("/state/disk.qcow2")];
-        config.disks[0].chain[0].format = LayerFormat::Qcow2;
-        let backing = raw_disk("/state/a,b=\"c\"/layer.raw");
-        config.disks[0].chain.extend(backing.chain);
+        config.disks = vec![layered_disk(&[
+            ("/state/disk.qcow2", LayerFormat::Qcow2),
+            ("/state/a,b=\"c\"/layer.raw", LayerFormat::Raw),
+        ])];
         let nodes = values(&config, Accelerator::Tcg, "-blockdev");
         let node: serde_json::Value = serde_json::from_str(&nodes[0]).unwrap();
         assert_eq!(node["file"]["filename"], "/dev/fdset/0");

@@ -11,8 +11,10 @@ use super::disk_tuning::IoMode;
 use super::drive_ports::{DrivePort, DrivePorts};
 use super::machine_type::Chipset;
 use super::pci_slots::PciDevice;
+use super::rbd_nodes;
 use crate::hypervisor::{CLOUD_INIT_DISK, LaunchConfig};
 use crate::state::device_name::device_name;
+use crate::storage::volume::DiskBackend;
 
 /// ID of the thread that serves all VirtIO disks. One is enough: the guest's cgroup allows one CPU on top of
 /// its vCPUs.
@@ -66,6 +68,9 @@ pub fn add_drives(line: &mut CommandLine, config: &LaunchConfig, has_iothread: b
         let name = device_name("disk", index);
         let mode = io_modes.get(index).copied().unwrap_or_default();
         let (nodes, limit) = block_nodes::disk_nodes(&name, disk, fdset, mode);
+        if let DiskBackend::Rbd(image) = &disk.backend {
+            line.option("-object", rbd_nodes::secret_from_file(image).to_string());
+        }
         if let Some(group) = limit {
             line.option("-object", group.to_string());
         }

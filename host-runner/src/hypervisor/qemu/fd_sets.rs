@@ -34,7 +34,7 @@ pub struct ActiveLayers {
 pub fn open_active_layers(disks: &[GuestDisk], tuning: DiskTuning) -> Result<ActiveLayers, FileError> {
     let mut layers = ActiveLayers::default();
     for (fdset, disk) in disks.iter().enumerate() {
-        let Some(top) = disk.chain.first() else {
+        let Some(top) = disk.chain().first() else {
             layers.modes.push(IoMode::default());
             continue;
         };

@@ -39,7 +39,7 @@ use crate::hypervisor::HypervisorError;
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::hypervisor::sockets::GuestSockets;
 use crate::state::device_name::device_name;
-use crate::storage::disks::DiskFile;
+use crate::storage::volume::LiveSnapshot;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::{file_error, remove_file_if_exists};
 
@@ -297,7 +297,7 @@ impl Qmp {
     /// `None` if the memory could not be saved.
     pub async fn snapshot_with_memory(
         &mut self,
-        disks: &[(String, DiskFile)],
+        disks: &[(String, LiveSnapshot)],
         path: &Path,
         tuning: DiskTuning,
     ) -> Result<Option<Mib>, HypervisorError> {

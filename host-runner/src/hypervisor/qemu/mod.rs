@@ -34,6 +34,7 @@ mod platform;
 mod precopy;
 mod probe;
 mod qmp;
+mod rbd_nodes;
 mod sync_mirror;
 mod tpm;
 mod uefi;
@@ -87,6 +88,7 @@ use crate::hypervisor::GuestStatus;
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::state::device_name::device_name;
 use crate::storage::disks::DiskFile;
+use crate::storage::volume::LiveSnapshot;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::file_error;
 
@@ -577,10 +579,11 @@ impl QemuGuest {
     }
 }
 
-/// Replaces each overlay's disk index with the disk's name in QEMU.
-fn with_disk_names(overlays: &[(usize, DiskFile)]) -> Vec<(String, DiskFile)> {
-    let with_name = |(index, overlay): &(usize, DiskFile)| (device_name("disk", *index), overlay.clone());
-    overlays.iter().map(with_name).collect()
+/// Replaces each snapshot's disk index with the disk's name in QEMU.
+fn with_disk_names(disks: &[(usize, LiveSnapshot)]) -> Vec<(String, LiveSnapshot)> {
+    let with_name =
+        |(index, snapshot): &(usize, LiveSnapshot)| (device_name("disk", *index), snapshot.clone());
+    disks.iter().map(with_name).collect()
 }
 
 #[async_trait]
@@ -703,11 +706,20 @@ impl Guest for QemuGuest {
         Ok(self.pause_marker.clear()?)
     }
 
+    async fn has_block_node(&mut self, index: usize) -> Result<bool, HypervisorError> {
+        let result = self
+            .qmp()
+            .await?
+            .has_block_node(&device_name("disk", index))
+            .await;
+        self.disconnect_on_timeout(result)
+    }
+
     async fn snapshot_disks(
         &mut self,
-        overlays: &[(usize, DiskFile)],
+        disks: &[(usize, LiveSnapshot)],
     ) -> Result<Consistency, HypervisorError> {
-        let (disks, tuning) = (with_disk_names(overlays), self.disk_tuning);
+        let (disks, tuning) = (with_disk_names(disks), self.disk_tuning);
         let frozen = self.freeze().await;
         let result = match self.qmp().await {
             Ok(qmp) => qmp.snapshot_disks(&disks, tuning).await,
@@ -725,7 +737,7 @@ impl Guest for QemuGuest {
 
     async fn snapshot_with_memory(
         &mut self,
-        overlays: &[(usize, DiskFile)],
+        disks: &[(usize, LiveSnapshot)],
         memory: &Path,
         _stay_paused: bool,
     ) -> Result<(Consistency, Option<Mib>), HypervisorError> {
@@ -733,7 +745,7 @@ impl Guest for QemuGuest {
         let result = self
             .qmp()
             .await?
-            .snapshot_with_memory(&with_disk_names(overlays), memory, tuning)
+            .snapshot_with_memory(&with_disk_names(disks), memory, tuning)
             .await;
         // No freeze is needed: the saved memory includes any data the guest has not yet written to disk.
         self.disconnect_on_timeout(result)
@@ -765,14 +777,14 @@ impl Guest for QemuGuest {
     }
 
     async fn hotplug_disk(&mut self, index: usize, disk: &GuestDisk) -> Result<bool, HypervisorError> {
-        let (Some(remaining), [file]) = (self.free_root_ports.checked_sub(1), disk.chain.as_slice()) else {
+        let (Some(remaining), [] | [_]) = (self.free_root_ports.checked_sub(1), disk.chain()) else {
             return Ok(false);
         };
         let (name, tuning) = (device_name("disk", index), self.disk_tuning);
         let result = self
             .qmp()
             .await?
-            .hotplug_disk(&name, file, disk.limit, &root_port_id(remaining), tuning)
+            .hotplug_disk(&name, disk, &root_port_id(remaining), tuning)
             .await;
         self.disconnect_on_timeout(result)?;
         self.free_root_ports = remaining;

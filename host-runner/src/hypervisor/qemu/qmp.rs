@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{DiskLimit, HypervisorKind, Mib};
+use api::{HypervisorKind, Mib};
 use futures::StreamExt;
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 use serde::Deserialize;
@@ -26,9 +26,12 @@ use tokio_util::codec::{FramedRead, LinesCodec};
 use super::block_nodes::{self, BlockNode};
 use super::disk_tuning::{DiskTuning, IoMode};
 use super::drives::IOTHREAD_ID;
-use super::fd_sets;
+use super::{fd_sets, rbd_nodes};
 use crate::hypervisor::{GuestDisk, GuestStatus, HypervisorError};
 use crate::storage::disks::DiskFile;
+use crate::storage::rbd_image::RbdImage;
+use crate::storage::volume::{DiskBackend, LiveSnapshot};
+use crate::sys::fs::file_error;
 use crate::sys::io_counters::ByteCounters;
 
 /// Default timeout for a command.
@@ -279,11 +282,11 @@ impl Qmp {
         Ok(ByteCounters::total(devices.iter().map(counters)))
     }
 
-    /// Atomically switches the disks to new overlays. The files are passed as descriptors because QEMU has
-    /// dropped its privileges.
+    /// Snapshots the disks in one transaction. Overlays are passed as descriptors because QEMU has dropped its
+    /// privileges.
     pub async fn snapshot_disks(
         &mut self,
-        disks: &[(String, DiskFile)],
+        disks: &[(String, LiveSnapshot)],
         tuning: DiskTuning,
     ) -> Result<(), HypervisorError> {
         const OPERATION: &str = "snapshot the guest's disks";
@@ -291,7 +294,16 @@ impl Qmp {
         let nodes = self.nodes_in_use(OPERATION, &names).await?;
         let mut added = Vec::new();
         let mut actions = Vec::new();
-        for (disk, overlay) in disks {
+        for (disk, snapshot) in disks {
+            let overlay = match snapshot {
+                LiveSnapshot::Overlay(overlay) => overlay,
+                LiveSnapshot::Internal(name) => {
+                    let root = require_node(OPERATION, disk, block_nodes::root_node(&nodes, disk))?;
+                    let request = json!({ "device": root.name, "name": name });
+                    actions.push(json!({ "type": "blockdev-snapshot-internal-sync", "data": request }));
+                    continue;
+                }
+            };
             let (active, name) = require_node(OPERATION, disk, block_nodes::active_layer(&nodes, disk))?;
             match self.add_overlay(OPERATION, &name, overlay, tuning).await {
                 Ok(fdset) => added.push((name.clone(), fdset)),
@@ -347,15 +359,35 @@ impl Qmp {
             return Ok(());
         }
         let resize = json!({ "node-name": node.name, "size": size.bytes() });
-        self.execute(OPERATION, "block_resize", resize).await
+        let resized = async |qmp: &mut Self| qmp.execute(OPERATION, "block_resize", resize).await;
+        self.with_timeout(DISK_COMMAND_TIMEOUT, resized).await
     }
 
-    /// Hot-plugs a single-layer disk into a PCIe root port.
+    /// Returns whether the disk has a writable block node.
+    pub async fn has_block_node(&mut self, disk: &str) -> Result<bool, HypervisorError> {
+        let nodes = self.query_block_nodes("list the guest's disks").await?;
+        Ok(block_nodes::root_node(&nodes, disk).is_some())
+    }
+
+    /// Gives QEMU the key with which it opens an RBD image, in place of any from an earlier attempt.
+    pub(super) async fn add_rbd_secret(
+        &mut self,
+        operation: &'static str,
+        image: &RbdImage,
+    ) -> Result<(), HypervisorError> {
+        let path = &image.pool.key_file;
+        let key = std::fs::read_to_string(path).map_err(file_error("read", path))?;
+        let stale = json!({ "id": rbd_nodes::secret_id(image) });
+        let _absent = self.execute(operation, "object-del", stale).await;
+        let secret = rbd_nodes::secret_with_key(image, key.trim());
+        self.execute(operation, "object-add", secret).await
+    }
+
+    /// Hot-plugs a disk without backing files into a PCIe root port.
     pub async fn hotplug_disk(
         &mut self,
         name: &str,
-        file: &DiskFile,
-        limit: DiskLimit,
+        disk: &GuestDisk,
         port: &str,
         tuning: DiskTuning,
     ) -> Result<(), HypervisorError> {
@@ -363,17 +395,20 @@ impl Qmp {
         let nodes = self.query_block_nodes(OPERATION).await?;
         // The node may exist already if an earlier agent was interrupted here.
         if block_nodes::root_node(&nodes, name).is_none() {
-            let (fdset, mode) = self.add_fdset(OPERATION, name, file, tuning).await?;
-            let disk = GuestDisk {
-                chain: vec![file.clone()],
-                limit,
+            if let DiskBackend::Rbd(image) = &disk.backend {
+                self.add_rbd_secret(OPERATION, image).await?;
+            }
+            let (fdset, mode) = match disk.chain().first() {
+                Some(file) => self.add_fdset(OPERATION, name, file, tuning).await?,
+                None => (0, IoMode::default()),
             };
-            let (nodes, limit) = block_nodes::disk_nodes(name, &disk, fdset, mode);
+            let (nodes, limit) = block_nodes::disk_nodes(name, disk, fdset, mode);
             if let Some(group) = limit {
                 self.execute(OPERATION, "object-add", group).await?;
             }
             for node in nodes {
-                self.execute(OPERATION, "blockdev-add", node).await?;
+                let added = async |qmp: &mut Self| qmp.execute(OPERATION, "blockdev-add", node).await;
+                self.with_timeout(DISK_COMMAND_TIMEOUT, added).await?;
             }
         }
         let mut device = json!({ "driver": "virtio-blk-pci", "id": format!("{name}-plugged"), "drive": name, "bus": port });

@@ -15,6 +15,7 @@ use super::GuestDisk;
 use super::cloud_init::{console_password, generate_password};
 use super::instance_dir::CONSOLE_PASSWORD_FILE;
 use crate::storage::disks::DiskReader;
+use crate::storage::volume::DiskBackend;
 use crate::sys::fs::{FileError, file_error, write_atomic};
 
 /// File name of the CD in the instance directory.
@@ -50,11 +51,14 @@ fn is_unpartitioned_data(start: &[u8]) -> bool {
 }
 
 fn read_start(disk: &GuestDisk) -> Result<Option<Vec<u8>>, FileError> {
-    let Some(top) = disk.chain.first() else {
+    if let DiskBackend::Rbd(image) = &disk.backend {
+        return image.read_start(BLANK_CHECK_BYTES).map(Some);
+    }
+    let Some(top) = disk.chain().first() else {
         return Ok(None);
     };
     let mut start = vec![0; BLANK_CHECK_BYTES];
-    DiskReader::open(&disk.chain)
+    DiskReader::open(disk.chain())
         .and_then(|reader| reader.read_at(&mut start, 0))
         .map_err(file_error("read", &top.path))?;
     Ok(Some(start))

@@ -20,7 +20,8 @@ use crate::images::{
     BootFiles, DiskFormat, DiskImport, DiskSource, ImageError, ImportError, ImportRequest, check_free_space,
     check_name, import, tiny,
 };
-use crate::storage::disks::{Disk, DiskFile, LayerFormat, PinnedChain};
+use crate::storage::disks::{Disk, DiskFile, LayerFormat};
+use crate::storage::volume::PinnedVolume;
 
 /// Initial and maximum delay before retrying after a network error.
 const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
@@ -52,13 +53,13 @@ pub(super) enum DownloadRequest {
 /// The disk of a stopped instance, or a snapshot of a disk. Must not change while it is copied.
 #[derive(Debug, Clone)]
 pub struct InstanceDisk {
-    files: Arc<PinnedChain>,
+    files: Arc<PinnedVolume>,
     /// Boot files of the instance's image, which the new image inherits.
     boot: BootFiles,
 }
 
 impl InstanceDisk {
-    pub fn new(files: PinnedChain, boot: BootFiles) -> Self {
+    pub fn new(files: PinnedVolume, boot: BootFiles) -> Self {
         Self {
             files: Arc::new(files),
             boot,
@@ -222,6 +223,7 @@ impl DownloadJob {
 
     /// Creates an image from an instance's disk. A disk with several layers is flattened first.
     async fn import_instance_disk(&self, InstanceDisk { files, boot }: &InstanceDisk) -> DownloadResult {
+        self.fetch_disk(Arc::clone(files)).await?;
         let chain = &files.files;
         let raw_layer = chain.first().filter(|file| file.format == LayerFormat::Raw);
         let flattened = self.partial_path().with_extension("whole");
@@ -232,6 +234,31 @@ impl DownloadJob {
         let copied = self.import(|| self.disk_import_request(path, boot)).await;
         remove_temp_file(&flattened);
         copied.map_err(|failure| failure.error)
+    }
+
+    /// Copies a disk that is not a local file to this host.
+    async fn fetch_disk(&self, disk: Arc<PinnedVolume>) -> DownloadResult {
+        self.update_status(|status| status.set_step(DownloadStep::Importing));
+        let (downloads, image) = (Arc::clone(&self.downloads), self.image.clone());
+        let cancel = self.cancel.clone();
+        let total = disk.files.first().map_or(0, |top| top.virtual_size);
+        let fetched = tokio::task::spawn_blocking(move || {
+            disk.fetch(&mut |percent| {
+                let done = total / 100 * u64::from(percent);
+                downloads.update_status(&image, |status| status.set_progress(done, Some(total)));
+                if cancel.is_cancelled() {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
+                }
+            })
+        });
+        match fetched.await {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(_)) if self.cancel.is_cancelled() => Err(cancelled_error()),
+            Ok(Err(error)) => Err(error.to_api()),
+            Err(error) => Err(ApiError::new(ErrorCode::Internal, error.to_string())),
+        }
     }
 
     /// Merges the layers of `chain` into one raw file. Fails if the top layer is modified meanwhile.

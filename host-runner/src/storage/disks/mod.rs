@@ -29,6 +29,7 @@
 mod header;
 mod image;
 mod mirror;
+mod removal;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -129,6 +130,25 @@ pub struct PinnedChain {
     /// The layers, top first.
     pub files: Vec<DiskFile>,
     _dir: tempfile::TempDir,
+}
+
+impl PinnedChain {
+    /// Reserves a place in `dir` for the raw copy of a disk of `size` bytes, and returns its path too.
+    pub(super) fn for_raw_copy(dir: &Path, size: u64) -> Result<(Self, PathBuf), FileError> {
+        let dir = create_pin_dir(dir)?;
+        let path = dir.path().join("copy.raw");
+        let files = vec![DiskFile {
+            path: path.clone(),
+            format: LayerFormat::Raw,
+            virtual_size: size,
+        }];
+        Ok((Self { files, _dir: dir }, path))
+    }
+}
+
+fn create_pin_dir(dir: &Path) -> Result<tempfile::TempDir, FileError> {
+    let created = tempfile::Builder::new().prefix(PIN_DIR_PREFIX).tempdir_in(dir);
+    created.map_err(file_error("create a directory in", dir))
 }
 
 /// Removes the pin directories that a killed agent left in an instance directory.
@@ -567,10 +587,7 @@ impl Disk {
     /// # Errors
     /// Fails like [`chain`](Self::chain), or if the file system is full.
     pub fn pin(&self, layer: Option<&str>) -> Result<PinnedChain, FileError> {
-        let dir = tempfile::Builder::new()
-            .prefix(PIN_DIR_PREFIX)
-            .tempdir_in(&self.dir);
-        let dir = dir.map_err(file_error("create a directory in", &self.dir))?;
+        let dir = create_pin_dir(&self.dir)?;
         let _lock = self.lock_dir()?;
         let mut files = match layer {
             Some(layer) => self.chain_of_layer(layer)?,
