@@ -1,9 +1,15 @@
 //! Client methods for storage pools: additional locations for instance disks.
 
+use std::time::Duration;
+
 use hyper::Method;
 
+use super::http::Call;
 use super::{Client, ClientError, RequestContext, build_call};
 use crate::{AddStorage, AttachCeph, MountShare, ReplaceCephKey, Storage};
+
+/// Timeout for requests that may install a package and then try out a storage server.
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl Client {
     /// Lists the storage pools other than the default one: `GET /v1/storages`.
@@ -50,7 +56,8 @@ impl Client {
             "/v1/ceph-storages".into(),
             Some(body),
         )?;
-        self.call_json(context, call).await
+        let timeout = VERIFY_TIMEOUT;
+        self.call_json(context, Call { timeout, ..call }).await
     }
 
     /// Replaces the cephx key of a Ceph storage pool: `PUT /v1/storages/{name}/key`.
@@ -66,7 +73,8 @@ impl Client {
     ) -> Result<Storage, ClientError> {
         let path = format!("/v1/storages/{name}/key");
         let call = build_call("replace a Ceph key", Method::PUT, path, Some(body))?;
-        self.call_json(context, call).await
+        let timeout = VERIFY_TIMEOUT;
+        self.call_json(context, Call { timeout, ..call }).await
     }
 
     /// Mounts an NFS or SMB share and adds it as a storage pool: `POST /v1/share-storages`. Idempotent.
@@ -84,7 +92,8 @@ impl Client {
             "/v1/share-storages".into(),
             Some(body),
         )?;
-        self.call_json(context, call).await
+        let timeout = VERIFY_TIMEOUT;
+        self.call_json(context, Call { timeout, ..call }).await
     }
 
     /// Removes a storage pool: `DELETE /v1/storages/{name}`. Its data is left untouched.
