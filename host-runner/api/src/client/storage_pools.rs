@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hyper::Method;
 
-use super::http::Call;
+use super::http::ApiCall;
 use super::{Client, ClientError, RequestContext, build_call};
 use crate::{AddStorage, AttachCeph, MountShare, ReplaceCephKey, Storage};
 
@@ -57,7 +57,7 @@ impl Client {
             Some(body),
         )?;
         let timeout = VERIFY_TIMEOUT;
-        self.call_json(context, Call { timeout, ..call }).await
+        self.call_json(context, ApiCall { timeout, ..call }).await
     }
 
     /// Replaces the cephx key of a Ceph storage pool: `PUT /v1/storages/{name}/key`.
@@ -74,7 +74,7 @@ impl Client {
         let path = format!("/v1/storages/{name}/key");
         let call = build_call("replace a Ceph key", Method::PUT, path, Some(body))?;
         let timeout = VERIFY_TIMEOUT;
-        self.call_json(context, Call { timeout, ..call }).await
+        self.call_json(context, ApiCall { timeout, ..call }).await
     }
 
     /// Mounts an NFS or SMB share and adds it as a storage pool: `POST /v1/share-storages`. Idempotent.
@@ -93,7 +93,7 @@ impl Client {
             Some(body),
         )?;
         let timeout = VERIFY_TIMEOUT;
-        self.call_json(context, Call { timeout, ..call }).await
+        self.call_json(context, ApiCall { timeout, ..call }).await
     }
 
     /// Removes a storage pool: `DELETE /v1/storages/{name}`. Its data is left untouched.
