@@ -20,6 +20,7 @@
 //! A restore unpacks a backup into a [replica](crate::replication) and promotes it.
 
 mod browse;
+mod ceph_placement;
 mod cluster_metadata;
 mod diagnostics;
 mod error;
@@ -731,7 +732,10 @@ impl BackupManager {
             .as_deref()
             .filter(|name| *name != api::planner_input::DEFAULT_STORAGE)
         {
-            self.instances.files.storages().data_dir(storage)?;
+            let pools = self.instances.files.storages();
+            if pools.ceph(storage)?.is_none() {
+                pools.data_dir(storage)?;
+            }
         }
         let restore = self.prepare_restore(request).await?;
         self.enqueue_restores(vec![restore])

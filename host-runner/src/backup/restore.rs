@@ -3,8 +3,11 @@
 //! An in-place restore first displaces the existing instance, whose disks are kept as a separate instance. A
 //! failure rolls this back.
 
+use std::collections::BTreeMap;
 use std::fs;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use api::{BackupDestination, BackupLocation, ErrorCode, PromoteReplica, ReplicaOffer, RestoreRequest};
 use uuid::Uuid;
@@ -14,7 +17,7 @@ use super::restic::ResticRepository;
 use super::restore_queue::{DisplacedInstance, PendingRestore, RestoreSource};
 use super::target::{BackupTarget, RepositoryOwner, SearchLocation};
 use super::unpack::BackupContents;
-use super::{BackupError, BackupManager, lock, recovery_key};
+use super::{BackupError, BackupManager, ceph_placement, lock, recovery_key};
 use crate::host::fs_usage;
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::replication::ReplicationError;
@@ -195,6 +198,7 @@ impl BackupManager {
         self.ensure_remote_is_reachable(&target).await?;
         let contents = BackupContents::read(&repository, backup).await?;
         self.check_quota(restore, &contents.offer).await?;
+        let on_ceph = self.choose_ceph_storages(restore, &contents.offer)?;
         let storage = self.choose_storage(restore, &contents.offer)?;
         let replica_guard = self.replication.replicas.lock_replica(id).await;
         let (files, marker) = (self.instances.files.clone(), marker_dir.to_owned());
@@ -215,6 +219,7 @@ impl BackupManager {
         let stored =
             spawn_blocking_thread(move || store.import_backup(id, offer, new_name.as_deref(), &bases));
         stored.await??;
+        self.upload_to_ceph(id, on_ceph).await?;
         drop(replica_guard);
         if restore.new_name.is_none() {
             self.displace_existing(id).await?;
@@ -250,7 +255,44 @@ impl BackupManager {
         Ok(())
     }
 
-    /// Chooses the storage pool for a backup's disks; `None` means the host's own disk.
+    /// Returns the Ceph storage for each disk that goes to one. Fails if the chosen one is unavailable.
+    fn choose_ceph_storages(
+        &self,
+        restore: &PendingRestore,
+        offer: &ReplicaOffer,
+    ) -> Result<BTreeMap<usize, String>, BackupError> {
+        let (files, chosen) = (&self.instances.files, restore.storage.as_deref());
+        chosen.map(|name| files.storages().ceph(name)).transpose()?;
+        let available = files
+            .rbd_storages()
+            .into_iter()
+            .filter(|storage| storage.problem.is_none());
+        let available: Vec<String> = available.map(|storage| storage.name).collect();
+        Ok(ceph_placement::choose(
+            &parse_manifest(offer)?.spec.disks,
+            chosen,
+            &available,
+        ))
+    }
+
+    /// Moves unpacked disks to their Ceph `storages`. The caller must hold the replica's lock.
+    async fn upload_to_ceph(&self, id: Uuid, storages: BTreeMap<usize, String>) -> Result<(), BackupError> {
+        if storages.is_empty() {
+            return Ok(());
+        }
+        let (store, files) = (self.replication.replicas.clone(), self.instances.files.clone());
+        let progress = Arc::clone(&self.restore_progress);
+        let upload = move || {
+            store.upload_to_ceph(&files, id, &storages, &mut |percent| {
+                progress.set_percent(percent);
+                ControlFlow::Continue(())
+            })
+        };
+        Ok(spawn_blocking_thread(upload).await??)
+    }
+
+    /// Chooses the storage pool for a backup's files; `None` means the host's own disk. Disks that go to Ceph
+    /// pass through it.
     fn choose_storage(
         &self,
         restore: &PendingRestore,
@@ -268,7 +310,7 @@ impl BackupManager {
             StorageCandidate::new(Some(storage.name), storage.space.total, storage.space.available)
         });
         let mut candidates: Vec<StorageCandidate> = own_disk.into_iter().chain(others).collect();
-        if let Some(name) = &restore.storage {
+        if let Some(name) = restore.storage.as_ref().filter(|name| !pools.is_ceph(name)) {
             let chosen = Some(name.as_str()).filter(|name| *name != api::planner_input::DEFAULT_STORAGE);
             // Fails if the storage pool was removed or became unavailable since the request.
             chosen.map(|name| pools.data_dir(name)).transpose()?;

@@ -36,6 +36,12 @@ impl RestoreProgress {
         self.total_bytes.store(total_bytes, Ordering::Relaxed);
     }
 
+    /// Reports a step that is measured in percent instead of bytes.
+    pub fn set_percent(&self, percent: u8) {
+        self.done_bytes.store(percent.into(), Ordering::Relaxed);
+        self.total_bytes.store(100, Ordering::Relaxed);
+    }
+
     /// Returns `None` until the total size is known.
     pub fn percent(&self) -> Option<u8> {
         let done = self.done_bytes.load(Ordering::Relaxed).saturating_mul(100);

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -261,7 +262,7 @@ impl BackupManager {
                 name: name.to_owned(),
             });
         }
-        let checkpoint = self.replication.take_pinned_checkpoint(id).await?;
+        let checkpoint = self.take_checkpoint(id, cancel).await?;
         let taken_at = checkpoint.offer.taken_at;
         let size = checkpoint.offer.files.iter().map(|file| file.size_mib).sum();
         let staged = spawn_blocking_thread(move || {
@@ -296,6 +297,31 @@ impl BackupManager {
             added: added?,
             size,
         })
+    }
+
+    /// Pins the files to back up. This takes time only if disks must be copied from Ceph.
+    async fn take_checkpoint(
+        &self,
+        id: Uuid,
+        cancel: &CancellationToken,
+    ) -> Result<PinnedCheckpoint, BackupError> {
+        let (log, task) = (
+            Arc::clone(&self.instances.task_log),
+            TaskKey::for_id(TaskKind::Backup, id),
+        );
+        let stop = cancel.clone();
+        let on_progress = move |percent| {
+            log.progress(&task, TaskStepKind::Snapshot, Some(percent), None);
+            if stop.is_cancelled() {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
+        };
+        match self.replication.take_pinned_checkpoint(id, on_progress).await {
+            Err(_) if cancel.is_cancelled() => Err(BackupError::Cancelled),
+            checkpoint => Ok(checkpoint?),
+        }
     }
 
     pub(super) fn is_prune_due(&self) -> bool {

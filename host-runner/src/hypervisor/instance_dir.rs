@@ -342,6 +342,15 @@ impl InstanceFiles {
         ))
     }
 
+    /// Returns those of the instance's disks that are on Ceph, with their indexes. Does no I/O.
+    pub fn rbd_volumes(&self, id: Uuid, disks: &[DiskSpec]) -> Vec<(usize, RbdVolume)> {
+        let locate = |(index, disk): (usize, &DiskSpec)| {
+            let storage = disk.storage.as_deref()?;
+            Some((index, self.rbd_volume(&self.state_dir(id), index, storage)?))
+        };
+        disks.iter().enumerate().filter_map(locate).collect()
+    }
+
     /// Returns the host's Ceph storages, available or not.
     pub fn rbd_storages(&self) -> Vec<RbdStorage> {
         self.storages

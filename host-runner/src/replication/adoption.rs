@@ -6,6 +6,7 @@ use std::sync::Arc;
 use api::{ApiError, Consistency, Mib, ReplicaLocation, ReplicationConfig, RunState};
 use uuid::Uuid;
 
+use super::ceph_disks::offered_ceph_disks;
 use super::replica_layout::ReplicaLayout;
 use super::replica_metadata::{MEMORY_SIDECAR, ReplicaMetadata};
 use super::replica_store::ReplicaStore;
@@ -256,6 +257,9 @@ fn prepare_instance_dir(
         .collect();
     let layout = ReplicaLayout::create(files, record.id, &storages)?;
     let dir = &layout.dir;
+    for disk in offered_ceph_disks(&metadata.offer) {
+        disk.link(files, record.id)?;
+    }
     for (index, disk) in record.spec.disks.iter().enumerate() {
         let local_disk = layout.disk(index);
         if current.uses_mirror && index < metadata.offer.sealed.len() {
@@ -378,23 +382,34 @@ pub async fn find_ha_obstacle(
     replicas: &ReplicaStore,
     metadata: &ReplicaMetadata,
 ) -> Option<ReplicationError> {
-    let mut record = record_from_replica(metadata, true)?;
+    let record = record_from_replica(metadata, true)?;
     record
         .intent
         .replication
         .as_ref()
         .filter(|job| job.settings.failover)?;
-    let inputs = match admission_inputs(instances, replicas, metadata, &record).await {
-        Ok(inputs) => inputs,
-        Err(error) => return Some(error),
-    };
+    check_can_adopt(instances, replicas, metadata, record).await.err()
+}
+
+/// Checks that a failover to `record`, which was built from the replica, would be admitted now.
+pub async fn check_can_adopt(
+    instances: &InstanceManager,
+    replicas: &ReplicaStore,
+    metadata: &ReplicaMetadata,
+    mut record: InstanceRecord,
+) -> Result<(), ReplicationError> {
+    let inputs = admission_inputs(instances, replicas, metadata, &record).await?;
     record.intent.may_reassign_ports = true;
     let admitted = instances.registry.read(|records| {
         instances.check_name_unused(record.id, &record.spec.name, records)?;
         release_conflicting_ports(&mut record, records);
-        check_can_start(record.id, &record.spec, records, &inputs)
+        if record.intent.wanted_running {
+            check_can_start(record.id, &record.spec, records, &inputs)
+        } else {
+            check_disk_space(record.id, &record.spec, records, &inputs)
+        }
     });
-    admitted.await.err().map(ReplicationError::from)
+    Ok(admitted.await?)
 }
 
 /// Checks that this host could run the instance of an offered replica, so that the offer fails before any

@@ -70,6 +70,32 @@ pub enum ReplicationError {
     /// HA was asked to start a synchronous replica that may lack acknowledged writes.
     #[error("its synchronous replica may lack writes; wait for its host, or fail over manually")]
     StaleReplica,
+    /// The destination cannot reach a disk on Ceph.
+    #[error(
+        "{host} has not attached the Ceph storage {storage}, which holds a disk of the instance; \
+         attach it there, after upgrading that host's agent if it does not offer Ceph"
+    )]
+    CephNotAttached {
+        /// The destination's display name.
+        host: String,
+        /// This host's name for the storage.
+        storage: String,
+    },
+    /// A failover could not blocklist the former owner's Ceph clients.
+    #[error("cannot fence the former host in Ceph, so the instance is not started: {}", .0.to_api().message)]
+    CephNotFenced(#[source] FileError),
+    /// HA was asked to take a disk from a later owner than the host that failed.
+    #[error("another host has taken the instance's disks in Ceph over")]
+    CephTakenOver,
+    /// A backup's temporary copy of a disk on Ceph does not fit on this host.
+    #[error(
+        "not enough space on this host for a temporary copy of the instance's data on {storage}; \
+         free some space, or migrate the instance to a host with more"
+    )]
+    NoSpaceForExport {
+        /// The storage's name.
+        storage: String,
+    },
     /// This host has no usable replica of the instance.
     #[error("no complete replica of instance {id} on this host")]
     NoReplica {
@@ -255,7 +281,13 @@ impl ReplicationError {
             Self::MirrorUnsupported { remedy, .. } => {
                 ApiError::new(ErrorCode::CopyFailed, message).with("remedy", *remedy)
             }
+            Self::CephNotAttached { host, storage } => ApiError::new(ErrorCode::CopyFailed, message)
+                .with("machine", host.as_str())
+                .with("storage", storage.as_str()),
+            Self::CephTakenOver => ApiError::new(ErrorCode::MayRunElsewhere, message),
             Self::SameHost
+            | Self::CephNotFenced(_)
+            | Self::NoSpaceForExport { .. }
             | Self::MirrorBroken(_)
             | Self::MirrorReplaced
             | Self::SyncStateNotRecorded { .. }

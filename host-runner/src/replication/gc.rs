@@ -96,9 +96,7 @@ impl ReplicationManager {
             .get(id)
             .filter(|metadata| metadata.data_version().as_ref() == Some(&version))
         {
-            Some(metadata)
-                if verdict == ReplicaVerdict::KeepAsInstance && !metadata.offer.sealed.is_empty() =>
-            {
+            Some(metadata) if verdict == ReplicaVerdict::KeepAsInstance && metadata.holds_data() => {
                 self.keep_as_instance(&metadata, owner, lock).await
             }
             Some(_) => {

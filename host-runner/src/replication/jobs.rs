@@ -10,6 +10,7 @@ use api::{
 };
 use uuid::Uuid;
 
+use super::ceph_disks::MetadataVersion;
 use super::mirror::can_start_mirror;
 use super::ownership::OwnershipSurvey;
 use super::ownership_exchange::PEER_TIMEOUT;
@@ -35,6 +36,8 @@ const REASSIGN_AFTER: Duration = Duration::from_secs(600);
 pub struct ReplicationStatus {
     /// When the replica was last verified.
     verified_at: Option<Instant>,
+    /// The metadata that was last sent, for an instance with disks on Ceph.
+    sent_metadata: Option<MetadataVersion>,
     /// The current run of failed attempts.
     pub failure: Option<FailureStreak>,
     /// Why HA could not start the replica, as last reported by its host.
@@ -71,6 +74,9 @@ impl ReplicationManager {
             return Err(ReplicationError::InvalidInterval { minutes });
         }
         self.check_destination(settings.machine)?;
+        if let Some(record) = self.instances.registry.get(id).await {
+            self.check_reaches_ceph(&record, settings.machine).await?;
+        }
         if settings.is_synchronous() {
             self.check_can_mirror(id, settings.machine).await?;
         }
@@ -88,6 +94,7 @@ impl ReplicationManager {
         let is_synchronous = settings.is_synchronous();
         let can_store = |host: Uuid| async move {
             let peer = self.client(host)?.snapshot(&RequestContext::generate()).await?;
+            self.check_reaches_ceph(record, host).await?;
             if is_synchronous {
                 self.check_mirror_host(record.id, &record.spec, host).await?;
             }
@@ -188,6 +195,9 @@ impl ReplicationManager {
             None if can_start_mirror(record) || is_due(record, job, job.taken_at, now()) => {
                 self.replicate(record, job).await
             }
+            None if MetadataVersion::from_record(&self.instances.files, record) != status.sent_metadata => {
+                self.replicate(record, job).await
+            }
             None if status
                 .verified_at
                 .is_some_and(|at| at.elapsed() < VERIFY_INTERVAL) =>
@@ -206,6 +216,8 @@ impl ReplicationManager {
         // Cleared first, so that a change during the transfer is sent afterwards.
         let start = |job: &mut ReplicationJob| (job.is_due, job.generation) = (false, record.generation);
         self.update_job(id, host, start).await;
+        let metadata = MetadataVersion::from_record(&self.instances.files, record);
+        self.statuses().entry(id).or_default().sent_metadata = metadata;
         let taken_at = self.sync_replica(record, host).await?;
         let mut obsolete = None;
         let finish = |job: &mut ReplicationJob| {
@@ -285,7 +297,13 @@ impl ReplicationManager {
         tracing::warn!(instance = %id, %error, "replication failed");
         let failing_for = self.record_failure(id, error).await;
         if !self.is_configured_peer(host) || (error.is_unreachable() && failing_for >= REASSIGN_AFTER) {
-            let survey = self.survey(&record.claim(self.host_id())).await;
+            let mut survey = self.survey(&record.claim(self.host_id())).await;
+            let reachable: Vec<Uuid> = survey.reports.keys().copied().collect();
+            for other in reachable {
+                if self.check_reaches_ceph(record, other).await.is_err() {
+                    survey.reports.remove(&other);
+                }
+            }
             if let Some(new_host) = choose_replica_host(&survey).filter(|other| *other != host) {
                 tracing::warn!(instance = %id, host = %new_host, "switching replication to another host");
                 let reassign = |job: &mut ReplicationJob| {

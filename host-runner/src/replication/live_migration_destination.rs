@@ -241,7 +241,7 @@ impl ReplicationManager {
         loop {
             let record = self.instances.registry.get(id).await;
             let record = record.ok_or(ReplicationError::NoReplica { id })?;
-            if record.status.state == RunState::Failed {
+            if record.status.state == RunState::Failed || !record.intent.wanted_running {
                 let failure = record.status.failure.map(|failure| failure.message);
                 return Ok(Err(failure.unwrap_or_else(|| {
                     "the hypervisor on the destination failed to start".to_owned()
@@ -259,12 +259,12 @@ impl ReplicationManager {
                     return Ok(Ok(None));
                 }
                 let disks = if receives_disks {
-                    record.spec.disks.len()
+                    self.file_disk_indexes(&record)
                 } else {
-                    0
+                    Vec::new()
                 };
                 return Ok(Ok(Some(
-                    MigrationDestination::listen(&self.instances.files, id, disks).await?,
+                    MigrationDestination::listen(&self.instances.files, id, &disks).await?,
                 )));
             }
             tokio::time::sleep(STATE_POLL_INTERVAL).await;

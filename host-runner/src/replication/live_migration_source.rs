@@ -22,6 +22,8 @@ use crate::hypervisor::qemu::{MigrationSource, PhaseProgress};
 use crate::network::has_lan_nic;
 use crate::state::db::{InstanceRecord, MigrationState, Mirror};
 use crate::storage::disks::DiskFile;
+use crate::storage::rbd::CURRENT_LAYER;
+use crate::storage::volume::DiskBackend;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::FileError;
 
@@ -210,9 +212,11 @@ impl ReplicationManager {
     ) -> Result<Option<Vec<String>>, ReplicationError> {
         let (files, id, disks) = (self.instances.files.clone(), record.id, record.spec.disks.clone());
         let backing = spawn_blocking_thread(move || {
-            let backing = files.disks(id, &disks)?.into_iter().map(|disk| {
-                let chain = disk.chain()?;
-                Ok::<_, FileError>(chain.get(1).map(DiskFile::name))
+            let backing = files.volumes(id, &disks)?.into_iter().map(|volume| {
+                Ok::<_, FileError>(match volume.backend()? {
+                    DiskBackend::Files(chain) => chain.get(1).map(DiskFile::name),
+                    DiskBackend::Rbd(_) => Some(CURRENT_LAYER.to_owned()),
+                })
             });
             backing.collect::<Result<Option<Vec<String>>, _>>()
         });
@@ -238,12 +242,12 @@ impl ReplicationManager {
     ) -> Result<Vec<StreamProxy>, MigrationAbort> {
         let (id, context) = (record.id, RequestContext::generate());
         let mut proxies = Vec::new();
-        let disk_count = if mirror.is_some() {
-            0
+        let mirrored = if mirror.is_some() {
+            Vec::new()
         } else {
-            record.spec.disks.len()
+            self.file_disk_indexes(record)
         };
-        for index in 0..disk_count {
+        for index in mirrored.iter().copied() {
             let remote = client
                 .open_migration_stream(&context, id, MigrationChannel::Disk)
                 .await?;
@@ -252,7 +256,7 @@ impl ReplicationManager {
             proxies.push(spawn_listener_proxy(listener, remote));
             source.start_disk_mirror(index, &name).await?;
         }
-        let (disks, memory) = ProgressRange::for_disks_and_memory(disk_count > 0);
+        let (disks, memory) = ProgressRange::for_disks_and_memory(!mirrored.is_empty());
         self.wait_for_convergence(id, migration, source, disks, async |source| {
             source.disk_progress().await
         })

@@ -56,6 +56,7 @@ impl ReplicationManager {
         let record = self.instances.registry.get(id).await;
         if let Some(record) = &record {
             self.check_can_keep_mirror(record, request.machine).await?;
+            self.check_reaches_ceph(record, request.machine).await?;
         }
         let is_new = record.is_some_and(|record| {
             record
@@ -118,6 +119,12 @@ impl ReplicationManager {
                 // destination yields when it returns.
                 record.intent.epoch = record.intent.epoch.saturating_add(1);
                 self.claim_ownership(&mut record, current.complete_term(now()));
+                // It may also have written to the disks on Ceph, which the paused guest's memory then
+                // contradicts.
+                if record.intent.wanted_running && self.has_ceph_disks(current) {
+                    record.intent.power_on();
+                    record.intent.stop = StopInstance::force();
+                }
             }
             destination = Some(migration.destination);
             abandon_migration(&mut record, None);

@@ -23,6 +23,9 @@
 
 mod adoption;
 mod alerts;
+mod ceph_backup;
+mod ceph_disks;
+mod ceph_failover;
 mod claims;
 mod cpu_compatibility;
 mod error;
@@ -312,11 +315,10 @@ impl ReplicationManager {
         loop {
             self.wait_until_retired(id).await;
             let lock = self.replicas.lock_replica(id).await;
-            // A replica without disks holds no data.
             let stored = self
                 .replicas
                 .get(id)
-                .filter(|replica| !replica.offer.sealed.is_empty());
+                .filter(ReplicaMetadata::holds_data);
             let stored_version = stored.as_ref().and_then(ReplicaMetadata::data_version);
             let verdict = evaluate_offer(&version, stored_version.as_ref(), self.claims.latest(id));
             if let OfferVerdict::StaleOwner(claim) = verdict {

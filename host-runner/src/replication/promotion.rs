@@ -142,8 +142,12 @@ impl ReplicationManager {
         };
         let owner_stopped =
             async { Ok(has_owner_stopped_writing(&self.instances.files, &metadata.offer).await) };
-        let (survey, owner_stopped) = tokio::try_join!(check, owner_stopped)?;
+        let (mut survey, owner_stopped) = tokio::try_join!(check, owner_stopped)?;
         let reachable: Vec<Uuid> = survey.reports.keys().copied().collect();
+        // The survey's hosts are also the candidates for the next replica.
+        for host in self.hosts_without_ceph(&metadata.offer, &reachable).await {
+            survey.reports.remove(&host);
+        }
         let instance =
             Box::pin(self.promote(id, start, &Takeover::Manual { survey, force }, owner_stopped)).await?;
         if let Some(record) = self.instances.registry.get(id).await {
@@ -275,6 +279,14 @@ impl ReplicationManager {
             (record, current) = spawn_blocking_thread(adopt).await??;
         }
         self.choose_mirror(id, &metadata, takeover, &mut current).await?;
+        let assigned_epoch = match takeover {
+            Takeover::Automatic(failover) => Some(failover.epoch),
+            Takeover::Manual { .. } | Takeover::Migration { .. } => None,
+        };
+        // The guest of an offline migration has exited, so there is nothing to fence.
+        if !matches!(takeover, Takeover::Migration { .. }) {
+            Box::pin(self.fence_ceph_disks(&mut record, (&metadata, &mut current), assigned_epoch)).await?;
+        }
         self.apply_takeover(&mut record, &metadata, takeover, current.is_complete);
         if let Takeover::Migration { source } = takeover {
             self.accept_handover(id, *source).await?;

@@ -28,7 +28,7 @@ pub struct ReplicaLayout {
 
 impl ReplicaLayout {
     /// Finds or creates the directories for disks on `storages`, in which `None` means the replica's own
-    /// directory.
+    /// directory. A disk on Ceph has no directory of its own.
     ///
     /// # Errors
     /// Fails if a storage pool is unavailable.
@@ -39,7 +39,8 @@ impl ReplicaLayout {
     ) -> Result<Self, FileError> {
         let disk_dirs = storages
             .iter()
-            .map(|storage| files.ensure_replica_disk_dir(id, storage.as_deref()));
+            .map(|storage| storage.as_deref().filter(|name| !files.storages().is_ceph(name)))
+            .map(|storage| files.ensure_replica_disk_dir(id, storage));
         Ok(Self {
             dir: files.ensure_replica_disk_dir(id, None)?,
             disk_dirs: disk_dirs.collect::<Result<_, _>>()?,
@@ -100,7 +101,7 @@ impl ReplicaLayout {
     /// Fails if a layer of the checkpoint or of a snapshot is missing.
     pub fn reset_top_layers(&self, metadata: &ReplicaMetadata) -> Result<(), FileError> {
         self.needed_files(metadata)?;
-        let mut layers = metadata.offer.sealed.iter().enumerate();
+        let mut layers = metadata.file_layers();
         layers.try_for_each(|(index, layers)| self.disk(index).reset_to_layer(layers))
     }
 

@@ -7,6 +7,7 @@ use uuid::Uuid;
 use super::ownership::DataVersion;
 use crate::hypervisor::instance_dir::SIDECAR_PREFIX;
 use crate::state::manifest::InstanceManifest;
+use crate::storage::rbd::CURRENT_LAYER;
 
 /// Sidecar name of a guest's memory snapshot.
 pub const MEMORY_SIDECAR: &str = "memory";
@@ -56,11 +57,25 @@ impl ReplicaMetadata {
         })
     }
 
+    /// Returns the index and the checkpoint's layer of each disk whose data is in the replica, and not on Ceph.
+    pub fn file_layers(&self) -> impl Iterator<Item = (usize, &String)> {
+        let layers = self.offer.sealed.iter().enumerate();
+        layers.filter(|(_, layer)| *layer != CURRENT_LAYER)
+    }
+
+    /// Returns whether the replica stores the data of any disk.
+    pub fn holds_data(&self) -> bool {
+        self.file_layers().next().is_some()
+    }
+
     /// Returns the layers of each disk that compaction must preserve: those of the checkpoint, the
     /// snapshots and the mirror.
     pub fn retained_layers(&self) -> Vec<Vec<String>> {
         let snapshots = self.manifest().map_or(Vec::new(), |manifest| manifest.snapshots);
         let layers_of_disk = |(index, layer): (usize, &String)| {
+            if layer == CURRENT_LAYER {
+                return Vec::new();
+            }
             let snapshots = snapshots.iter().filter_map(|snapshot| snapshot.layers.get(index));
             let mirror = self.mirror.as_ref().and_then(|mirror| mirror.layers.get(index));
             snapshots.chain([layer]).chain(mirror).cloned().collect()

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use tokio::sync::OwnedMutexGuard;
 use uuid::Uuid;
 
+use super::ceph_disks::{offered_ceph_disks, set_offered_ceph_disks};
 use super::replica_layout::{PARTIAL_FILE_MARKER, ReplicaLayout};
 use super::replica_metadata::MEMORY_SIDECAR;
 use super::replica_metadata::ReplicaMetadata;
@@ -91,16 +92,22 @@ impl ReplicaStore {
         )
     }
 
-    /// Chooses a storage pool for each offered disk. A disk on shared storage stays there; any other stays
-    /// where the current replica has it.
+    /// Chooses a storage pool for each offered disk. A disk on shared storage or Ceph stays there; any
+    /// other stays where the current replica has it.
     ///
     /// # Errors
-    /// Fails if a shared storage pool is unavailable.
+    /// Fails if a shared storage pool is unavailable, or a Ceph storage is not attached.
     pub fn plan_placement(&self, id: Uuid, offer: ReplicaOffer) -> Result<ReplicaMetadata, FileError> {
         let mut storages = self.get(id).map(|current| current.storages).unwrap_or_default();
         storages.resize(offer.sealed.len(), None);
         for storage in &mut storages {
-            storage.take_if(|name| !self.files.storages().contains(name));
+            let pools = self.files.storages();
+            storage.take_if(|name| !pools.contains(name) || pools.is_ceph(name));
+        }
+        for disk in offered_ceph_disks(&offer) {
+            if let Some(storage) = storages.get_mut(disk.index) {
+                *storage = Some(disk.local_storage(&self.files)?);
+            }
         }
         for group in offered_shared_disks(&offer) {
             self.files.check_shared_pool_available(group.files.storage)?;
@@ -216,6 +223,7 @@ impl ReplicaStore {
         }
         // Ignore the former host's disks on shared storage: they are newer than the requested backup.
         set_offered_shared_disks(&mut offer, &[]);
+        set_offered_ceph_disks(&mut offer, &[]);
         let metadata = ReplicaMetadata {
             version: FORMAT_VERSION,
             storages: vec![replica_storage_pool(&self.dir(id)); offer.sealed.len()],
@@ -428,7 +436,7 @@ impl ReplicaStore {
                 }
             };
             let retained: BTreeSet<String> = metadata.retained_layers().into_iter().flatten().collect();
-            for index in 0..metadata.offer.sealed.len() {
+            for (index, _) in metadata.file_layers() {
                 let disk = layout.disk(index);
                 while disk
                     .compact(&retained, false, &mut yield_to_waiters)

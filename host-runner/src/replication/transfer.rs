@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::fs::{self, File};
+use std::ops::ControlFlow;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, MutexGuard, PoisonError, Weak};
@@ -19,6 +20,7 @@ use tempfile::TempDir;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
+use super::ceph_disks::{find_ceph_disks, set_offered_ceph_disks};
 use super::replica_metadata::MEMORY_SIDECAR;
 use super::replica_store::SIDECAR_FILES;
 use super::shared_storage::{find_shared_disks, set_offered_shared_disks};
@@ -31,6 +33,7 @@ use crate::images::ImageBundle;
 use crate::state::db::{InstanceRecord, SnapshotRecord};
 use crate::state::manifest::InstanceManifest;
 use crate::storage::disks::{DiskFile, PIN_DIR_PREFIX, PinnedChain};
+use crate::storage::volume::PinnedVolume;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock::now;
 use crate::sys::fs::{FileError, file_error};
@@ -64,6 +67,8 @@ pub struct PinnedCheckpoint {
     pub offer: ReplicaOffer,
     /// Local paths, keyed by offered name.
     pub files: BTreeMap<String, PathBuf>,
+    /// Local copies of disks on Ceph, for a backup.
+    pub(super) exports: Vec<PinnedVolume>,
     _pinned_chains: Vec<PinnedChain>,
     _sidecar_dir: TempDir,
 }
@@ -102,6 +107,7 @@ impl ReplicationManager {
         let is_usable = |snapshot: &&SnapshotRecord| {
             snapshot.is_internal
                 && !snapshot.is_replicated
+                && !snapshot.is_for_backup
                 && !snapshot.deleting
                 && !snapshot.with_memory
                 && snapshot.layers.len() == record.spec.disks.len()
@@ -141,17 +147,43 @@ impl ReplicationManager {
         record.ok_or(InstanceError::NotFound { id })
     }
 
-    /// Takes a checkpoint of an instance's disks and pins its files for reading.
-    pub async fn take_pinned_checkpoint(&self, id: Uuid) -> Result<PinnedCheckpoint, ReplicationError> {
+    /// Takes a checkpoint of an instance's disks and pins its files for reading. Disks on Ceph are copied to
+    /// local files; `on_progress` follows that copy and can cancel it.
+    pub async fn take_pinned_checkpoint(
+        &self,
+        id: Uuid,
+        on_progress: impl FnMut(u8) -> ControlFlow<()> + Send + 'static,
+    ) -> Result<PinnedCheckpoint, ReplicationError> {
         let snapshot_id = Arc::new(Uuid::now_v7());
         self.pins().push(Arc::downgrade(&snapshot_id));
         self.take_checkpoint(id, *snapshot_id, false).await?;
-        let checkpoint = self
-            .pin_checkpoint(self.get_record(id).await?, Some(*snapshot_id))
-            .await;
+        let checkpoint = self.pin_for_backup(id, *snapshot_id, on_progress).await;
         // The files are hard-linked while they are read, so the snapshot can be released.
         self.release_snapshot(id, *snapshot_id).await;
         checkpoint
+    }
+
+    async fn pin_for_backup(
+        &self,
+        id: Uuid,
+        snapshot_id: Uuid,
+        mut on_progress: impl FnMut(u8) -> ControlFlow<()> + Send + 'static,
+    ) -> Result<PinnedCheckpoint, ReplicationError> {
+        let mut record = self.get_record(id).await?;
+        let volumes = self.instances.files.rbd_volumes(id, &record.spec.disks);
+        if volumes.is_empty() {
+            return self.pin_checkpoint(record, Some(snapshot_id)).await;
+        }
+        // Each of the user's snapshots would take another full copy.
+        record
+            .snapshots
+            .retain(|snapshot| snapshot.info.id == snapshot_id);
+        let mut checkpoint = self.pin_checkpoint(record, Some(snapshot_id)).await?;
+        let export = move || {
+            let exported = checkpoint.export_ceph_disks(&volumes, &mut on_progress);
+            exported.map(|()| checkpoint)
+        };
+        spawn_blocking_thread(export).await?
     }
 
     fn pins(&self) -> MutexGuard<'_, Vec<Weak<Uuid>>> {
@@ -204,8 +236,13 @@ impl ReplicationManager {
                 timeout += MEMORY_SAVE_TIME_PER_MIB * record.spec.memory_mib.0;
             }
             record.intent.lineage.sequence = record.intent.lineage.sequence.saturating_add(1);
+            // An agent that exited while it copied from Ceph has left its snapshot behind.
+            for snapshot in &mut record.snapshots {
+                snapshot.deleting |= snapshot.is_for_backup && !self.is_pinned(snapshot.info.id);
+            }
             record.snapshots.push(SnapshotRecord {
                 with_memory: suspend,
+                is_for_backup: self.is_pinned(snapshot_id),
                 ..SnapshotRecord::for_checkpoint(snapshot_id, now())
             });
         };
@@ -516,9 +553,13 @@ impl PinnedCheckpoint {
             // Saved memory stays on this host, because it may be unusable on another.
             snapshot.info.memory_mib = None;
         }
-        let disks = files.disks(record.id, &exported.spec.disks)?;
+        let ceph_disks = find_ceph_disks(files, record)?;
         let (mut pinned_chains, mut paths, mut chains) = (Vec::new(), BTreeMap::new(), Vec::new());
-        for (index, disk) in disks.iter().enumerate() {
+        for (index, spec) in exported.spec.disks.iter().enumerate() {
+            if ceph_disks.iter().any(|disk| disk.index == index) {
+                continue;
+            }
+            let disk = files.disk(record.id, index, spec)?;
             let snapshot_layers = exported
                 .snapshots
                 .iter()
@@ -581,10 +622,12 @@ impl PinnedCheckpoint {
             runs_there: record.active_migration().is_some_and(|migration| migration.start),
             shared: None,
         };
+        set_offered_ceph_disks(&mut offer, &ceph_disks);
         set_offered_shared_disks(&mut offer, &find_shared_disks(files, record, &paths));
         Ok(Self {
             offer,
             files: paths,
+            exports: Vec::new(),
             _pinned_chains: pinned_chains,
             _sidecar_dir: sidecar_dir,
         })

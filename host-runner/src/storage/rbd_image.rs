@@ -1,6 +1,6 @@
 //! The `rbd` commands that act on one image. They block, and know nothing of who owns the image.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::ops::ControlFlow;
@@ -32,6 +32,15 @@ pub struct RbdImage {
     pub storage: String,
     pub pool: CephPool,
     pub name: String,
+}
+
+/// A lock on an image.
+#[derive(Debug, Deserialize)]
+pub struct ImageLock {
+    id: String,
+    locker: String,
+    /// The address of the client that holds it.
+    pub address: String,
 }
 
 /// Kills a process that is still running when this is dropped.
@@ -195,6 +204,50 @@ impl RbdImage {
 
     pub fn remove_metadata(&self, key: &str) -> Result<(), FileError> {
         ignore_missing(self.change("label", &["image-meta", "remove", &self.spec(), key]))
+    }
+
+    /// Returns the addresses of the clients that have the image open for writing, and are responsive.
+    pub fn watchers(&self) -> Result<BTreeSet<String>, FileError> {
+        #[derive(Deserialize)]
+        struct ImageStatus {
+            watchers: Vec<Watcher>,
+        }
+        #[derive(Deserialize)]
+        struct Watcher {
+            address: String,
+        }
+        let status: ImageStatus = self.query(&["status", &self.spec()])?;
+        Ok(status
+            .watchers
+            .into_iter()
+            .map(|watcher| watcher.address)
+            .collect())
+    }
+
+    pub fn locks(&self) -> Result<Vec<ImageLock>, FileError> {
+        self.query(&["lock", "ls", &self.spec()])
+    }
+
+    /// Breaks a lock whose holder is blocklisted. Succeeds if it is gone.
+    pub fn break_lock(&self, lock: &ImageLock) -> Result<(), FileError> {
+        // By default `rbd` blocklists the holder again, for only an hour.
+        let keep_ban = "--rbd-blocklist-on-break-lock=false";
+        ignore_missing(self.change(
+            "unlock",
+            &["lock", "rm", keep_ban, &self.spec(), &lock.id, &lock.locker],
+        ))
+    }
+
+    /// Makes the cluster refuse all requests of a client of this image for `duration`.
+    pub fn blocklist(&self, address: &str, duration: Duration) -> Result<(), FileError> {
+        let seconds = duration.as_secs().to_string();
+        let added = self
+            .pool
+            .ceph(["osd", "blocklist", "add", address, &seconds])
+            .run();
+        added
+            .map(drop)
+            .map_err(|error| self.command_error("fence", &error))
     }
 
     /// Creates a blank image of `size` bytes.

@@ -146,6 +146,11 @@ pub trait Volume: Debug + Send + Sync {
     /// only once the hypervisor has performed the returned step.
     fn snapshot(&self, guest: Option<RunningGuest>) -> Result<(String, Option<LiveSnapshot>), FileError>;
 
+    /// Like [`snapshot`](Self::snapshot), for the transfer to another host.
+    fn checkpoint(&self, guest: Option<RunningGuest>) -> Result<(String, Option<LiveSnapshot>), FileError> {
+        self.snapshot(guest)
+    }
+
     /// Deletes a snapshot. Its clones are unaffected. Idempotent.
     fn delete_snapshot(&self, layer: &str, retained: &BTreeSet<String>) -> Result<(), FileError>;
 

@@ -264,7 +264,8 @@ pub fn decide_stop(
     }
 }
 
-fn decide_quit(state: RunState, progress: StopProgress, now: Duration) -> ReconcileDecision {
+/// Decides the next step in ending a hypervisor: quit, then kill.
+pub fn decide_quit(state: RunState, progress: StopProgress, now: Duration) -> ReconcileDecision {
     match progress.quit_at {
         None => ReconcileDecision::act(state, ReconcileStep::Quit),
         Some(quit) if now.saturating_sub(quit) < QUIT_TIMEOUT => {

@@ -127,6 +127,8 @@ pub async fn perform(
         DiskStep::TakeSnapshot(id) => {
             let pending = record.snapshots.iter().find(|snapshot| snapshot.info.id == id);
             let with_memory = pending.is_some_and(|snapshot| snapshot.with_memory);
+            let is_checkpoint =
+                pending.is_some_and(|snapshot| snapshot.is_internal && !snapshot.is_for_backup);
             let memory = with_memory.then(|| MemoryCapture {
                 file: context.files.memory_path(record.id, id),
                 stay_paused: record.intent.suspended_to == Some(id),
@@ -138,6 +140,7 @@ pub async fn perform(
                         guest,
                         &switch_marker_path(&context.files, record.id),
                         memory.as_ref(),
+                        is_checkpoint,
                     )
                     .await
                 }
@@ -268,6 +271,7 @@ async fn take_snapshot(
     mut guest: Option<&mut Box<dyn Guest>>,
     marker: &Path,
     memory: Option<&MemoryCapture>,
+    is_checkpoint: bool,
 ) -> Result<TakenSnapshot, ApiError> {
     let users = disk_users(guest.as_deref_mut(), disks.len()).await?;
     if guest.is_some() {
@@ -279,7 +283,13 @@ async fn take_snapshot(
         disks_to_freeze
             .iter()
             .zip(users)
-            .map(|(disk, user)| disk.snapshot(user))
+            .map(|(disk, user)| {
+                if is_checkpoint {
+                    disk.checkpoint(user)
+                } else {
+                    disk.snapshot(user)
+                }
+            })
             .collect::<Result<Vec<_>, _>>()
     };
     let (layers, tops): (Vec<_>, Vec<_>) = run_disk_io(freeze_all).await?.into_iter().unzip();

@@ -19,6 +19,7 @@ mod orphan;
 mod passthrough;
 mod port_forwards;
 mod ports;
+mod rbd_access;
 mod readiness_probe;
 mod released_ports;
 mod reset_backoff;

@@ -3,20 +3,26 @@
 //! After a failover or restore, the original disks may hold data that exists in no other place. They are
 //! preserved as a separate, stopped instance until the user decides what to do with them. If a restore fails,
 //! the same transfer returns the disks to the reinstated original.
+//!
+//! A disk on Ceph that another host has taken over is that host's live disk, so no orphan may refer to it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api::{ApiError, Failure, RunState};
+use api::{ApiError, DiskSpec, Failure, Mib, RunState, SPEC_BOUNDS};
 use uuid::Uuid;
 
 use super::ReconcilerContext;
 use super::disk_steps::run_disk_io;
+use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::state::db::{DiskDisposition, InstanceIntent, InstanceRecord, InstanceStatus, RuntimeState};
 use crate::state::mac_address::MacAddress;
 use crate::state::mac_assignment::generate_mac;
 use crate::state::manifest::InstanceManifest;
 use crate::state::registry::InstanceRecords;
+use crate::storage::volume::Volume as _;
 use crate::sys::clock::now;
+use crate::sys::fs::FileError;
 
 /// Number of attempts to register the successor instance.
 const MAX_ATTEMPTS: u32 = 30;
@@ -29,8 +35,26 @@ const MAX_NAME_STEM_CHARS: usize = 50;
 /// The successor's manifest is written first. After a crash at any later step, the next agent finds that
 /// manifest in the directory and completes the transfer.
 pub async fn orphan_instance(context: &ReconcilerContext, record: &InstanceRecord) -> Result<(), ApiError> {
+    let (files, original) = (context.files.clone(), record.clone());
+    let Some(remainder) = run_disk_io(move || release_taken_images(&files, original)).await? else {
+        tracing::info!(instance = %record.id, "another host has taken all disks over; keeping no orphan");
+        let removed = context.registry.remove(record.id).await;
+        return removed.map_err(|error| error.to_api());
+    };
+    let record = &remainder;
     let successor = |records: &InstanceRecords| {
-        reinstated_record(record, records).unwrap_or_else(|| orphan_record(record, records))
+        reinstated_record(record, records).unwrap_or_else(|| {
+            let mut orphan = orphan_record(record, records);
+            // Its next host could not claim the images in an earlier epoch than their present one.
+            if !context
+                .files
+                .rbd_volumes(record.id, &record.spec.disks)
+                .is_empty()
+            {
+                orphan.intent.epoch = record.intent.epoch;
+            }
+            orphan
+        })
     };
     let successor = context.registry.read(successor).await;
     let (id, name) = (successor.id, successor.spec.name.clone());
@@ -64,6 +88,45 @@ pub async fn orphan_instance(context: &ReconcilerContext, record: &InstanceRecor
     }
     tracing::error!(instance = %old_id, orphan = %id, name, "cannot register the orphaned instance; its disks are intact, and restarting the agent registers it");
     Ok(())
+}
+
+/// Replaces each disk on Ceph that another host has taken over with an empty local one, which keeps the other
+/// disks in their positions. Returns `None`, having removed the instance's files, if no disk remains. Blocks.
+fn release_taken_images(
+    files: &InstanceFiles,
+    mut record: InstanceRecord,
+) -> Result<Option<InstanceRecord>, FileError> {
+    // A restore on this host displaces an instance, but takes none of its images.
+    if record.intent.disk_disposition.is_some() {
+        return Ok(Some(record));
+    }
+    let mut taken = Vec::new();
+    for (index, volume) in files.rbd_volumes(record.id, &record.spec.disks) {
+        if !volume.exists() || !volume.is_owner()? || volume.epochs()?.failover > record.intent.epoch {
+            taken.push((index, volume));
+        }
+    }
+    if taken.is_empty() {
+        return Ok(Some(record));
+    }
+    if taken.len() == record.spec.disks.len() {
+        return files.remove_migrated(record.id).map(|()| None);
+    }
+    for (index, volume) in taken {
+        if volume.exists() {
+            volume.disown()?;
+            volume.remove(&BTreeSet::new())?;
+        }
+        if let Some(disk) = record.spec.disks.get_mut(index) {
+            *disk = DiskSpec::new(Mib(SPEC_BOUNDS.disk_mib.min));
+            files.grow_or_create_disk(record.id, index, disk)?;
+        }
+    }
+    // They cannot be rolled back to without their parts on Ceph.
+    for snapshot in &mut record.snapshots {
+        snapshot.deleting = true;
+    }
+    Ok(Some(record))
 }
 
 /// Builds the record of the earlier instance that these disks should become again. Returns `None` if that was

@@ -19,6 +19,7 @@ use super::network_fallback;
 use super::orphan::orphan_instance;
 use super::passthrough;
 use super::port_forwards::PortForwarder;
+use super::rbd_access::{RbdAccess, decide_clean_exit};
 use super::reset_backoff::ResetStreak;
 use super::{
     Consoles, LastLaunch, ObservedGuest, ObservedState, ReconcileDecision, ReconcileStep, ReconcilerContext,
@@ -66,6 +67,7 @@ pub struct InstanceWorker {
     cgroup: CgroupTracker,
     port_forwarder: PortForwarder,
     live_hardware: LiveHardware,
+    rbd_access: RbdAccess,
     /// Why the instance cannot start yet.
     start_blocker: Option<ApiError>,
     /// Whether this worker has launched or attached to a guest, and so would have observed its exit.
@@ -117,6 +119,7 @@ impl InstanceWorker {
             cgroup: CgroupTracker::default(),
             port_forwarder: PortForwarder::default(),
             live_hardware: LiveHardware::default(),
+            rbd_access: RbdAccess::default(),
             start_blocker: None,
             has_observed_guest: false,
             powered_on_at: None,
@@ -174,7 +177,12 @@ impl InstanceWorker {
         {
             return self.orphan(&record).await;
         }
-        let obstacle = match self.reconcile_disks(&record, &observed).await {
+        let access = self.secure_rbd_access(&record, &observed).await;
+        let disk_outcome = match access.clone() {
+            Ok(()) => self.reconcile_disks(&record, &observed).await,
+            Err(error) => DiskOutcome::Blocked(error),
+        };
+        let obstacle = match disk_outcome {
             DiskOutcome::Progressed => return PassOutcome::Requeue(Duration::ZERO),
             DiskOutcome::Blocked(error) => Some(error),
             DiskOutcome::Idle => None,
@@ -182,9 +190,14 @@ impl InstanceWorker {
         if let Some(delay) = self.reconcile_settings(&record, observed.guest).await {
             return PassOutcome::Requeue(delay);
         }
-        let mut decision = decide(&record.intent, &observed, self.clock_origin.elapsed());
+        let now = self.clock_origin.elapsed();
+        let mut decision = decide_clean_exit(&self.context, &record, &observed, now)
+            .unwrap_or_else(|| decide(&record.intent, &observed, now));
         self.start_blocker = None;
-        if decision.step != ReconcileStep::Launch {
+        if access.is_err() && matches!(decision.step, ReconcileStep::PowerOn | ReconcileStep::Resume) {
+            self.start_blocker = obstacle;
+            decision = ReconcileDecision::start_blocked();
+        } else if decision.step != ReconcileStep::Launch {
             self.context.boot_order.withdraw(self.id);
         } else if obstacle.is_some() {
             self.start_blocker = obstacle;
@@ -251,6 +264,24 @@ impl InstanceWorker {
                 PassOutcome::Requeue(RETRY_DELAY)
             }
         }
+    }
+
+    /// Secures the disks on Ceph. An incoming guest that could not be fenced must not be handed over.
+    async fn secure_rbd_access(
+        &mut self,
+        record: &InstanceRecord,
+        observed: &ObservedState,
+    ) -> Result<(), ApiError> {
+        let secured = (self.rbd_access)
+            .sync(&self.context, record, observed, self.guest.as_mut())
+            .await;
+        if let Err(error) = &secured {
+            tracing::warn!(%error, "cannot secure the disks on Ceph");
+            if record.is_incoming() {
+                self.fail(record, error).await;
+            }
+        }
+        secured
     }
 
     /// Applies changed hardware and port forwards. Returns when to start a new pass if this one must end,

@@ -530,8 +530,9 @@ pub struct MigrationDestination {
 }
 
 impl MigrationDestination {
-    /// Prepares a QEMU started with `-incoming defer` to receive the guest's disks and memory.
-    pub async fn listen(files: &InstanceFiles, id: Uuid, disk_count: usize) -> Result<Self, HypervisorError> {
+    /// Prepares a QEMU started with `-incoming defer` to receive the guest's memory and the disks with these
+    /// indexes.
+    pub async fn listen(files: &InstanceFiles, id: Uuid, disks: &[usize]) -> Result<Self, HypervisorError> {
         const OPERATION: &str = "prepare the incoming migration";
         let Some((mut qmp, _)) = connect(files, id).await? else {
             return Err(command_error(
@@ -545,7 +546,7 @@ impl MigrationDestination {
         qmp.pass_socket("disks", listener.as_fd()).await?;
         let server = json!({ "addr": { "type": "fd", "data": { "str": "disks" } } });
         qmp.execute(OPERATION, "nbd-server-start", server).await?;
-        for disk in (0..disk_count).map(|index| device_name("disk", index)) {
+        for disk in disks.iter().map(|index| device_name("disk", *index)) {
             let nodes = qmp.nodes_in_use(OPERATION, &[&disk]).await?;
             let (top, _) = require_node(OPERATION, &disk, active_layer(&nodes, &disk))?;
             let export =

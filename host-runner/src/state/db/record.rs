@@ -423,6 +423,9 @@ pub struct SnapshotRecord {
     /// to it.
     #[serde(rename = "is_for_copy", default, skip_serializing_if = "std::ops::Not::not")]
     pub is_internal: bool,
+    /// Whether the internal snapshot is for a backup, which also needs the contents of the disks on Ceph.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_for_backup: bool,
     /// Whether the other host has received the snapshot.
     #[serde(rename = "is_sent", default, skip_serializing_if = "std::ops::Not::not")]
     pub is_replicated: bool,
@@ -486,6 +489,7 @@ impl SnapshotRecord {
             layers: Vec::new(),
             deleting: false,
             is_internal: false,
+            is_for_backup: false,
             is_replicated: false,
             with_memory: false,
             shape: None,

@@ -4,6 +4,7 @@
 //! an image that several refer to, and decision 39 for the reasons.
 
 mod base_images;
+mod fencing;
 mod reference;
 mod removal_queue;
 mod storage;
@@ -28,6 +29,8 @@ use crate::state::device_name::device_name;
 use crate::sys::fs::{FileError, file_error, remove_file_if_exists, rename, sync_dir};
 use crate::sys::sparse::ProgressCallback;
 
+/// Stands for an image's current contents among the layers of a replica's checkpoint. It names no snapshot.
+pub const CURRENT_LAYER: &str = "layer-current.rbd";
 /// Prefix of the agent's keys in an image's metadata.
 const METADATA_PREFIX: &str = "millpond.";
 /// Metadata key that holds a [`PendingRollback`].
@@ -93,6 +96,10 @@ impl RbdVolume {
 
     fn reference(&self) -> Result<ImageReference, FileError> {
         ImageReference::load(&self.path())
+    }
+
+    pub fn storage(&self) -> &RbdStorage {
+        &self.storage
     }
 
     pub fn image_name(&self) -> Result<String, FileError> {
@@ -263,6 +270,11 @@ impl Volume for RbdVolume {
         }
         self.consistent_image()?.create_snapshot(&layer)?;
         Ok((layer, None))
+    }
+
+    fn checkpoint(&self, _guest: Option<RunningGuest>) -> Result<(String, Option<LiveSnapshot>), FileError> {
+        // The other host uses the image itself, and a snapshot would only slow the guest's writes.
+        Ok((CURRENT_LAYER.to_owned(), None))
     }
 
     fn delete_snapshot(&self, layer: &str, retained: &BTreeSet<String>) -> Result<(), FileError> {

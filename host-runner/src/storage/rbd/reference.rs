@@ -19,7 +19,7 @@ pub const SUFFIX: &str = ".rbd";
 /// File name suffix of a reference whose image is being created. No other directory knows of that image.
 pub const PARTIAL_SUFFIX: &str = ".rbd.new";
 const IMAGE_PREFIX: &str = "millpond-disk-";
-const OWNER_KEY: &str = "millpond.owner";
+pub const OWNER_KEY: &str = "millpond.owner";
 
 /// The contents of a reference file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
