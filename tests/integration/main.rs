@@ -17,6 +17,7 @@ mod authorized_key;
 mod backup_jobs;
 mod backups;
 mod boot_sector;
+mod ceph_hosts;
 mod chaos;
 mod classroom;
 mod cluster_network;
