@@ -164,7 +164,7 @@ export function ActiveDialog() {
     case 'replication':
       return <ReplicationDialog id={dialog.id} />;
     case 'bulk_replication':
-      return <BulkReplicationDialog ids={dialog.ids} to={dialog.to} />;
+      return <BulkReplicationDialog ids={dialog.ids} to={dialog.to} intervalMinutes={dialog.intervalMinutes} />;
     case 'manual_failover':
       return <ManualFailoverDialog hostId={dialog.host} />;
     case 'rollback':

@@ -22,6 +22,7 @@ import { countFailedInstances, type Pool } from './pool';
 import { degradedServices, describeServiceProblem } from './serviceMembers';
 import { listServices } from './services';
 import { listStoragePools } from './storagePools';
+import { describeSyncState, syncStateOf } from './synchronousReplication';
 
 /** The pages on which a problem can be fixed. */
 export type RemedyPage = 'storage' | 'network' | 'backups' | 'ha' | 'settings';
@@ -73,6 +74,7 @@ export function listAlerts({ pool, report, backups, nowMs }: PoolObservation, i1
     ...hosts.flatMap((host) => refusedHostAlerts(host, nowMs, i18n)),
     ...hosts.filter(isUnexpectedlyDown).map((host) => unreachableHostAlert(pool, host, i18n)),
     ...failedInstanceAlerts(pool, i18n),
+    ...outOfSyncItems(pool, 'stale', i18n),
     ...hosts.flatMap((host) => hostProblemAlerts(host, i18n)),
     ...failedBackupAlerts(pool, backups, i18n),
     ...serviceAlerts(pool, nowMs, i18n),
@@ -127,6 +129,26 @@ function failedInstanceAlerts(pool: Pool, i18n: I18n): AttentionItem[] {
     detail: i18n.t('problem.instance_failed.line'),
     remedies: [{ kind: 'open_instance', instance: id }],
   }));
+}
+
+/** Names the instances of connected hosts whose synchronous replica is in `state`, which HA does not start. */
+export function outOfSyncItems(pool: Pool, state: 'stale' | 'resynchronizing', i18n: I18n): AttentionItem[] {
+  const connected = [...pool.hosts.values()].filter(({ link }) => link.state === 'connected');
+  const instances = connected.flatMap(({ id }) => pool.instances.get(id) ?? []).filter((instance) => syncStateOf(instance) === state);
+  const [first] = instances;
+  if (!first) return [];
+  const values = { names: formatNameList(instances.map(({ spec }) => formatNameWithNote(spec)), i18n), count: instances.length };
+  const percent = instances.length === 1 && state === 'resynchronizing' ? first.copy?.percent : undefined;
+  return [
+    {
+      id: `sync ${state}`,
+      tone: state === 'stale' ? 'warn' : 'plain',
+      title: i18n.t(`sync.attention.${state}`, values),
+      detail: i18n.t(`sync.attention.${state}.line`),
+      progress: percent === undefined ? undefined : { text: describeSyncState(state, percent, i18n), percent },
+      remedies: [{ kind: 'open_page', page: 'ha' }],
+    },
+  ];
 }
 
 /** Where a host problem is fixed, by its title. The rest are fixed on the host's own page. */

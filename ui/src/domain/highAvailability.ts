@@ -3,6 +3,7 @@
 import type { HaState, HaStatus, Instance, PoolHost } from '../api/generated/contract';
 import { joinStateOf } from './clusterNetwork';
 import type { Pool } from './pool';
+import { failsOverAutomatically } from './synchronousReplication';
 
 /** HA needs this many hosts in the cluster network; with fewer, any failure breaks quorum. */
 export const HA_MIN_HOSTS = 3;
@@ -57,7 +58,7 @@ export function summarizeHa(pool: Pick<Pool, 'hosts' | 'instances'>): HaSummary 
     withoutQuorum: reports.filter(({ failover }) => lacksQuorum(failover)).map(({ host }) => host),
     toleratesFailure: (voters.length - missing.length - 1) * 2 > preferred.failover.machines.length,
     error: preferred.failover.trouble ?? reports.find(({ failover }) => failover.trouble !== undefined)?.failover.trouble,
-    protectedInstances: instances.filter(({ copy }) => copy?.is_guarded === true),
+    protectedInstances: instances.filter(failsOverAutomatically),
   };
 }
 

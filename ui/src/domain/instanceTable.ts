@@ -6,9 +6,10 @@ import { holdsMemory, phaseOf, type Phase } from './lifecycle';
 import { findHostByAgentId } from './migration';
 import { NO_INSTANCES, type Pool } from './pool';
 import { listEndpoints } from './endpoints';
+import { syncStateOf } from './synchronousReplication';
 
 /** How an instance is protected against the failure of its host, weakest first. */
-export const PROTECTIONS = ['none', 'replica', 'pending', 'ha'] as const;
+export const PROTECTIONS = ['none', 'replica', 'stale', 'resynchronizing', 'pending', 'ha', 'in_sync'] as const;
 export type Protection = (typeof PROTECTIONS)[number];
 
 /** An instance, with the values that the table displays and sorts by. */
@@ -91,8 +92,11 @@ function formatPortMappings({ ports }: Pick<Instance, 'ports'>): string {
   return ports.map(({ guest, host }) => `${String(guest)} → ${String(host)}`).join(', ');
 }
 
-function protectionOf({ copy }: Instance): Protection {
+function protectionOf(instance: Instance): Protection {
+  const { copy } = instance;
   if (!copy) return 'none';
+  const syncState = syncStateOf(instance);
+  if (syncState) return syncState;
   return copy.is_guarded ? 'ha' : copy.failover ? 'pending' : 'replica';
 }
 

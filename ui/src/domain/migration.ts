@@ -8,6 +8,7 @@ import { describeMissingClusterNetwork } from './clusterNetwork';
 import type { Message } from './message';
 import { findInstance, type Pool } from './pool';
 import { completeReplica } from './replicas';
+import { SYNCHRONOUS_INTERVAL, synchronousDisabledReason } from './synchronousReplication';
 
 /** Selectable replication intervals. */
 export const REPLICATION_INTERVALS_MINUTES = [5, 15, 60, 1440] as const;
@@ -78,6 +79,7 @@ export function placeReplicas(
   pool: Pool,
   ids: readonly string[],
   requestedHostId?: string,
+  isSynchronous = false,
 ): { readonly placements: readonly ReplicaPlacement[]; readonly skipped: readonly { readonly instance: Instance; readonly reason: Message }[] } {
   const placements: ReplicaPlacement[] = [];
   const skipped: { instance: Instance; reason: Message }[] = [];
@@ -89,7 +91,7 @@ export function placeReplicas(
     const candidates = listDestinations(pool, host);
     const replicaHost = instance.copy && findHostByAgentId(pool, instance.copy.machine);
     const destination = candidates.find((candidate) => candidate.id === (requestedHostId ?? replicaHost?.id)) ?? (requestedHostId === undefined ? allocator.best(instance, host.id, candidates) : undefined);
-    const reason = replicationDisabledReason(pool, host, instance);
+    const reason = replicationDisabledReason(pool, host, instance) ?? (isSynchronous && destination ? synchronousDisabledReason(instance, host, destination) : undefined);
     if (reason) skipped.push({ instance, reason });
     else if (!destination) skipped.push({ instance, reason: { key: 'replication.bulk.same_host' } });
     else {
@@ -110,6 +112,7 @@ export function replicationDisabledReason(pool: Pool, host: PoolHost, instance: 
 }
 
 export function describeReplicationInterval(minutes: number, i18n: Pick<I18n, 't'>): string {
+  if (minutes === SYNCHRONOUS_INTERVAL) return i18n.t('sync.schedule');
   if (minutes === 60) return i18n.t('replication.every.hour');
   if (minutes === 1440) return i18n.t('replication.every.day');
   return i18n.t('replication.every', { count: minutes });

@@ -2,14 +2,16 @@
 
 import type { PoolHost } from '../api/generated/contract';
 import type { I18n } from '../i18n/useI18n';
-import { trustedFailureReport, type AttentionItem, type PoolObservation } from './attention';
+import { outOfSyncItems, trustedFailureReport, type AttentionItem, type PoolObservation } from './attention';
 import { createHostNamer } from './displayNames';
 import { plannedDowntime } from './health';
 import { describeUnreplicated } from './unreplicated';
+import { syncStateOf } from './synchronousReplication';
 
 export function listNotices(observation: PoolObservation, hasAlerts: boolean, i18n: I18n): readonly AttentionItem[] {
   const downtimes = [...observation.pool.hosts.values()].flatMap((host) => downtimeNotices(host, i18n));
-  return [...protectionNotices(observation, hasAlerts, i18n), ...downtimes];
+  const resynchronizing = outOfSyncItems(observation.pool, 'resynchronizing', i18n);
+  return [...resynchronizing, ...protectionNotices(observation, hasAlerts || resynchronizing.length > 0, i18n), ...downtimes];
 }
 
 /** Says what a host failure would cost. Capacity is not enough: a failed host's disks survive only if they are replicated. */
@@ -20,8 +22,9 @@ function protectionNotices({ pool, report: latestReport, backups, hasBackups = t
   if (unreplicated) return [unreplicated];
   // Reassurance is out of place beside a current problem.
   if (hasAlerts || report.recovery.verdict !== 'recoverable') return [];
-  const hasReplicas = [...pool.instances.values()].flat().some(({ copy }) => copy !== undefined);
-  const detail = i18n.join(i18n.t('recovery.any.more', { count: pool.hosts.size }), hasReplicas ? i18n.t('recovery.replicated') : undefined);
+  const replicated = [...pool.instances.values()].flat().filter(({ copy }) => copy !== undefined);
+  const lossKey = replicated.every((instance) => syncStateOf(instance) === 'in_sync') ? 'sync.recovery' : 'recovery.replicated';
+  const detail = i18n.join(i18n.t('recovery.any.more', { count: pool.hosts.size }), replicated.length > 0 ? i18n.t(lossKey) : undefined);
   return [{ id: 'capacity', tone: 'ok', title: i18n.t('recovery.any'), detail, remedies: [] }];
 }
 

@@ -17,6 +17,7 @@ import { findHostByAgentId } from './migration';
 import type { Pool } from './pool';
 import { completeReplica } from './replicas';
 import { describeRefusal } from './placement';
+import { failsOverAutomatically } from './synchronousReplication';
 
 /** Resolves a host or instance id to its name, for use within a sentence. */
 export type NameLookup = (id: string) => string;
@@ -54,14 +55,14 @@ export function assessFailureImpact(pool: Pool, hostId: string): readonly Failur
   const hasQuorum = isHostDisconnected(pool, hostId) ? ha?.state === 'ready' : ha?.toleratesFailure === true;
   const hostIdOf = (agentId: string) => findHostByAgentId(pool, agentId)?.id;
   return (pool.instances.get(hostId) ?? []).filter(({ wanted_running: shouldRun }) => shouldRun).map((instance): FailureImpact => {
-    const { copy, spec } = instance;
+    const { spec } = instance;
     const isStateful = spec.placement?.keeps_data === true;
     if (spec.placement?.service !== undefined && !isStateful) return { instance, outcome: 'replaced', replicaHostId: undefined };
     if (spec.disks.length === 0 && !isStateful) return { instance, outcome: 'anew', replicaHostId: undefined };
     const replica = completeReplica(instance);
     const replicaHostId = replica && hostIdOf(replica.machine);
     if (replicaHostId === undefined) return { instance, outcome: isStateful ? 'awaited' : 'not', replicaHostId };
-    return { instance, outcome: copy?.is_guarded === true && hasQuorum ? 'by_itself' : 'by_hand', replicaHostId };
+    return { instance, outcome: failsOverAutomatically(instance) && hasQuorum ? 'by_itself' : 'by_hand', replicaHostId };
   });
 }
 

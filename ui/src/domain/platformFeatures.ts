@@ -29,6 +29,7 @@ export const PLATFORM_FEATURES = [
   'recycle_bin',
   'snapshots',
   'storage',
+  'synchronous_replication',
   /** Tasks, the activity log and the audit log. */
   'tasks',
   /** Users, classes and the owners of instances. */

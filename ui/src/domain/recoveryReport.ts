@@ -84,14 +84,17 @@ export function lossSeverity(loss: DataLoss): number {
   }
 }
 
+/** The severities of a gap, worst first. */
+const GAP_SEVERITIES = ['severe', 'warning', 'advice'] as const;
+
 /** Instances that have the same gap, which one change closes for all of them. */
 export interface GapGroup {
   readonly key: string;
   readonly gap: RecoveryGap;
   readonly fix: RecoveryFix | null;
   readonly instances: readonly string[];
-  /** Whether any of them would stay down or lose all its data. */
-  readonly isSevere: boolean;
+  /** Severe if any of them would stay down or lose all its data; advice if they recover as configured. */
+  readonly severity: (typeof GAP_SEVERITIES)[number];
 }
 
 /** Groups instances by gap and fix, severe groups first. */
@@ -103,10 +106,11 @@ export function groupGaps(instances: readonly InstanceRecovery[]): readonly GapG
     const isIndividual = fix?.kind === 'free_memory' || fix?.kind === 'repair_replication';
     const key = JSON.stringify([gap, fix, isIndividual && instance]);
     const group = groups.get(key);
-    const isSevere = group?.isSevere === true || outcome.kind === 'down' || loss.kind === 'everything';
-    groups.set(key, { key, gap, fix, instances: [...(group?.instances ?? []), instance], isSevere });
+    const isSevere = group?.severity === 'severe' || outcome.kind === 'down' || loss.kind === 'everything';
+    const severity = isSevere ? 'severe' : gap.kind === 'interval_replication' ? 'advice' : 'warning';
+    groups.set(key, { key, gap, fix, instances: [...(group?.instances ?? []), instance], severity });
   }
-  return [...groups.values()].sort((a, b) => Number(b.isSevere) - Number(a.isSevere));
+  return [...groups.values()].sort((a, b) => GAP_SEVERITIES.indexOf(a.severity) - GAP_SEVERITIES.indexOf(b.severity));
 }
 
 /** Instances whose backups have the same gap. */

@@ -71,6 +71,8 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   RosterProblem: (problem) => [`classes.roster.${problem}`],
   ScalingReason: (reason) => [`services.why.${reason}`],
   ScsiController: (controller) => [`hardware.scsi.${controller}`],
+  // An unknown state is shown as stale.
+  SyncState: (state) => (state === 'unknown' ? [] : [`sync.state.${state}`, `sync.status.${state}`]),
   TaskAction: (action) => [`task.${action}`, `task.${action}.named`],
   // A plan is named after its purpose.
   TaskKind: (kind) => [kind === 'plan' ? 'task.plan.other' : `task.kind.${kind}`],

@@ -110,7 +110,7 @@ export function Checkbox({ label, checked, onCheck, disabled = false, hint }: Ch
 interface SelectProps {
   label: string;
   value: string;
-  options: readonly { readonly value: string; readonly label: string }[];
+  options: readonly { readonly value: string; readonly label: string; readonly disabled?: boolean }[];
   onValue: (value: string) => void;
   hint?: string | undefined;
   problem?: string | undefined;
@@ -131,7 +131,7 @@ export function Select({ label, value, options, onValue, hint, problem }: Select
         onChange={(event) => onValue(event.target.value)}
       >
         {options.map((option) => (
-          <option key={option.value} value={option.value}>
+          <option key={option.value} value={option.value} disabled={option.disabled}>
             {option.label}
           </option>
         ))}

@@ -8,6 +8,7 @@ import type { Message } from '../domain/message';
 import { instanceLabel, formatNameList } from '../domain/displayNames';
 import { NO_INSTANCES, type Pool, listDuplicateNotes } from '../domain/pool';
 import { endpointsOnHost } from '../domain/endpoints';
+import { failsOverAutomatically } from '../domain/synchronousReplication';
 import type { I18n } from '../i18n/useI18n';
 import type { PoolStore } from './pool';
 import type { ToastStore } from './toasts';
@@ -57,7 +58,7 @@ export function watchFailovers({ pool, toasts, getHostName, words }: Dependencie
     const displayName = (instance: Instance) => instanceLabel(instance, listDuplicateNotes(current));
     for (const host of current.hosts.values()) {
       if (isUnexpectedlyDown(host) && !unreachableHosts.has(host.id)) {
-        const protectedInstances = (current.instances.get(host.id) ?? NO_INSTANCES).filter(({ copy: replication }) => replication?.is_guarded === true);
+        const protectedInstances = (current.instances.get(host.id) ?? NO_INSTANCES).filter(failsOverAutomatically);
         if (eventsByHost.has(host.id) && protectedInstances.length > 0 && summarizeHa(current)?.state === 'ready') {
           const names = formatNameList(protectedInstances.map(displayName), words());
           toasts.getState().show({ kind: 'said', message: { key: 'ha.pending', values: { host: getHostName(host.id), names } } }, { durationMs: PENDING_TOAST_DURATION_MS });

@@ -87,8 +87,8 @@ export type OpenDialog =
   | { readonly kind: 'migrate'; readonly id: string; readonly to: string | undefined }
   /** Enable replication for an instance. */
   | { readonly kind: 'replication'; readonly id: string }
-  /** Enable replication for several instances. `to` preselects the target host. */
-  | { readonly kind: 'bulk_replication'; readonly ids: readonly string[]; readonly to?: string }
+  /** Enable replication for several instances. `to` preselects the target host, and `intervalMinutes` the schedule. */
+  | { readonly kind: 'bulk_replication'; readonly ids: readonly string[]; readonly to?: string; readonly intervalMinutes?: number }
   /** Edit a user, or without `user` add one. */
   | { readonly kind: 'edit_user'; readonly user?: User }
   | { readonly kind: 'issue_links'; readonly users: readonly User[] }

@@ -251,6 +251,8 @@ export const VIEWS: Readonly<Record<string, View>> = {
   'instance, migrating': { scene: 'replicated', open: ({ session }) => selectInstance(session, 'mail', 'overview') },
   'migrate an instance': { scene: 'replicated', open: ({ session }) => showDialog(session, { kind: 'migrate', id: findInstanceId(session, 'shop'), to: undefined }) },
   'enable replication': { scene: 'replicated', open: ({ session }) => showDialog(session, { kind: 'replication', id: findInstanceId(session, 'mail') }) },
+  'synchronous replication': { scene: 'synchronous', open: ({ session }) => showDialog(session, { kind: 'replication', id: findInstanceId(session, 'db-01') }) },
+  'instance with a stale replica': { scene: 'synchronous', open: ({ session }) => selectInstance(session, 'files', 'ha') },
   'bulk enable replication': {
     scene: 'rack',
     open: ({ session }) => showDialog(session, { kind: 'bulk_replication', ids: [...session.pool.getState().pool.places.keys()] }),

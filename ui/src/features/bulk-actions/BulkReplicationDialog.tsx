@@ -3,17 +3,19 @@
 import { useRef, useState } from 'react';
 
 import type { Instance } from '../../api/generated/contract';
-import { IfSupported } from '../../components/IfSupported';
-import { HA_AVAILABILITY_HINTS, checkHaAvailability } from '../../domain/highAvailability';
-import { REPLICATION_INTERVALS_MINUTES, DEFAULT_REPLICATION_INTERVAL_MINUTES, placeReplicas, describeReplicationInterval, findHostByAgentId } from '../../domain/migration';
+import { ReplicationSettingsFields } from '../../components/ReplicationSettingsFields';
+import { checkHaAvailability } from '../../domain/highAvailability';
+import { DEFAULT_REPLICATION_INTERVAL_MINUTES, placeReplicas, findHostByAgentId } from '../../domain/migration';
 import { createHostNamer, formatNameWithNote } from '../../domain/displayNames';
 import { findInstance, type Pool } from '../../domain/pool';
 import { endpointsOnHost } from '../../domain/endpoints';
+import { totalDiskMib } from '../../domain/limits';
+import { poolSynchronousDisabledReason, toReplicationRequest, type ReplicationSettings } from '../../domain/replicationSettings';
+import { SYNCHRONOUS_INTERVAL } from '../../domain/synchronousReplication';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Dialog } from '../../primitives/Dialog';
 import { Checkbox, Select } from '../../primitives/Field';
-import { Actions } from '../../primitives/Panel';
 import { useSession } from '../../session';
 import { runBulkAction, createAbortReporter, type BulkFailure, type BulkTarget } from '../../session/bulkActions';
 import styles from './BulkActionDialog.module.css';
@@ -43,19 +45,20 @@ function initiallyDeselected(pool: Pool, ids: readonly string[]): ReadonlySet<st
 }
 
 /** Asks once for the target host, interval and HA protection, then shows progress and any per-instance failures. */
-export function BulkReplicationDialog({ ids, to }: { ids: readonly string[]; to?: string | undefined }) {
+export function BulkReplicationDialog({ ids, to, intervalMinutes }: { ids: readonly string[]; to?: string | undefined; intervalMinutes?: number | undefined }) {
   const session = useSession();
   const i18n = useI18n();
   const pool = session.pool((state) => state.pool);
   const [targetId, setTargetId] = useState(to ?? '');
   const [deselected, setDeselected] = useState(() => initiallyDeselected(session.pool.getState().pool, ids));
-  const [intervalMinutes, setIntervalMinutes] = useState<number>(() => initialIntervalMinutes(session.pool.getState().pool, ids));
   const haAvailability = checkHaAvailability(pool);
-  const [isHaProtected, setHaProtected] = useState(haAvailability === 'ready');
+  const [settings, setSettings] = useState<ReplicationSettings>(() => ({ intervalMinutes: intervalMinutes ?? initialIntervalMinutes(pool, ids), isHaProtected: haAvailability === 'ready' }));
+  const isSynchronous = settings.intervalMinutes === SYNCHRONOUS_INTERVAL;
+  const synchronousBlocker = poolSynchronousDisabledReason(haAvailability);
   const [stage, setStage] = useState<Stage>({ kind: 'asking' });
   const abortRef = useRef(new AbortController());
   const namer = createHostNamer(i18n);
-  const placeReplicasFor = (instanceIds: readonly string[]) => placeReplicas(pool, instanceIds, targetId === '' ? undefined : targetId);
+  const placeReplicasFor = (instanceIds: readonly string[]) => placeReplicas(pool, instanceIds, targetId === '' ? undefined : targetId, isSynchronous);
   const { placements: eligible, skipped } = placeReplicasFor(ids);
   const { compare } = new Intl.Collator(i18n.locale, { numeric: true });
   const sorted = [...eligible].sort((a, b) => compare(a.instance.spec.name, b.instance.spec.name));
@@ -91,7 +94,7 @@ export function BulkReplicationDialog({ ids, to }: { ids: readonly string[]; to?
       session.platform.call('instance_travel', {
         machine: host,
         instance: instance.id,
-        action: { kind: 'copy', to: targetByInstance.get(instance.id) ?? '', every_minutes: intervalMinutes, failover: isHaProtected && haAvailability === 'ready' },
+        action: { kind: 'copy', to: targetByInstance.get(instance.id) ?? '', ...toReplicationRequest(settings, haAvailability) },
       });
     const failures = await runBulkAction(instances, enableReplication, { signal, onAborted: createAbortReporter(session.toasts, i18n), onProgress: (done) => setStage({ kind: 'working', done, count }) });
     if (signal.aborted) return;
@@ -107,7 +110,7 @@ export function BulkReplicationDialog({ ids, to }: { ids: readonly string[]; to?
       ? i18n.t('bulk.failed', { count: stage.failures.length, total: stage.count })
       : i18n.t('replication.bulk.ask', { count: placements.length });
   return (
-    <Dialog title={title} subtitle={i18n.t('replication.bulk.line')} closeLabel={i18n.t('dialog.close')} onClose={close} ignoreBackdropClick={stage.kind === 'working'}>
+    <Dialog title={title} subtitle={i18n.t(isSynchronous ? 'sync.line' : 'replication.bulk.line')} closeLabel={i18n.t('dialog.close')} onClose={close} ignoreBackdropClick={stage.kind === 'working'}>
       <div className={styles.body}>
         {stage.kind === 'asking' && (
           <>
@@ -137,28 +140,13 @@ export function BulkReplicationDialog({ ids, to }: { ids: readonly string[]; to?
                   .map((host) => ({ value: host.id, label: namer.title(host) })),
               ]}
             />
-            <Select
-              label={i18n.t('replication.schedule')}
-              value={String(intervalMinutes)}
-              onValue={(value) => setIntervalMinutes(Number(value))}
-              options={[...new Set([...REPLICATION_INTERVALS_MINUTES, intervalMinutes])].map((count) => ({ value: String(count), label: describeReplicationInterval(count, i18n) }))}
+            <ReplicationSettingsFields
+              settings={settings}
+              onChange={setSettings}
+              haLabel={i18n.t('ha.protect.bulk')}
+              synchronousDisabledReason={synchronousBlocker}
+              diskMib={placements.reduce((sum, { instance }) => sum + totalDiskMib(instance.spec), 0)}
             />
-            <IfSupported feature="optional_failover">
-              <Checkbox
-                label={i18n.t('ha.protect.bulk')}
-                checked={isHaProtected && haAvailability === 'ready'}
-                onCheck={setHaProtected}
-                disabled={haAvailability !== 'ready'}
-                hint={i18n.t(HA_AVAILABILITY_HINTS[haAvailability])}
-              />
-            </IfSupported>
-            {haAvailability === 'begin' && (
-              <Actions>
-                <Button onClick={() => session.view.getState().openDialog({ kind: 'enable_ha' })}>
-                  {i18n.t('ha.enable')}
-                </Button>
-              </Actions>
-            )}
             {hasLanAccess && <p>{i18n.join(i18n.t('replication.bulk.reached'), i18n.t('virtual_ip.tip'))}</p>}
             <ExclusionList groups={groupExclusions(skipped)} />
           </>
@@ -172,7 +160,7 @@ export function BulkReplicationDialog({ ids, to }: { ids: readonly string[]; to?
           {stage.kind === 'asking' && (
             <Button
               kind="primary"
-              disabledReason={placements.length === 0 ? i18n.t('bulk.none') : undefined}
+              disabledReason={placements.length === 0 ? i18n.t('bulk.none') : isSynchronous && synchronousBlocker ? i18n.format(synchronousBlocker) : undefined}
               onClick={() => void run(placements.map(({ from, instance }) => ({ host: from, instance })))}
             >
               {i18n.t('replication.yes')}

@@ -9,6 +9,7 @@ import { describeReplicationInterval } from '../../domain/migration';
 import { describeFailoverCapacity } from '../../domain/plans';
 import type { Pool } from '../../domain/pool';
 import type { ReplicationEntry } from '../../domain/replicas';
+import { syncStateOf } from '../../domain/synchronousReplication';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Badge } from '../../primitives/Badge';
 import { Meter, Status, Tile, Tiles } from '../../primitives/Page';
@@ -107,9 +108,10 @@ function OldestReplicaTile({ entries }: { entries: readonly ReplicationEntry[] }
   const i18n = useI18n();
   const now = useNow(10_000);
   const label = i18n.t('ha.tile.oldest');
-  const replicas = entries.flatMap(({ instance: { spec, copy }, replica }) => (replica && copy ? [{ name: spec.name, minutes: copy.every_minutes, takenAt: Date.parse(replica.taken_at) }] : []));
+  const lagging = entries.filter(({ instance }) => syncStateOf(instance) !== 'in_sync');
+  const replicas = lagging.flatMap(({ instance: { spec, copy }, replica }) => (replica && copy ? [{ name: spec.name, minutes: copy.every_minutes, takenAt: Date.parse(replica.taken_at) }] : []));
   const [oldest] = replicas.sort((a, b) => a.takenAt - b.takenAt);
-  if (!oldest) return <Tile label={label}>{i18n.t('ha.tile.none')}</Tile>;
+  if (!oldest) return <Tile label={label}>{i18n.t(lagging.length < entries.length ? 'sync.state.in_sync' : 'ha.tile.none')}</Tile>;
   return (
     <Tile label={label} detail={`${oldest.name} · ${describeReplicationInterval(oldest.minutes, i18n)}`}>
       {formatDuration(now - oldest.takenAt, i18n.locale)}

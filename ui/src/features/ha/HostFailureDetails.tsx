@@ -7,6 +7,7 @@ import { canJoinHosts } from '../../domain/clusterNetwork';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
 import { findInstance, type Pool } from '../../domain/pool';
 import { describeFix, describeGap, describeOutcome, groupBackupGaps, groupGaps, lossSeverity, RECOVERY_VERDICTS, verdictOf } from '../../domain/recoveryReport';
+import { SYNCHRONOUS_INTERVAL } from '../../domain/synchronousReplication';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Card, Columns, EmptyState, Item, Items, Status } from '../../primitives/Page';
@@ -14,6 +15,8 @@ import { useSession } from '../../session';
 import { useNameLookup } from '../../session/useNameLookup';
 import { BackupGapItem } from './BackupGapItem';
 import { BackAfter, BackupProofCell, DataLossCell, VERDICT_TONES } from './RecoveryCells';
+
+const GAP_STYLES = { severe: { icon: 'error', tone: 'no' }, warning: { icon: 'warning', tone: 'warn' }, advice: { icon: 'info', tone: 'plain' } } as const;
 
 const backAfterSeconds = ({ outcome, backup }: InstanceRecovery) => ('back_after_s' in outcome ? outcome.back_after_s : (backup?.back_after_s ?? undefined));
 
@@ -80,8 +83,8 @@ export function HostFailureDetails({ pool, host, recovery }: { pool: Pool; host:
                 {i18n.t('report.fenced.line', { names: formatNames(recovery.fenced) })}
               </Item>
             )}
-            {gaps.map(({ key, gap, fix, instances: ids, isSevere }) => (
-              <Item key={key} icon={isSevere ? 'error' : 'warning'} tone={isSevere ? 'no' : 'warn'} title={describeGap(gap, nameOf, i18n)} {...(fix && { actions: <FixButton pool={pool} fix={fix} ids={ids} /> })}>
+            {gaps.map(({ key, gap, fix, instances: ids, severity }) => (
+              <Item key={key} {...GAP_STYLES[severity]} title={describeGap(gap, nameOf, i18n)} {...(fix && { actions: <FixButton pool={pool} fix={fix} ids={ids} /> })}>
                 {i18n.join(i18n.t('report.gap.affects', { names: formatNames(ids) }), fix ? describeFix(fix, nameOf, i18n) : undefined)}
               </Item>
             ))}
@@ -111,6 +114,8 @@ function FixButton({ pool, fix, ids }: { pool: Pool; fix: RecoveryFix; ids: read
       return button(i18n.t('report.open.replicate'), () => openDialog({ kind: 'bulk_replication', ids, to: fix.host }));
     case 'protect':
       return button(i18n.t('report.open.protect'), () => openDialog({ kind: 'bulk_replication', ids }));
+    case 'replicate_synchronously':
+      return button(i18n.t('report.open.synchronous'), () => openDialog({ kind: 'bulk_replication', ids, intervalMinutes: SYNCHRONOUS_INTERVAL }));
     case 'repair_replication':
       return button(i18n.t('report.open.error'), () => navigate({ page: 'instance', id: ids[0] ?? '', tab: 'ha' }));
     case 'enable_ha':

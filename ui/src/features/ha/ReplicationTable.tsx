@@ -7,6 +7,7 @@ import { formatAge } from '../../domain/format';
 import { describeReplicationInterval, findHostByAgentId } from '../../domain/migration';
 import { listDuplicateNotes, type Pool } from '../../domain/pool';
 import type { ReplicationEntry } from '../../domain/replicas';
+import { describeSyncState, failsOverAutomatically, SYNC_STATE_TONES, syncStateOf } from '../../domain/synchronousReplication';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Card, EmptyState, Status } from '../../primitives/Page';
@@ -52,8 +53,15 @@ export function ReplicationTable({ pool, entries }: { pool: Pool; entries: reado
         id: 'sync',
         label: i18n.t('ha.column.sync'),
         width: 200,
-        sortKey: ({ replica }) => (replica ? Date.parse(replica.taken_at) : 0),
-        cell: (entry) => <Status tone={SYNC_TONES[entry.state]}>{describeSync(entry, now, i18n)}</Status>,
+        sortKey: ({ instance, replica }) => (syncStateOf(instance) === 'in_sync' ? Infinity : replica ? Date.parse(replica.taken_at) : 0),
+        cell: (entry) => {
+          const syncState = entry.replica && syncStateOf(entry.instance);
+          return syncState ? (
+            <Status tone={SYNC_STATE_TONES[syncState]}>{describeSyncState(syncState, entry.instance.copy?.percent, i18n)}</Status>
+          ) : (
+            <Status tone={SYNC_TONES[entry.state]}>{describeSync(entry, now, i18n)}</Status>
+          );
+        },
       },
       {
         id: 'protection',
@@ -90,10 +98,10 @@ export function ReplicationTable({ pool, entries }: { pool: Pool; entries: reado
   );
 }
 
-function protectionOf({ instance: { copy, wanted_running: shouldRun } }: ReplicationEntry): keyof typeof PROTECTION_TONES {
-  if (copy?.failover !== true) return 'off';
+function protectionOf({ instance }: ReplicationEntry): keyof typeof PROTECTION_TONES {
+  if (instance.copy?.failover !== true) return 'off';
   // HA registers an instance only while it runs.
-  return copy.is_guarded === true || !shouldRun ? 'on' : 'pending';
+  return failsOverAutomatically(instance) || !instance.wanted_running ? 'on' : 'pending';
 }
 
 function describeSync({ state, replica }: ReplicationEntry, nowMs: number, i18n: I18n): string {

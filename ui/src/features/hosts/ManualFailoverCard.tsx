@@ -3,6 +3,7 @@ import { summarizeHa } from '../../domain/highAvailability';
 import { isUnexpectedlyDown } from '../../domain/health';
 import { partitionByRecoverability } from '../../domain/migration';
 import { completeReplica } from '../../domain/replicas';
+import { failsOverAutomatically } from '../../domain/synchronousReplication';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Card } from '../../primitives/Page';
@@ -30,7 +31,7 @@ export function ManualFailoverCard({ host }: { host: PoolHost }) {
     );
   }
   const isHaReady = summarizeHa(pool)?.state === 'ready';
-  const haProtected = isHaReady ? recoverable.filter(({ copy: replication }) => replication?.is_guarded === true) : [];
+  const haProtected = isHaReady ? recoverable.filter(failsOverAutomatically) : [];
   const manualCount = recoverable.length - haProtected.length;
   return (
     <Card padded title={i18n.t('manual_failover.title')}>

@@ -3,6 +3,7 @@ import { createHostNamer } from '../../domain/displayNames';
 import { checkHaAvailability, HA_AVAILABILITY_HINTS } from '../../domain/highAvailability';
 import { findHostByAgentId, replicationDisabledReason } from '../../domain/migration';
 import { findSharedStorage } from '../../domain/storagePools';
+import { isSynchronous } from '../../domain/synchronousReplication';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Card, Columns } from '../../primitives/Page';
@@ -36,7 +37,7 @@ function HaCard({ host, instance }: InstanceProps) {
   const { tone, text } = summarizeInstanceHa(pool, instance, createHostNamer(i18n).within(host), i18n);
   const replicaHost = replication && findHostByAgentId(pool, replication.machine);
   const sharedStorage = replicaHost && findSharedStorage(instance, host, replicaHost);
-  const blocker = replicationDisabledReason(pool, host, instance);
+  const blocker = isSynchronous(replication) ? ({ key: 'sync.blocked.disable_ha' } as const) : replicationDisabledReason(pool, host, instance);
   const availabilityHint = i18n.t(HA_AVAILABILITY_HINTS[availability]);
   // HA starts the replica, so an instance without one gets the replication form, which preselects HA.
   const toggle = () =>

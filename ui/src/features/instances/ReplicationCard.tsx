@@ -4,6 +4,7 @@ import { describeError } from '../../domain/errors';
 import { formatAge } from '../../domain/format';
 import { describeReplicationInterval, findHostByAgentId, replicationDisabledReason } from '../../domain/migration';
 import { findSharedStorage } from '../../domain/storagePools';
+import { syncStateOf, type KnownSyncState } from '../../domain/synchronousReplication';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Card } from '../../primitives/Page';
@@ -28,11 +29,12 @@ export function ReplicationCard({ host, instance }: InstanceProps) {
   const unreplicatedKey = session.supports('backups') ? 'replication.disabled' : 'practice.unreplicated';
   const otherHosts = [...pool.hosts.values()].filter(({ id }) => id !== host.id);
   const sharedStorage = otherHosts.map((otherHost) => findSharedStorage(instance, host, otherHost)).find((name) => name !== undefined);
+  const syncState = syncStateOf(instance);
   const replicaHost = replication && findHostByAgentId(pool, replication.machine);
   return (
     <Card title={i18n.t('protection.replication')} hint={replication && describeReplicationInterval(replication.every_minutes, i18n)} padded>
       {replication ? (
-        <ReplicaStatus replication={replication} nameOf={nameOf} />
+        <ReplicaStatus replication={replication} syncState={syncState} nameOf={nameOf} />
       ) : (
         instance.spec.disks.length > 0 && (
           <p>{i18n.t(sharedStorage === undefined ? unreplicatedKey : 'replication.disabled.shared', { host: createHostNamer(i18n).within(host), storage: sharedStorage ?? '' })}</p>
@@ -44,7 +46,7 @@ export function ReplicationCard({ host, instance }: InstanceProps) {
         {/* Both buttons share one slot, so that keyboard focus stays here after a press and never lands on "Disable replication". */}
         {replication ? (
           replicaHost && (
-            <Button icon="again" disabledReason={disabledReason} onClick={() => act({ kind: 'copy', to: replicaHost.id, every_minutes: replication.every_minutes, failover: replication.failover === true })}>
+            <Button icon="again" disabledReason={syncState === 'in_sync' ? i18n.t('sync.blocked.in_sync') : disabledReason} onClick={() => act({ kind: 'copy', to: replicaHost.id, every_minutes: replication.every_minutes, failover: replication.failover === true })}>
               {i18n.t('replication.now')}
             </Button>
           )
@@ -69,20 +71,25 @@ export function ReplicationCard({ host, instance }: InstanceProps) {
   );
 }
 
-/** Shows the replica's age and the outcome of the last replication. */
-function ReplicaStatus({ replication, nameOf }: { replication: InstanceReplication; nameOf: (agentId: string) => string }) {
+/** Shows the replica's age or sync state, and the outcome of the last replication. */
+function ReplicaStatus({ replication, syncState, nameOf }: { replication: InstanceReplication; syncState: KnownSyncState | undefined; nameOf: (agentId: string) => string }) {
   const i18n = useI18n();
   const now = useNow(10_000);
   const { taken_at: takenAt, percent, problem, previous } = replication;
   const age = (time: string) => formatAge(new Date(time), new Date(now), i18n.locale);
   const host = nameOf(replication.machine);
-  const text = takenAt === undefined ? i18n.t('replication.first', { host }) : i18n.t('replication.status', { host, age: age(takenAt) });
+  const describe = () => {
+    if (takenAt === undefined) return i18n.t('replication.first', { host });
+    if (syncState) return i18n.t(`sync.status.${syncState}`, { host, age: age(takenAt) });
+    return i18n.join(i18n.t('replication.status', { host, age: age(takenAt) }), percent === undefined ? undefined : i18n.t('replication.next'));
+  };
   const errorText = problem && describeError(problem, i18n);
   return (
     <>
       <Progress
-        text={percent === undefined || takenAt === undefined ? text : i18n.join(text, i18n.t('replication.next'))}
-        percent={percent}
+        text={describe()}
+        // An in-sync replica also receives checkpoints, whose progress says nothing about its data.
+        percent={syncState === 'in_sync' ? undefined : syncState === 'resynchronizing' ? (percent ?? null) : percent}
         error={errorText && i18n.join(i18n.t('replication.failed'), errorText.cause)}
         details={errorText && { title: i18n.t('details.technical'), text: errorText.details ?? problem.message }}
       />

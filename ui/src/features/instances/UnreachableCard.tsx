@@ -6,6 +6,7 @@ import { phaseOf } from '../../domain/lifecycle';
 import { partitionByRecoverability, findHostByAgentId } from '../../domain/migration';
 import { createHostNamer } from '../../domain/displayNames';
 import { completeReplica } from '../../domain/replicas';
+import { syncStateOf } from '../../domain/synchronousReplication';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Card } from '../../primitives/Page';
@@ -44,7 +45,7 @@ export function UnreachableCard({ host, instance }: { host: PoolHost; instance: 
             })
           : i18n.t('instance.stale', { host: title(host) })}
       </Notice>
-      {canFailOver && replicaHost && <p>{i18n.t('instance.failover', { host: within(replicaHost), age: formatAge(new Date(replica.taken_at), new Date(now), i18n.locale) })}</p>}
+      {canFailOver && replicaHost && <p>{i18n.t(syncStateOf(instance) === 'in_sync' ? 'sync.failover.available' : 'instance.failover', { host: within(replicaHost), age: formatAge(new Date(replica.taken_at), new Date(now), i18n.locale) })}</p>}
       {instance.spec.disks.length > 0 && (
         <Actions>
           {canFailOver && (

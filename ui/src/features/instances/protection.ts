@@ -5,6 +5,7 @@ import type { BackupCoverage } from '../../domain/backupCoverage';
 import { formatAge } from '../../domain/format';
 import { summarizeHa } from '../../domain/highAvailability';
 import type { Pool } from '../../domain/pool';
+import { isOutOfSync, SYNC_STATE_TONES, syncStateOf } from '../../domain/synchronousReplication';
 import type { I18n } from '../../i18n/useI18n';
 import type { Tone } from '../../primitives/Page';
 
@@ -13,20 +14,25 @@ export interface ProtectionSummary {
   readonly text: string;
 }
 
-export function summarizeInstanceHa(pool: Pool, { copy: replication }: Instance, hostName: string, i18n: I18n): ProtectionSummary {
+export function summarizeInstanceHa(pool: Pool, instance: Instance, hostName: string, i18n: I18n): ProtectionSummary {
+  const { copy: replication } = instance;
   if (replication?.failover !== true) return { tone: 'plain', text: i18n.t('protection.ha.off', { host: hostName }) };
+  if (isOutOfSync(instance)) return { tone: 'warn', text: i18n.t('sync.unprotected', { host: hostName }) };
   if (replication.is_guarded !== true) return { tone: 'warn', text: i18n.t('ha.unprotected') };
   return summarizeHa(pool)?.toleratesFailure
     ? { tone: 'ok', text: i18n.t('ha.protected', { host: hostName }) }
     : { tone: 'warn', text: i18n.t('ha.protected.quorum_at_risk', { host: hostName }) };
 }
 
-export function summarizeReplication({ copy: replication }: Instance, nameOf: (agentId: string) => string, now: Date, i18n: I18n): ProtectionSummary {
+export function summarizeReplication(instance: Instance, nameOf: (agentId: string) => string, now: Date, i18n: I18n): ProtectionSummary {
+  const { copy: replication } = instance;
+  const syncState = syncStateOf(instance);
   if (!replication) return { tone: 'plain', text: i18n.t('protection.off') };
-  if (replication.problem) return { tone: 'no', text: i18n.t('replication.failed') };
+  if (replication.problem && (!syncState || replication.taken_at === undefined)) return { tone: 'no', text: i18n.t('replication.failed') };
   const host = nameOf(replication.machine);
   if (replication.taken_at === undefined) return { tone: 'accent', text: i18n.t('replication.first', { host }) };
-  return { tone: 'ok', text: i18n.t('replication.status', { host, age: formatAge(new Date(replication.taken_at), now, i18n.locale) }) };
+  const values = { host, age: formatAge(new Date(replication.taken_at), now, i18n.locale) };
+  return syncState ? { tone: SYNC_STATE_TONES[syncState], text: i18n.t(`sync.status.${syncState}`, values) } : { tone: 'ok', text: i18n.t('replication.status', values) };
 }
 
 const BACKUP_TONES: Readonly<Partial<Record<BackupCoverage['state'], Tone>>> = { failed: 'no', overdue: 'warn', unprotected: 'warn', pending: 'accent', succeeded: 'ok' };

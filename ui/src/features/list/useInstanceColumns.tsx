@@ -9,6 +9,7 @@ import { isExposed, matchesState, PROTECTIONS, type InstanceRowData } from '../.
 import { cpuLoadLevel, isTransitional } from '../../domain/lifecycle';
 import { totalDiskMib } from '../../domain/limits';
 import { osHintOf } from '../../domain/hardware';
+import { SYNC_STATE_TONES } from '../../domain/synchronousReplication';
 import { useI18n } from '../../i18n/useI18n';
 import { Badge } from '../../primitives/Badge';
 import { OsIcon } from '../../primitives/OsIcon';
@@ -17,6 +18,8 @@ import { TruncatedName } from '../../primitives/TruncatedName';
 import { useNow } from '../../primitives/useNow';
 import { useBackupReports } from '../../session/useBackupReports';
 import styles from './InstanceTable.module.css';
+
+const PROTECTION_TONES = { ...SYNC_STATE_TONES, pending: 'warn', ha: 'ok' } as const;
 
 const MINUTE_MS = 60_000;
 
@@ -67,14 +70,10 @@ export function useInstanceColumns(rows: readonly InstanceRowData[], showsHost: 
       hasReplicas && {
         id: 'ha',
         label: t('list.column.ha'),
-        width: 88,
+        width: 96,
         sortKey: ({ protection }) => PROTECTIONS.indexOf(protection),
         cell: ({ protection }) =>
-          protection === 'ha' || protection === 'pending' ? (
-            <Status tone={protection === 'ha' ? 'ok' : 'warn'}>{t(`list.ha.${protection}`)}</Status>
-          ) : (
-            <small>{t(`list.ha.${protection}`)}</small>
-          ),
+          protection === 'none' || protection === 'replica' ? <small>{t(`list.ha.${protection}`)}</small> : <Status tone={PROTECTION_TONES[protection]}>{t(`list.ha.${protection}`)}</Status>,
       },
       hasBackups && {
         id: 'backup',

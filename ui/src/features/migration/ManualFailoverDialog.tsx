@@ -8,6 +8,7 @@ import { createHostNamer } from '../../domain/displayNames';
 import { endpointsOnHost } from '../../domain/endpoints';
 import { completeReplica } from '../../domain/replicas';
 import { findSharedStorage } from '../../domain/storagePools';
+import { isOutOfSync, syncStateOf } from '../../domain/synchronousReplication';
 import { useI18n } from '../../i18n/useI18n';
 import { CommandRefused } from '../../platform';
 import { FormDialog } from '../../primitives/FormDialog';
@@ -45,7 +46,8 @@ export function ManualFailoverDialog({ hostId: failedHostId }: { hostId: string 
     const values = { name: instance.spec.name, host: replicaHostName(completeReplica(instance)?.machine ?? '') };
     const storage = replicaHost && findSharedStorage(instance, host, replicaHost);
     if (storage !== undefined) return i18n.t('manual_failover.from.shared', { ...values, storage, lost: namer.within(host) });
-    return i18n.t('manual_failover.from', { ...values, age: formatAge(new Date(completeReplica(instance)?.taken_at ?? now), new Date(now), i18n.locale) });
+    if (syncStateOf(instance) === 'in_sync') return i18n.t('sync.failover.in_sync', { ...values, lost: namer.within(host) });
+    return i18n.t(isOutOfSync(instance) ? 'sync.failover.stale' : 'manual_failover.from', { ...values, age: formatAge(new Date(completeReplica(instance)?.taken_at ?? now), new Date(now), i18n.locale) });
   };
   const failOver = async () => {
     setBusy(true);
@@ -86,6 +88,7 @@ export function ManualFailoverDialog({ hostId: failedHostId }: { hostId: string 
       {unrecoverable.length > 0 && (
         <p>{i18n.t('manual_failover.others', { names: formatList(unrecoverable.map(({ spec }) => spec.name), i18n.locale) })}</p>
       )}
+      {recoverable.some((instance) => syncStateOf(instance) !== undefined) && <Notice tone="warn">{i18n.t('sync.failover.warning', { host: namer.within(host) })}</Notice>}
       <Notice tone="warn">{i18n.t('manual_failover.back', { host: namer.within(host) })}</Notice>
       {errors.map((error) => (
         <Notice key={error} tone="no">

@@ -28,6 +28,7 @@ import {
 import { currentInstanceLabel, findInstance } from '../../domain/pool';
 import { endpointsOnHost } from '../../domain/endpoints';
 import { completeReplica } from '../../domain/replicas';
+import { syncStateOf } from '../../domain/synchronousReplication';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Icon } from '../../primitives/Icon';
@@ -216,6 +217,7 @@ function DataLossSection({ hosts, nameOf }: { hosts: readonly HostDisks[]; nameO
     const others = [...pool.hosts.values()].filter((other) => other.id !== found?.host.id);
     const storage = found && others.map((other) => findSharedStorage(found.instance, found.host, other)).find((name) => name !== undefined);
     if (storage !== undefined) return i18n.t('plan.lost.nothing', { instance, storage });
+    if (found && syncStateOf(found.instance) === 'in_sync') return i18n.t('sync.plan.lost', { instance });
     const replicatedAt = found && completeReplica(found.instance)?.taken_at;
     if (replicatedAt === undefined) return i18n.t('plan.lost.disk', { instance, size });
     return i18n.t('plan.lost.since', { instance, age: formatAge(new Date(replicatedAt), new Date(now), i18n.locale) });
@@ -259,7 +261,7 @@ function FailoverOutcomeSection({ hostId, nameOf }: { hostId: string; nameOf: Na
               <li key={id}>
                 {replicaHostId === undefined || replicatedAt === undefined
                   ? name
-                  : i18n.t('plan.fate.from', { name, host: nameOf(replicaHostId), age: formatAge(new Date(replicatedAt), new Date(now), i18n.locale) })}
+                  : i18n.t(syncStateOf(instance) === 'in_sync' ? 'sync.plan.from' : 'plan.fate.from', { name, host: nameOf(replicaHostId), age: formatAge(new Date(replicatedAt), new Date(now), i18n.locale) })}
               </li>
             );
           })}

@@ -51,7 +51,7 @@ export const ha = {
   'ha.disable.yes': 'Disable HA',
   'ha.disabled': 'HA disabled. All instances keep running.',
   'ha.ask.title': 'Enable high availability (HA)?',
-  'ha.ask.line': 'If a host becomes unreachable, its instances restart automatically on another host from their replicas. They lose any writes since the last replication.',
+  'ha.ask.line': 'If a host becomes unreachable, its instances restart automatically on another host from their replicas. They lose any writes since the last replication, unless that is synchronous.',
   'ha.ask.never_twice': 'Fencing prevents an instance from running twice: a host that loses quorum stops its HA-protected instances after 12 seconds.',
   'ha.ask.etcd': 'Three hosts in the cluster network form a quorum using etcd. If etcd is missing, it is installed from the distribution’s packages.',
   'ha.ask.shut_down': 'Shutting down or rebooting a host does not trigger a failover.',

@@ -33,6 +33,7 @@ import { portal } from './portal';
 import { recoveryReport } from './recoveryReport';
 import { restoreTests } from './restoreTests';
 import { replication } from './replication';
+import { synchronousReplication } from './synchronousReplication';
 import { schedule } from './schedule';
 import { services } from './services';
 import { settings } from './settings';
@@ -74,6 +75,7 @@ export const en = {
   ...ingress,
   ...migration,
   ...replication,
+  ...synchronousReplication,
   ...ha,
   ...maintenance,
   ...portal,

@@ -54,7 +54,7 @@ export const ha: InWords<typeof english> = {
   'ha.disable.yes': '禁用高可用',
   'ha.disabled': '高可用已禁用，所有实例继续运行。',
   'ha.ask.title': '启用高可用（HA）？',
-  'ha.ask.line': '主机不可达时，其实例将自动从副本在其他主机上重启。上次复制后写入的数据将丢失。',
+  'ha.ask.line': '主机不可达时，其实例将自动从副本在其他主机上重启。除非使用同步复制，否则上次复制后写入的数据将丢失。',
   'ha.ask.never_twice': '隔离机制可防止实例重复运行：主机失去仲裁 12 秒后，将停止其上受高可用保护的实例。',
   'ha.ask.etcd': '集群网络中的 3 台主机通过 etcd 进行仲裁。如果未安装 etcd，将从发行版软件源安装。',
   'ha.ask.shut_down': '主动关机或重启主机不会触发故障转移。',

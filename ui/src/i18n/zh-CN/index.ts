@@ -34,6 +34,7 @@ import { portal } from './portal';
 import { recoveryReport } from './recoveryReport';
 import { restoreTests } from './restoreTests';
 import { replication } from './replication';
+import { synchronousReplication } from './synchronousReplication';
 import { schedule } from './schedule';
 import { services } from './services';
 import { settings } from './settings';
@@ -72,6 +73,7 @@ export const zhCN: Catalogue = {
   ...ingress,
   ...migration,
   ...replication,
+  ...synchronousReplication,
   ...ha,
   ...maintenance,
   ...portal,

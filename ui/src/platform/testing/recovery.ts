@@ -22,8 +22,12 @@ function predictInstance({ spec, copy, wanted_running: shouldRun }: Instance, fa
     return { outcome: { kind: shouldRun ? 'down' : 'stopped' }, data_loss: { kind: 'everything' }, gap: { kind: 'no_replica' }, fix };
   }
   const loss = { kind: 'recent_writes', seconds: Math.round((Date.now() - Date.parse(copy.taken_at)) / 1000) } as const;
-  if (copy.is_guarded === true) return { ...unharmed, outcome: { kind: 'failover', host, back_after_s: 31 }, data_loss: loss };
   const manual = { outcome: { kind: 'manual_failover', host }, data_loss: loss } as const;
+  const failover = { ...unharmed, outcome: { kind: 'failover', host, back_after_s: 31 } } as const;
+  if (copy.sync === 'in_sync') return failover;
+  if (copy.sync === 'resynchronizing') return { ...manual, gap: { kind: 'replica_resynchronizing' }, fix: null };
+  if (copy.sync === 'stale') return { ...manual, gap: { kind: 'replica_stale' }, fix: { kind: 'repair_replication' } };
+  if (copy.is_guarded === true) return { ...failover, data_loss: loss, gap: { kind: 'interval_replication' }, fix: { kind: 'replicate_synchronously' } };
   if (failed.host?.failover) return { ...manual, gap: { kind: 'not_protected' }, fix: { kind: 'protect' } };
   return { ...manual, gap: { kind: 'ha_disabled' }, fix: peers.length > 1 ? { kind: 'enable_ha' } : { kind: 'add_hosts', count: 1 } };
 }

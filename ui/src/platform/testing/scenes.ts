@@ -639,6 +639,7 @@ export const SCENES: Readonly<Record<string, () => PoolSnapshot>> = {
   stack_capacity: stackCapacityScene,
   stacks: runningStacksScene,
   storages: storageScene,
+  synchronous: synchronousScene,
   backed_up: backupScene,
   classroom: classroomScene,
   seven: sevenHostsScene,
@@ -672,6 +673,21 @@ function importingScene(): PoolSnapshot {
     return { ...machine, host };
   });
   return { ...office, machines };
+}
+
+/** The office, with a synchronous replica in each state. */
+function synchronousScene(): PoolSnapshot {
+  const office = officeScene();
+  const states: Readonly<Record<string, Partial<InstanceReplication>>> = {
+    'db-01': { sync: 'in_sync' },
+    erp: { sync: 'resynchronizing', percent: 62 },
+    files: { sync: 'stale', problem: { code: 'disk_full', message: 'no space left on kvm-03', details: {} } },
+  };
+  const instances = office.instances.map(({ machine, instance }) => {
+    const state = states[instance.spec.name];
+    return { machine, instance: instance.copy && state ? { ...instance, copy: { ...instance.copy, every_minutes: 0, ...state } } : instance };
+  });
+  return { ...office, instances };
 }
 
 /** A small business: four linked hosts with HA, where the important instances are replicated. */

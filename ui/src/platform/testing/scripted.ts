@@ -622,7 +622,7 @@ export class ScriptedPlatform implements Platform {
     const instance: Instance = {
       ...rest,
       ...(action.kind === 'copy'
-        ? { copy: { machine: to, every_minutes: action.every_minutes, percent: 0, ...(action.failover && { failover: true }) } }
+        ? { copy: { machine: to, every_minutes: action.every_minutes, percent: 0, ...(action.every_minutes === 0 && { sync: 'resynchronizing' }), ...(action.failover && { failover: true }) } }
         : replication && action.kind !== 'end_copy' && { copy: replication }),
       ...(action.kind === 'move' ? { moving: { machine: to, step: 'copying' } } : migration && action.kind !== 'stay' && { moving: migration }),
     };
