@@ -62,6 +62,12 @@ impl HeartbeatAck {
         owner.is_none_or(|owner| owner == self.local) && !self.state.unparsable.contains(&id)
     }
 
+    /// Returns whether another host owns an HA-protected instance.
+    fn has_remote_instances(&self) -> bool {
+        let mut entries = self.state.instances.values();
+        entries.any(|entry| entry.value.owner.host != self.local.host)
+    }
+
     /// Applies a conditional write, provided that this host's epoch is unchanged.
     async fn write_if(&self, condition: TxnCondition<'_>, write: TxnWrite<'_>) -> Result<bool, StoreError> {
         let (key, epoch) = (epoch_key(self.local.host), self.local.epoch.to_string());
@@ -117,7 +123,22 @@ impl HaManager {
             tokio::select! {
                 () = cancel.cancelled() => return,
                 () = tokio::time::sleep(delay) => {}
+                never = self.observe_between_heartbeats(&mut session.tracker) => match never {},
             }
+        }
+    }
+
+    /// Reads the other hosts' heartbeats halfway to this host's next one, if they have instances to fail over.
+    ///
+    /// The failover delay starts when a host's last heartbeat is observed. With one read per heartbeat, that
+    /// could be a whole interval after the host had failed.
+    async fn observe_between_heartbeats(&self, tracker: &mut HeartbeatTracker) -> Infallible {
+        let latest = self.heartbeat.borrow().clone();
+        match latest {
+            HeartbeatStatus::Acknowledged(ack) if ack.has_remote_instances() => {
+                observe_after(HEARTBEAT_INTERVAL / 2, &ack.gateway, tracker).await
+            }
+            _ => std::future::pending().await,
         }
     }
 
@@ -192,7 +213,8 @@ impl HaManager {
             let (conditions, writes) = ([TxnCondition::Equals(&epoch_key, &epoch)], [heartbeat]);
             tokio::select! {
                 response = gateway.transact(&conditions, &writes) => response?,
-                never = observe_while_waiting(gateway, &mut session.tracker) => match never {},
+                // If the etcd leader fails, its last heartbeat would otherwise be seen only after the election.
+                never = observe_after(HEARTBEAT_RETRY_DELAY, gateway, &mut session.tracker) => match never {},
             }
         } else {
             let initial_epoch = TxnWrite::Put(&epoch_key, "1".to_owned());
@@ -217,12 +239,10 @@ impl HaManager {
     }
 }
 
-/// Reads the other hosts' heartbeats without quorum while the cluster store is slow to respond.
-///
-/// If the etcd leader fails, its last heartbeat would otherwise be seen only after the election, delaying the
-/// failover of its instances by seconds.
-async fn observe_while_waiting(gateway: &EtcdClient, tracker: &mut HeartbeatTracker) -> Infallible {
-    tokio::time::sleep(HEARTBEAT_RETRY_DELAY).await;
+/// Reads the other hosts' heartbeats after `delay`, from one member's copy of the store. That needs neither a
+/// leader nor a disk write.
+async fn observe_after(delay: Duration, gateway: &EtcdClient, tracker: &mut HeartbeatTracker) -> Infallible {
+    tokio::time::sleep(delay).await;
     if let Ok(contents) = gateway.read_stale().await
         && let Some(now) = clock::now()
     {
