@@ -236,8 +236,8 @@ async fn replica_stays_in_sync_through_a_backup_and_a_snapshot() {
         enabled.expect("backups are enabled");
         wait_for_backup(owner, ledger.id, None).await;
     };
-    assert_stays_in_sync(&pool, ledger, back_up).await;
-    assert_stays_in_sync(&pool, ledger, take_snapshot(&pool, ledger, false)).await;
+    assert_stays_in_sync(&pool, ledger, Box::pin(back_up)).await;
+    assert_stays_in_sync(&pool, ledger, Box::pin(take_snapshot(&pool, ledger, false))).await;
     assert_lossless_failover(&mut pool, ledger, OWNER, REPLICA).await;
 }
 

@@ -71,7 +71,7 @@ fn top_layer(dir: &Path) -> PathBuf {
 async fn replica_stays_in_sync_through_a_snapshot_and_catches_up_after_its_agent_crashes() {
     let mut pool = LedgerPool::start().await;
     let ledger = pool.create_synchronous_ledger("ledger", 1).await;
-    assert_stays_in_sync(&pool, ledger, take_snapshot(&pool, ledger, false)).await;
+    assert_stays_in_sync(&pool, ledger, Box::pin(take_snapshot(&pool, ledger, false))).await;
 
     lose_replica(&mut pool, ledger, Fault::AgentKilled).await;
     Fault::AgentKilled.clear(&mut pool.hosts[REPLICA], None);
