@@ -141,6 +141,7 @@ impl BackupManager {
                 .is_some_and(|at| at.elapsed() < RETRY_DELAY);
             is_resident(record)
                 && record.active_migration().is_none()
+                && !record.is_moving_disk()
                 && !record.spec.disks.is_empty()
                 && !is_backing_off
         };

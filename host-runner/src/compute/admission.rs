@@ -50,7 +50,7 @@ impl MemoryLimits {
 pub fn storage_usage(records: &InstanceRecords, status: &[StorageStatus]) -> Vec<Storage> {
     let usage_of = |status: &StorageStatus| {
         let allocated: Mib = (records.values())
-            .map(|record| record.spec.disk_mib_on(Some(&status.name)))
+            .map(|record| record.disk_allocated_on(Some(&status.name)))
             .sum();
         let unwritten = allocated.saturating_sub(status.space.occupied);
         let free = if status.problem.is_none() {
@@ -117,7 +117,7 @@ pub fn compute_capacity<'a>(
         if memory_allocation > Mib::ZERO {
             total_overhead = total_overhead.saturating_add(hypervisor_overhead(memory.overhead, record));
         }
-        disk_allocated = disk_allocated.saturating_add(record.spec.disk_mib_on(None));
+        disk_allocated = disk_allocated.saturating_add(record.disk_allocated_on(None));
     }
     // Disks are sparse, so space that is allocated but not yet written still shows as free on the file
     // system.

@@ -8,6 +8,7 @@ use planner::inventory::InventoryError;
 use uuid::Uuid;
 
 use crate::compute::admission;
+use crate::compute::disk_move_error::DiskMoveError;
 use crate::hypervisor::HypervisorError;
 use crate::images::ImageError;
 use crate::state::db::InstanceDbError;
@@ -60,7 +61,7 @@ pub enum InstanceError {
     #[error("cannot change the {field} of this instance; create a new instance instead")]
     ImmutableField { field: &'static str, generation: u32 },
     /// The update shrinks or removes a disk, or changes its storage pool.
-    #[error("an instance's disks can only be enlarged or added; create a new instance instead")]
+    #[error("an instance's disks can only be enlarged or added; to change a disk's storage, move the disk")]
     DiskShrink { generation: u32 },
     /// The action is not allowed in the instance's current state.
     #[error("cannot {action} an instance that is {}", state_name(*state))]
@@ -72,6 +73,9 @@ pub enum InstanceError {
     /// The instance is being migrated to another host.
     #[error("the instance is being migrated to another host; cancel the migration or wait for it to finish")]
     Migrating,
+    /// A disk cannot be moved, or is being moved.
+    #[error(transparent)]
+    DiskMove(#[from] DiskMoveError),
     /// The instance has no graphical display, or is not running.
     #[error("{}", match state {
         RunState::Running | RunState::Paused | RunState::Stopping => {
@@ -277,6 +281,7 @@ impl InstanceError {
             Self::Refused { name, refusals } => admission::refusal_error(name, refusals)
                 .unwrap_or_else(|| ApiError::new(ErrorCode::Internal, message)),
             Self::Hypervisor(error) => error.to_api(),
+            Self::DiskMove(error) => error.to_api(),
             Self::Image(error) => error.to_api(),
             Self::Db(error) => error.to_api(),
             Self::File(error) => error.to_api(),

@@ -15,6 +15,7 @@ use tokio::net::UnixStream;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
+use crate::compute::disk_move_error::DiskMoveError;
 use crate::compute::hardware_rules::{
     check_disk_images_unchanged, check_macs_free, check_not_tied_to_host, check_pending_hardware,
     complete_hardware, replace_spec,
@@ -351,6 +352,7 @@ impl InstanceManager {
                 return Err(InstanceError::DiskShrink { generation });
             }
             if body.spec.disks != current.spec.disks {
+                check_not_moving_disk(current)?;
                 inputs.check_pools_available(&body.spec)?;
             }
             // Only these fields can change while the guest runs. Placement, autostart and the note do not
@@ -744,6 +746,14 @@ fn preserves_disks(current: &InstanceSpec, spec: &InstanceSpec) -> bool {
         requested.size_mib >= current.size_mib && requested.storage == current.storage
     };
     current.disks.len() <= spec.disks.len() && pairs.all(is_preserved)
+}
+
+/// Checks that no disk move has the instance's disks to itself.
+pub(crate) fn check_not_moving_disk(record: &InstanceRecord) -> Result<(), InstanceError> {
+    if record.is_moving_disk() {
+        return Err(DiskMoveError::InProgress.into());
+    }
+    Ok(())
 }
 
 /// Returns a copy of the record that is marked for deletion.

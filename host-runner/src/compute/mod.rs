@@ -2,6 +2,8 @@
 //! [`reconciler`] makes the host match it.
 
 pub mod admission;
+pub mod disk_move;
+pub mod disk_move_error;
 pub mod error;
 pub mod export;
 pub(crate) mod fencing;

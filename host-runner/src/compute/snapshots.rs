@@ -7,7 +7,8 @@ use api::{
 use uuid::Uuid;
 
 use crate::compute::manager::{
-    CreateOutcome, InstanceError, InstanceManager, Precondition, snapshot_layers, wrong_state,
+    CreateOutcome, InstanceError, InstanceManager, Precondition, check_not_moving_disk, snapshot_layers,
+    wrong_state,
 };
 use crate::hypervisor::instance_dir::{CloneSource, NewDiskSource};
 use crate::state::db::{HardwareShape, InstanceStatus, SnapshotRecord, UnixUser};
@@ -37,6 +38,7 @@ impl InstanceManager {
             if current.snapshots.iter().any(|other| other.info.id == snapshot) {
                 return Ok(None);
             }
+            check_not_moving_disk(current)?;
             if current.user_snapshot_count() >= DISK_SNAPSHOTS_MAX {
                 let name = current.spec.name.clone();
                 return Err(InstanceError::TooManySnapshots { name });
@@ -62,6 +64,7 @@ impl InstanceManager {
             if current.is_in_cutover() {
                 return Err(InstanceError::Migrating);
             }
+            check_not_moving_disk(current)?;
             if current.intent.rollback_to == Some(snapshot) {
                 return Err(wrong_state(current, "delete the rollback target of"));
             }
@@ -83,6 +86,7 @@ impl InstanceManager {
             if current.is_in_cutover() {
                 return Err(InstanceError::Migrating);
             }
+            check_not_moving_disk(current)?;
             snapshot_layers(current, snapshot)?;
             self.files.check_pools_available(&current.spec.disks)?;
             let mut record = current.clone();
@@ -115,6 +119,7 @@ impl InstanceManager {
     ) -> Result<(CreateOutcome, Instance), InstanceError> {
         let source = self.registry.get(id).await;
         let source = source.ok_or(InstanceError::NotFound { id })?;
+        check_not_moving_disk(&source)?;
         let layers = snapshot_layers(&source, snapshot)?.to_vec();
         let mut spec = source.spec;
         spec.name = body.name;

@@ -43,6 +43,8 @@ impl InstanceManager {
             let users = records.values().filter(|record| {
                 let mut disks = record.spec.disks.iter();
                 disks.any(|disk| disk.storage.as_deref() == Some(name))
+                    || (record.active_disk_move())
+                        .is_some_and(|active| active.storages().any(|used| used == name))
             });
             let instances: Vec<String> = users.map(|record| record.spec.name.clone()).collect();
             if !instances.is_empty() {

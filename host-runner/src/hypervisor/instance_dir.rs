@@ -444,6 +444,20 @@ impl InstanceFiles {
         Ok(disk_dir)
     }
 
+    /// Removes the instance's directory on a storage pool that holds none of its disks. Files on a pool that has
+    /// been removed from the host are left in place.
+    pub(crate) fn remove_disk_dir(&self, id: Uuid, storage: &str) -> Result<(), FileError> {
+        let dir = self.state_dir(id);
+        let mut names = read_pool_dir_names(&dir)?;
+        let Some(name) = names.remove(storage) else {
+            return Ok(());
+        };
+        if self.storages.contains(storage) {
+            remove_dir_if_exists(&instance_disk_dir(&self.storages.data_dir(storage)?, &name))?;
+        }
+        pool_dirs_file(&dir).save(&names)
+    }
+
     /// For a disk on a storage pool, returns the pool's id and the name and path of the instance's directory
     /// on it.
     pub(crate) fn locate_on_storage(&self, id: Uuid, disk: &DiskSpec) -> Option<(Uuid, String, PathBuf)> {

@@ -8,6 +8,7 @@ pub mod cloud_init;
 pub mod console;
 mod descriptor;
 mod disk_full;
+pub mod disk_mirror;
 mod error;
 pub mod firmware_state;
 pub mod instance_dir;
@@ -313,7 +314,11 @@ pub trait Guest: Send + Sync + std::fmt::Debug {
     /// Starts the vCPUs.
     async fn power_on(&mut self) -> Result<(), HypervisorError>;
 
-    /// Resumes the guest after an incoming migration or an aborted outgoing one.
+    /// Stops the vCPUs and completes their disk requests. The guest is [`GuestStatus::Paused`] until it is resumed,
+    /// even for another agent.
+    async fn pause(&mut self) -> Result<(), HypervisorError>;
+
+    /// Resumes the guest after a pause, an incoming migration or an aborted outgoing one.
     async fn resume(&mut self) -> Result<(), HypervisorError> {
         self.power_on().await
     }
@@ -360,6 +365,11 @@ pub trait Guest: Send + Sync + std::fmt::Debug {
     /// already loaded it. The guest stays paused.
     async fn restore_memory(&mut self, _memory: &Path) -> Result<(), HypervisorError> {
         Ok(())
+    }
+
+    /// Returns the hypervisor's disk mirroring, if it has any.
+    fn disk_mirror(&mut self) -> Option<&mut dyn disk_mirror::DiskMirror> {
+        None
     }
 
     /// Grows a disk to `size` if it is smaller, and notifies the guest.

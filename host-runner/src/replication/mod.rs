@@ -28,6 +28,7 @@ mod ceph_disks;
 mod ceph_failover;
 mod claims;
 mod cpu_compatibility;
+mod disk_move;
 mod error;
 mod gc;
 mod guest_socket;
@@ -443,7 +444,7 @@ impl ReplicationManager {
             .intent
             .replication
             .as_ref()
-            .filter(|_| !record.intent.deleting)
+            .filter(|_| !record.intent.deleting && !record.is_moving_disk())
         {
             self.maintain_replica(&record, job).await;
         }
@@ -629,7 +630,7 @@ impl Drop for BusyMarker {
     }
 }
 
-/// Checks that the instance is not being deleted, superseded or migrated.
+/// Checks that the instance is not being deleted, superseded or migrated, and that no disk is being moved.
 fn check_transferable(record: &InstanceRecord) -> Result<(), InstanceError> {
     if record.intent.deleting || record.intent.superseded_by.is_some() {
         return Err(crate::compute::manager::wrong_state(record, "copy"));
@@ -637,6 +638,7 @@ fn check_transferable(record: &InstanceRecord) -> Result<(), InstanceError> {
     if record.active_migration().is_some() {
         return Err(InstanceError::Migrating);
     }
+    crate::compute::manager::check_not_moving_disk(record)?;
     (record.pending_spec().iter().chain([&record.spec]))
         .try_for_each(crate::compute::hardware_rules::check_not_tied_to_host)
 }

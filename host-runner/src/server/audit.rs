@@ -148,6 +148,7 @@ async fn subject_name(api: &ApiState, name_or_id: &str) -> Option<String> {
 fn audit_action(method: &Method, route: &str) -> Option<AuditAction> {
     let action = match (method.as_str(), route.strip_prefix("/v1/")?) {
         ("PUT", "instances/{id}" | "instances/{id}/hardware")
+        | ("POST", "instances/{id}/disk-move")
         | ("DELETE", "instances/{id}/pending-hardware") => AuditAction::InstanceSet,
         ("DELETE", "instances/{id}") => AuditAction::InstanceDelete,
         ("POST", "instances/{id}/start") => AuditAction::InstanceStart,

@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use api::{ApiError, HardwareConfig, Instance};
+use api::{ApiError, HardwareConfig, Instance, MoveDisk};
 use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::ApiState;
 use super::contract::JsonResponse;
+use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId};
 use super::handlers::{InstanceResult, run_write};
+use super::replication::run_detached;
 use crate::compute::manager::InstanceManager;
 
 /// Sets an instance's hardware, whether or not it is running.
@@ -56,4 +58,31 @@ pub async fn set(
 pub async fn discard_pending(State(api): State<ApiState>, PathId(id): PathId) -> InstanceResult {
     let work = |instances: Arc<InstanceManager>| async move { instances.discard_pending_hardware(id).await };
     Ok((StatusCode::OK, JsonResponse(run_write(&api, work).await?)))
+}
+
+/// Starts moving a disk to another storage pool of the same host, whether or not the instance is running.
+///
+/// A task of kind `disk_move` reports the progress and can cancel the move. Succeeds if the disk is already on
+/// that storage pool or on its way there.
+#[utoipa::path(
+    post, path = "/v1/instances/{id}/disk-move",
+    operation_id = "move_disk",
+    params(("id" = uuid::Uuid, Path, description = "Instance ID")),
+    request_body = MoveDisk,
+    responses(
+        (status = 202, body = Instance),
+        (status = 400, body = ApiError, description = "The disk or the storage pool does not exist"),
+        (status = 404, body = ApiError),
+        (status = 409, body = ApiError, description = "The target lacks space, snapshots would be lost, or another operation uses the disks"),
+    )
+)]
+pub async fn move_disk(
+    State(api): State<ApiState>,
+    PathId(id): PathId,
+    JsonBody(request): JsonBody<MoveDisk>,
+) -> Result<(StatusCode, JsonResponse<Instance>), ErrorResponse> {
+    let moving = run_detached(&api, |replication| async move {
+        Box::pin(replication.move_disk(id, request)).await
+    });
+    Ok((StatusCode::ACCEPTED, JsonResponse(moving.await?)))
 }

@@ -142,6 +142,12 @@ async fn cancel(api: &ApiState, entry: &TaskEntry) -> Result<(), ErrorResponse> 
             api.downloads.cancel(subject);
         }
         (TaskKind::Migration, Ok(instance)) => cancel_migration(api, instance).await?,
+        (TaskKind::DiskMove, Ok(instance)) => {
+            run_write(api, |instances| async move {
+                instances.cancel_disk_move(instance).await
+            })
+            .await?;
+        }
         (TaskKind::Plan, Ok(plan)) => api.plan_executor.cancel_or_delete(plan).await,
         _ => entry.cancel.cancel(),
     }

@@ -44,7 +44,7 @@ pub struct ImageLock {
 }
 
 /// Kills a process that is still running when this is dropped.
-struct KillOnDrop(Child);
+pub(super) struct KillOnDrop(pub Child);
 
 impl Drop for KillOnDrop {
     fn drop(&mut self) {

@@ -19,6 +19,7 @@ mod cli;
 mod console;
 mod contract;
 mod disk_full_pause;
+mod disk_moves;
 mod disk_provisioning;
 mod doc_examples;
 mod downloads;

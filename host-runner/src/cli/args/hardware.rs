@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 
 use super::TargetArgs;
 
@@ -18,6 +18,34 @@ pub enum HardwareCommand {
     Set(HardwareSetArgs),
     /// Discard an instance's pending changes
     Discard(HardwareInstanceArgs),
+    /// Move a disk to another storage of the same host
+    ///
+    /// The instance keeps running. Follow or cancel the move with `host-runner task`.
+    MoveDisk(MoveDiskArgs),
+}
+
+/// Options of `hardware move-disk`.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("destination").required(true).args(["storage", "local"])))]
+pub struct MoveDiskArgs {
+    #[command(flatten)]
+    pub instance: HardwareInstanceArgs,
+
+    /// Index of the disk, starting at 0
+    #[arg(long, value_name = "INDEX", default_value_t = 0)]
+    pub disk: u32,
+
+    /// Name of the target storage
+    #[arg(long, value_name = "STORAGE")]
+    pub storage: Option<String>,
+
+    /// Move the disk to the host's local disk
+    #[arg(long)]
+    pub local: bool,
+
+    /// Delete the instance's snapshots if the disk moves to or from Ceph
+    #[arg(long)]
+    pub delete_snapshots: bool,
 }
 
 /// Options of `hardware show` and `hardware discard`.

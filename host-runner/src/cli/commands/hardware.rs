@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use api::strict::Malformed;
-use api::{HardwareConfig, Instance};
+use api::{HardwareConfig, Instance, MoveDisk};
 use serde_json::{Value, json};
 
 use super::client::{AgentClient, RequestError};
@@ -54,6 +54,26 @@ pub async fn run(common: &CommonArgs, command: HardwareCommand) -> Result<ExitCo
                 "discarded the pending changes of {}",
                 instance.spec.name
             ));
+        }
+        HardwareCommand::MoveDisk(args) => {
+            let (agent, instance) = find_instance(common, &args.instance).await?;
+            let request = MoveDisk {
+                disk: args.disk,
+                storage: args.storage,
+                delete_snapshots: args.delete_snapshots,
+            };
+            let moving = agent
+                .client
+                .move_disk(&agent.context, instance.id, &request)
+                .await;
+            let moving = moving.map_err(|err| agent.wrap_error(err))?;
+            let (disk, name) = (args.disk, moving.spec.name);
+            print_notice(&match moving.disk_move {
+                Some(_) => {
+                    format!("moving disk {disk} of {name}; `host-runner task list` shows the progress")
+                }
+                None => format!("disk {disk} of {name} is already on that storage"),
+            });
         }
     }
     Ok(ExitCode::SUCCESS)

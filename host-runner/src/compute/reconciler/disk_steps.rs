@@ -14,7 +14,7 @@ use crate::compute::error::InstanceError;
 use crate::hypervisor::firmware_state::{self, FirmwareState};
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::hypervisor::{Guest, GuestDisk, GuestStatus};
-use crate::state::db::{InstanceRecord, SnapshotRecord};
+use crate::state::db::{DiskMovePhase, InstanceRecord, SnapshotRecord};
 use crate::storage::volume::{LiveSnapshot, RunningGuest, Volume};
 use crate::sys::blocking::{BlockingTask, spawn_blocking_thread};
 use crate::sys::clock;
@@ -42,6 +42,10 @@ pub fn next_step(record: &InstanceRecord, guest: ObservedGuest, can_resize: bool
         return None;
     }
     if record.waits_for_mirror() {
+        return None;
+    }
+    // A disk move lets earlier steps finish before it begins.
+    if (record.active_disk_move()).is_some_and(|disk_move| disk_move.phase != DiskMovePhase::Waiting) {
         return None;
     }
     let is_stable = matches!(
@@ -89,6 +93,24 @@ const SWITCH_MARKER: &str = "changing-tops";
 
 fn switch_marker_path(files: &InstanceFiles, id: Uuid) -> PathBuf {
     files.runtime_dir(id).join(SWITCH_MARKER)
+}
+
+/// Returns whether a running guest may be writing to a layer below the top one.
+pub fn is_switch_incomplete(files: &InstanceFiles, id: Uuid) -> bool {
+    switch_marker_path(files, id).exists()
+}
+
+/// Makes all that a running guest has written immutable, without recording a snapshot. Compaction merges the
+/// extra layers later.
+pub async fn freeze_disks(
+    context: &ReconcilerContext,
+    record: &InstanceRecord,
+    guest: &mut Box<dyn Guest>,
+) -> Result<(), ApiError> {
+    let disks = context.files.volumes(record.id, &record.spec.disks);
+    let disks = disks.map_err(|error| error.to_api())?;
+    let marker = switch_marker_path(&context.files, record.id);
+    take_snapshot(disks, Some(guest), &marker, None).await.map(drop)
 }
 
 /// Removes the switch marker before a launch, because a new guest opens the current top layers.
@@ -463,7 +485,7 @@ impl Compaction {
         record: &InstanceRecord,
         offline: bool,
     ) -> Option<Self> {
-        if !offline && switch_marker_path(files, record.id).exists() {
+        if !offline && is_switch_incomplete(files, record.id) {
             return None;
         }
         let cancel = CancellationToken::new();

@@ -7,6 +7,7 @@
 mod boot_order;
 mod creation;
 mod decide;
+mod disk_move;
 mod disk_steps;
 mod failure;
 mod guest_network;

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::creation::CreationJob;
+use super::disk_move::{self, DiskMover, MoveProgress};
 use super::disk_steps::{self, Compaction, DiskStep, DiskStepError};
 use super::failure::{GuestFailureCause, guest_failure, message_with_remedy};
 use super::hardware::{self, LiveHardware};
@@ -83,6 +84,7 @@ pub struct InstanceWorker {
     /// Whether the disks may have layers that have become mergeable.
     compaction_due: bool,
     compaction: Option<Compaction>,
+    disk_mover: DiskMover,
     /// Origin of this worker's monotonic clock.
     clock_origin: Instant,
 }
@@ -128,6 +130,7 @@ impl InstanceWorker {
             can_resize_disks: true,
             compaction_due: true,
             compaction: None,
+            disk_mover: DiskMover::default(),
             clock_origin: Instant::now(),
         }
     }
@@ -150,7 +153,7 @@ impl InstanceWorker {
                 () = self.wake_up.notified() => {}
                 () = guest_changed(self.guest.as_mut()) => {}
                 () = boot_progressed(self.boot_progress.as_mut()) => {}
-                () = tokio::time::sleep(delay) => {}
+                () = tokio::time::sleep(self.disk_mover.limit_delay(delay)) => {}
             }
         }
     }
@@ -171,6 +174,9 @@ impl InstanceWorker {
                 return PassOutcome::Requeue(EXIT_RECHECK_DELAY);
             }
         };
+        if self.move_disk(&record, observed.guest).await == MoveProgress::Advanced {
+            return PassOutcome::Requeue(Duration::ZERO);
+        }
         if record.intent.superseded_by.is_some()
             && observed.guest == ObservedGuest::Absent
             && !record.intent.deleting
@@ -205,8 +211,9 @@ impl InstanceWorker {
         } else if let Some(obstacle) = self.context.permits.start_blocker(&record) {
             self.start_blocker = Some(obstacle);
             decision = ReconcileDecision::start_blocked();
-        } else if record.intent.mirror.is_some() {
-            // HA could otherwise fail over to a replica that lacks the new guest's writes.
+        } else if record.intent.mirror.is_some() || record.is_switching_disk() {
+            // HA could otherwise fail over to a replica that lacks the new guest's writes, and a disk move could
+            // discard them.
             decision = ReconcileDecision::start_blocked();
         } else if record.needs_ownership_check(&self.context.boot_id) {
             let blocker = record.runtime.start_blocker.as_deref().cloned();
@@ -331,6 +338,20 @@ impl InstanceWorker {
         }
     }
 
+    /// Performs the next step of a disk move, if there is one.
+    async fn move_disk(&mut self, record: &InstanceRecord, observed: ObservedGuest) -> MoveProgress {
+        if disk_move::has_work(&self.context, record) {
+            self.stop_compaction().await;
+            self.compaction_due = true;
+        }
+        let guest = self.guest.as_mut();
+        Box::pin(
+            self.disk_mover
+                .step(&self.context, record, observed, guest, &self.wake_up),
+        )
+        .await
+    }
+
     /// Performs the next pending disk step, if any.
     async fn reconcile_disks(&mut self, record: &InstanceRecord, observed: &ObservedState) -> DiskOutcome {
         let Some(step) = disk_steps::next_step(record, observed.guest, self.can_resize_disks)
@@ -381,6 +402,7 @@ impl InstanceWorker {
             .compaction
             .as_ref()
             .is_some_and(|compaction| !compaction.is_finished());
+        let is_busy = is_busy || disk_move::has_work(&self.context, record);
         if is_busy || !observed.files_ready || !std::mem::take(&mut self.compaction_due) {
             return;
         }
@@ -723,6 +745,7 @@ impl InstanceWorker {
     }
 
     async fn launch(&mut self, record: &InstanceRecord) -> Result<(), ApiError> {
+        self.disk_mover.invalidate();
         let context = Arc::clone(&self.context);
         let slot = context.launch_slots.acquire();
         // The semaphore is never closed.

@@ -16,6 +16,7 @@ use planner::Refusal;
 use uuid::Uuid;
 
 use crate::compute::admission::{self, Capacity, MemoryLimits};
+use crate::compute::disk_move_error::DiskMoveError;
 use crate::compute::error::InstanceError;
 use crate::host::{HostInfoCache, with_current_passthrough};
 use crate::hypervisor::instance_dir::{DiskSpace, InstanceFiles, NewDiskSource, NewDisks};
@@ -259,7 +260,7 @@ impl AdmissionController {
             .read(|records| {
                 records
                     .values()
-                    .filter(|record| record.spec.disk_mib_on(None) > Mib::ZERO)
+                    .filter(|record| record.disk_allocated_on(None) > Mib::ZERO)
                     .map(|record| record.id)
                     .collect()
             })
@@ -402,6 +403,36 @@ impl AdmissionInputs {
             }
             Ok(())
         })
+    }
+
+    /// Checks that `needed` can be allocated for a disk move on a storage pool, or on the default one for `None`.
+    pub fn check_space_on(
+        &self,
+        storage: Option<&str>,
+        needed: Mib,
+        records: &InstanceRecords,
+    ) -> Result<(), InstanceError> {
+        let free = if let Some(storage) = storage {
+            let pools = &self.usage.storage_pools;
+            let pool = pools.iter().find(|pool| pool.name == storage);
+            let name = storage.to_owned();
+            let pool = pool.ok_or(DiskMoveError::NoSuchStorage { name })?;
+            pool.ensure_available()?;
+            let usage = admission::storage_usage(records, std::slice::from_ref(pool));
+            usage.iter().map(|usage| usage.free_mib).sum()
+        } else {
+            capacity_with_quarantined(
+                records.values(),
+                &self.facts,
+                &self.usage,
+                HypervisorRequest::Auto,
+            )
+            .disk_free
+        };
+        if needed <= free {
+            return Ok(());
+        }
+        Err(DiskMoveError::NoSpace { needed, free }.into())
     }
 
     /// Binds a new instance to the image version that it was admitted with. If the image is still

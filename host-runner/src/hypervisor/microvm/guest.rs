@@ -319,6 +319,16 @@ impl Guest for MicrovmGuest {
         Ok(write_private(&self.runtime_file(RESUMED_FILE), b"")?)
     }
 
+    async fn pause(&mut self) -> Result<(), HypervisorError> {
+        // Without the marker, a paused guest passes for one that has yet to be started.
+        write_private(&self.runtime_file(RESUMED_FILE), b"")?;
+        let socket = self.runtime_file(API_SOCKET);
+        if control::query_vm(&socket).await?.0.status.state == RunState::Running {
+            control::send_command(&socket, "pause the guest", Route::Pause).await?;
+        }
+        Ok(())
+    }
+
     async fn resume(&mut self) -> Result<(), HypervisorError> {
         // The VMM rejects a resume if the guest is already running.
         match self.status().await {

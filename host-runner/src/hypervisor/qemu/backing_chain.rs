@@ -62,7 +62,11 @@ impl Qmp {
         result
     }
 
-    async fn add_backing_chain(&mut self, name: &str, backing: &[DiskFile]) -> Result<(), HypervisorError> {
+    pub(super) async fn add_backing_chain(
+        &mut self,
+        name: &str,
+        backing: &[DiskFile],
+    ) -> Result<(), HypervisorError> {
         let mut files = Vec::new();
         for layer in backing {
             let file = File::open(&layer.path).map_err(file_error("open", &layer.path))?;
@@ -98,7 +102,11 @@ impl Qmp {
     /// Deletes the disk's detached nodes, including those that an interrupted agent left behind, and all of
     /// its fd sets but the active layer's. QEMU refuses to delete a node that is in use, and a read-only node
     /// has its own duplicate of the descriptor.
-    async fn close_unused_files(&mut self, disk: &str, active: &str) -> Result<(), HypervisorError> {
+    pub(super) async fn close_unused_files(
+        &mut self,
+        disk: &str,
+        active: &str,
+    ) -> Result<(), HypervisorError> {
         let nodes = self.query_block_nodes(OPERATION).await?;
         self.delete_nodes(block_nodes::read_only_nodes(&nodes, disk))
             .await;

@@ -121,7 +121,7 @@ pub fn backing_node_from_fdsets(files: &[(LayerFormat, i64)]) -> Value {
 ///
 /// Image locking is off: after a reopen, QEMU's locks stay on the original descriptor and would keep QEMU
 /// itself from resuming the guest after a pause. The instance's lock already excludes other guests.
-fn fdset_node(fdset: i64, mode: IoMode) -> Value {
+pub fn fdset_node(fdset: i64, mode: IoMode) -> Value {
     let mut node = json!({
         "driver": "file", "filename": format!("/dev/fdset/{fdset}"), "discard": "unmap", "locking": "off",
     });

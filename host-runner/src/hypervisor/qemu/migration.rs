@@ -60,14 +60,14 @@ const MIRROR_TARGET_PREFIX: &str = "far-";
 
 /// An entry of `query-jobs`.
 #[derive(Debug, Deserialize)]
-struct JobInfo {
-    id: String,
-    status: String,
+pub(super) struct JobInfo {
+    pub id: String,
+    pub status: String,
     #[serde(rename = "current-progress", default)]
-    done: u64,
+    pub done: u64,
     #[serde(rename = "total-progress", default)]
-    total: u64,
-    error: Option<String>,
+    pub total: u64,
+    pub error: Option<String>,
 }
 
 /// Result of `query-migrate`.

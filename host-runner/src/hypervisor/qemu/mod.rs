@@ -10,6 +10,7 @@ mod cd_media;
 mod command_line;
 mod cpu;
 mod cpu_model;
+mod disk_mirror;
 mod disk_tuning;
 mod display;
 mod doctor;
@@ -559,6 +560,13 @@ impl QemuGuest {
 
     /// Freezes the guest's file systems, if it runs a guest agent that supports this.
     async fn freeze(&mut self) -> Option<FrozenFileSystems> {
+        // A paused guest would freeze them only once it resumes.
+        if matches!(
+            self.qmp().await.ok()?.status().await,
+            Ok(QemuRunState::Healthy(GuestStatus::Paused))
+        ) {
+            return None;
+        }
         if !self.has_guest_agent().await {
             return None;
         }
@@ -695,6 +703,15 @@ impl Guest for QemuGuest {
     async fn power_on(&mut self) -> Result<(), HypervisorError> {
         let result = self.qmp().await?.cont().await;
         self.disconnect_on_timeout(result)
+    }
+
+    async fn pause(&mut self) -> Result<(), HypervisorError> {
+        let result = self.qmp().await?.stop().await;
+        self.disconnect_on_timeout(result)
+    }
+
+    fn disk_mirror(&mut self) -> Option<&mut dyn super::disk_mirror::DiskMirror> {
+        Some(self)
     }
 
     async fn resume(&mut self) -> Result<(), HypervisorError> {

@@ -468,7 +468,7 @@ impl Qmp {
 
     /// Passes a file to QEMU twice: read-write, and read-only for when it becomes a backing file. Returns the
     /// fd set ID and the mode that its node must have.
-    async fn add_fdset(
+    pub(super) async fn add_fdset(
         &mut self,
         operation: &'static str,
         name: &str,
@@ -568,6 +568,12 @@ impl Qmp {
             // states.
             _ => QemuRunState::Healthy(GuestStatus::Paused),
         })
+    }
+
+    /// Pauses the vCPUs, and flushes the disks.
+    pub async fn stop(&mut self) -> Result<(), HypervisorError> {
+        let stop = async |qmp: &mut Self| qmp.execute_simple("pause the guest", "stop").await;
+        self.with_timeout(DISK_COMMAND_TIMEOUT, stop).await
     }
 
     /// Starts or resumes the vCPUs.

@@ -43,6 +43,7 @@ const RULES: &[(&str, &str, &[UserRole])] = &[
     ("POST", "/v1/instances/{id}/snapshots/{snapshot}/clone", MANAGE),
     ("PUT", "/v1/instances/{id}/snapshot-schedule", SCHEDULE),
     ("DELETE", "/v1/instances/{id}/snapshot-schedule", SCHEDULE),
+    ("POST", "/v1/instances/{id}/disk-move", ADMIN),
     ("PUT", "/v1/instances/{id}/copy", ADMIN),
     ("DELETE", "/v1/instances/{id}/copy", ADMIN),
     ("PUT", "/v1/instances/{id}/move", ADMIN),

@@ -1,7 +1,10 @@
 //! The persistent state of a disk's move to another storage pool.
 
+use std::collections::BTreeSet;
+
 use api::{ApiError, DiskMoveStatus, Mib};
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 use super::InstanceRecord;
 
@@ -32,7 +35,9 @@ pub enum DiskMovePhase {
     Copying,
     /// The guest is paused, and may already have the target open.
     Switching,
-    /// The spec names the target. The guest has yet to be resumed.
+    /// The spec names the target. The guest is paused, and has yet to be redirected to it.
+    Attaching,
+    /// The spec names the target, and the guest uses it. It has yet to be resumed.
     Resuming,
     /// The guest stays on the source, and has yet to release the target.
     Aborting,
@@ -49,6 +54,24 @@ impl DiskMove {
     /// Returns whether the move has neither been committed nor aborted.
     pub fn is_undecided(&self) -> bool {
         self.is_cancellable() || self.phase == DiskMovePhase::Switching
+    }
+
+    /// Decides the move in favour of the source, unless it is decided already.
+    pub fn abort(&mut self, error: ApiError) {
+        self.phase = match self.phase {
+            // The guest has not been touched yet.
+            DiskMovePhase::Waiting => DiskMovePhase::CleaningUp,
+            DiskMovePhase::Copying | DiskMovePhase::Switching => DiskMovePhase::Aborting,
+            _ => return,
+        };
+        self.error = Some(error);
+    }
+
+    /// Returns the names of the source and the target, except for the host's default storage pool.
+    pub fn storages(&self) -> impl Iterator<Item = &str> {
+        [self.source.as_deref(), self.target.as_deref()]
+            .into_iter()
+            .flatten()
     }
 
     /// Returns the storage pool of the copy that is left over once the move is decided.
@@ -79,6 +102,28 @@ impl InstanceRecord {
     /// Returns whether a disk is being moved, which excludes all other operations on the disks.
     pub fn is_moving_disk(&self) -> bool {
         self.active_disk_move().is_some()
+    }
+
+    /// Returns whether a disk move still assumes that the guest which it paused is the current one.
+    pub fn is_switching_disk(&self) -> bool {
+        let phase = self.active_disk_move().map(|disk_move| disk_move.phase);
+        matches!(phase, Some(DiskMovePhase::Switching | DiskMovePhase::Attaching))
+    }
+
+    /// Returns the layer that each snapshot has of the disk at `index`.
+    pub fn snapshot_layers_of(&self, index: usize) -> BTreeSet<String> {
+        let snapshots = self.snapshots.iter().filter(|snapshot| !snapshot.deleting);
+        let layers = snapshots.filter_map(|snapshot| snapshot.layers.get(index));
+        layers.cloned().collect()
+    }
+
+    /// Returns the hosts that have, or are receiving, a replica of the instance.
+    pub fn replica_hosts(&self) -> Vec<Uuid> {
+        let Some(job) = &self.intent.replication else {
+            return Vec::new();
+        };
+        let previous = job.previous.map(|previous| previous.machine);
+        previous.into_iter().chain([job.settings.machine]).collect()
     }
 
     /// Returns the space allocated to the instance on a storage pool, including that for a disk on its way there.

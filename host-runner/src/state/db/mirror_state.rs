@@ -39,6 +39,7 @@ impl InstanceRecord {
             is_unfinished && (snapshot.with_memory || !is_in_sync)
         };
         self.intent.disks_before.is_some()
+            || self.is_moving_disk()
             || self.intent.rollback_to.is_some()
             || self.snapshots.iter().any(conflicts)
     }

@@ -191,6 +191,8 @@ impl TaskEntry {
                 | TaskKind::VmExport => true,
                 // A handover can be abandoned only while the destination does not respond.
                 Migration => !is_handing_over || task.error.is_some(),
+                TaskKind::DiskMove => (task.steps.last())
+                    .is_some_and(|step| matches!(step.kind, TaskStepKind::Wait | TaskStepKind::CopyDisks)),
                 // Once the instance is being created, there is nothing left to undo.
                 TaskKind::VmImport => !task.steps.iter().any(|step| step.kind == TaskStepKind::Import),
                 _ => false,

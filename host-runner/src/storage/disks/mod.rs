@@ -29,6 +29,7 @@
 mod header;
 mod image;
 mod mirror;
+mod relocate;
 mod removal;
 
 use std::collections::BTreeSet;
@@ -43,6 +44,7 @@ use uuid::Uuid;
 
 use self::header::Qcow2Header;
 pub use self::image::{DiskReader, HoleFinder, Qcow2Writer};
+pub use self::relocate::has_pins;
 use crate::state::device_name::device_name;
 use crate::sys::fs::{FileError, file_error, remove_file_if_exists, rename, sync_dir};
 use crate::sys::sparse::{self, ProgressCallback, SparseCopyError};

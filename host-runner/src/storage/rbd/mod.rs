@@ -8,6 +8,7 @@ mod fencing;
 mod reference;
 mod removal_queue;
 mod storage;
+mod transfer;
 
 use std::collections::BTreeSet;
 use std::io;
