@@ -379,6 +379,11 @@ async fn run(app: &Arc<App>, context: &RequestContext, command: Command) -> Resu
         Command::HardwareDiscard { host, instance } => {
             to_json(hardware::discard_pending(app, context, host, instance).await?)
         }
+        Command::DiskMove {
+            host,
+            instance,
+            request,
+        } => to_json(hardware::move_disk(app, context, host, instance, &request).await?),
         Command::FileUpload { instance, path } => to_json(uploads::start(app, instance, &path).await?),
         Command::FileUploadCancel { id } => to_json(uploads::cancel(app, id)),
         Command::RecycleBinList {} => to_json(recycle_bin::list(app, context).await),
@@ -605,6 +610,7 @@ fn wire_name(command: &Command) -> &'static str {
         Command::SnapshotScheduleSet { .. } => "snapshot_schedule_set",
         Command::HardwareSet { .. } => "hardware_set",
         Command::HardwareDiscard { .. } => "hardware_discard",
+        Command::DiskMove { .. } => "disk_move",
         Command::FileUpload { .. } => "file_send",
         Command::FileUploadCancel { .. } => "file_send_cancel",
         Command::RecycleBinList {} => "deleted_list",
@@ -652,6 +658,7 @@ impl CommandTarget {
             | Command::SnapshotScheduleSet { host, instance, .. }
             | Command::HardwareSet { host, instance, .. }
             | Command::HardwareDiscard { host, instance }
+            | Command::DiskMove { host, instance, .. }
             | Command::InstanceMigrate { host, instance, .. } => {
                 target(Some(*host), instance_name(app, *instance), true)
             }

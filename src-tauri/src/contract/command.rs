@@ -859,6 +859,13 @@ pub enum Command {
         host: Uuid,
         instance: Uuid,
     },
+    /// Starts moving a disk to another storage pool of its host. Returns the instance.
+    DiskMove {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        instance: Uuid,
+        request: api::MoveDisk,
+    },
     /// Downloads an image to a host: the latest build of a catalogue image, or a file at a URL.
     ImageDownload {
         #[serde(rename = "machine")]
@@ -979,6 +986,7 @@ pub struct CommandResults {
     instance_change: Instance,
     hardware_set: Instance,
     hardware_discard: Instance,
+    disk_move: Instance,
     image_download: ImageDownload,
     image_send: (),
     image_download_cancel: (),

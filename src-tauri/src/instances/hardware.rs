@@ -1,7 +1,7 @@
 //! Commands that change an instance's virtual hardware.
 
 use api::client::RequestContext;
-use api::{DownloadImage, Hardware, HardwareConfig, Instance, VIRTIO_WIN_IMAGE};
+use api::{DownloadImage, Hardware, HardwareConfig, Instance, MoveDisk, VIRTIO_WIN_IMAGE};
 use uuid::Uuid;
 
 use crate::app::App;
@@ -38,6 +38,19 @@ pub(crate) async fn discard_pending(
 ) -> Result<Instance, AppError> {
     let client = app.hosts().client(host)?;
     let result = client.discard_pending_hardware(context, instance).await;
+    result.map_err(|err| app.agent_error(host, err))
+}
+
+/// Starts moving a disk to another storage pool. The host's task reports the progress.
+pub(crate) async fn move_disk(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+    instance: Uuid,
+    request: &MoveDisk,
+) -> Result<Instance, AppError> {
+    let client = app.hosts().client(host)?;
+    let result = client.move_disk(context, instance, request).await;
     result.map_err(|err| app.agent_error(host, err))
 }
 
