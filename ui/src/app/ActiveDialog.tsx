@@ -11,6 +11,7 @@ const RemoveHostDialog = onDemand(async () => (await import('../features/hosts/R
 const AddStorageDialog = onDemand(async () => (await import('../features/storage/AddStorageDialog')).AddStorageDialog);
 const BackupDialogs = onDemand(async () => (await import('../features/backups/BackupDialogs')).BackupDialogs);
 const EditInstanceDialog = onDemand(async () => (await import('../features/instances/EditInstanceDialog')).EditInstanceDialog);
+const MoveDiskDialog = onDemand(async () => (await import('../features/instances/MoveDiskDialog')).MoveDiskDialog);
 const DiskDialog = onDemand(async () => (await import('../features/instances/DiskDialog')).DiskDialog);
 const HardwareDialog = onDemand(async () => (await import('../features/instances/hardware/HardwareDialog')).HardwareDialog);
 const PortForwardDialog = onDemand(async () => (await import('../features/instances/PortForwardDialog')).PortForwardDialog);
@@ -173,6 +174,8 @@ export function ActiveDialog() {
       return <CloneInstanceDialog id={dialog.id} snapshot={dialog.snapshot} />;
     case 'edit_instance':
       return <EditInstanceDialog id={dialog.id} subject={dialog.subject} />;
+    case 'move_disk':
+      return <MoveDiskDialog id={dialog.id} index={dialog.index} />;
     case 'instance_disk':
       return <DiskDialog id={dialog.id} index={dialog.index} />;
     case 'add_hardware':

@@ -15,7 +15,7 @@ export const DEFAULT_SCHEDULED_SNAPSHOTS = 7;
 
 export const MAX_SNAPSHOT_NAME_LENGTH = 100;
 
-type SnapshotSource = Pick<Instance, 'state' | 'progress' | 'wanted_running' | 'snapshots'>;
+type SnapshotSource = Pick<Instance, 'state' | 'progress' | 'wanted_running' | 'snapshots' | 'disk_move'>;
 
 /** A snapshot's name: the input reduced to one line, or the date and time if the input is blank. */
 export function snapshotName(input: string, takenAt: Date, locale: string): string {
@@ -39,6 +39,7 @@ export function isSnapshotPending({ consistency, failure }: DiskSnapshot): boole
 /** Returns why all snapshot actions are disabled, or undefined if they are available. */
 export function snapshotActionsDisabledReason(instance: SnapshotSource, connection: Pick<ConnectionState, 'state'>): Message | undefined {
   if (connection.state !== 'connected') return { key: 'blocked.link' };
+  if (instance.disk_move) return { key: 'disk_move.in_progress' };
   const phase = phaseOf(instance);
   return phase === 'creating' || phase === 'deleting' ? { key: `blocked.${phase}` } : undefined;
 }

@@ -129,6 +129,8 @@ export type OpenDialog =
   | { readonly kind: 'add_storage'; readonly host?: string }
   /** Edit one subject of an instance's settings: by default, its name and note. */
   | { readonly kind: 'edit_instance'; readonly id: string; readonly subject?: InstanceEditSubject }
+  /** Move the disk at `index` to another storage pool. */
+  | { readonly kind: 'move_disk'; readonly id: string; readonly index: number }
   /** Add a disk to an instance, or grow the disk at `index`. */
   | { readonly kind: 'instance_disk'; readonly id: string; readonly index?: number }
   | { readonly kind: 'add_hardware'; readonly id: string; readonly target: HardwareTarget & { readonly part: AddablePart } }

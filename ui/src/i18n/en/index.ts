@@ -5,6 +5,7 @@ import { backupFiles } from './backupFiles';
 import { backups } from './backups';
 import { classes } from './classes';
 import { clusterNetwork } from './clusterNetwork';
+import { diskMove } from './diskMove';
 import { errors } from './errors';
 import { files } from './files';
 import { ha } from './ha';
@@ -59,6 +60,7 @@ export const en = {
   ...instances,
   ...instancePage,
   ...hardware,
+  ...diskMove,
   ...schedule,
   ...snapshots,
   ...files,

@@ -6,6 +6,7 @@ import { backupFiles } from './backupFiles';
 import { backups } from './backups';
 import { classes } from './classes';
 import { clusterNetwork } from './clusterNetwork';
+import { diskMove } from './diskMove';
 import { errors } from './errors';
 import { files } from './files';
 import { ha } from './ha';
@@ -57,6 +58,7 @@ export const zhCN: Catalogue = {
   ...instances,
   ...instancePage,
   ...hardware,
+  ...diskMove,
   ...schedule,
   ...snapshots,
   ...files,

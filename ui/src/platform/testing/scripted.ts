@@ -311,6 +311,8 @@ export class ScriptedPlatform implements Platform {
         return this.changeInstance(command.args, (instance) => applySnapshotPolicy(instance, command.args.policy));
       case 'hardware_set':
         return this.changeInstance(command.args, (instance) => applyHardware(instance, command.args.config));
+      case 'disk_move':
+        return this.changeInstance(command.args, (instance) => ({ ...instance, disk_move: command.args.request }));
       case 'hardware_discard':
         return this.changeInstance(command.args, withoutPendingHardware);
       case 'machine_install':

@@ -9,6 +9,7 @@ import type { InstanceEditSubject } from '../../../session/view';
 import { EditButton } from '../EditButton';
 import type { InstanceProps } from '../useInstance';
 import { AddDeviceMenu } from './AddDeviceMenu';
+import { DiskMoveNotice } from './DiskMoveNotice';
 import { hardwareContext, type HardwareContext } from './edits';
 import { PendingNotice } from './HardwareNotices';
 import { HardwareTable, RowValue, SettingRow } from './HardwareTable';
@@ -47,7 +48,7 @@ export function HardwareTab(props: InstanceProps) {
         icon="plus"
         label={i18n.t('disk.add')}
         dialog={{ kind: 'instance_disk', id: instance.id }}
-        disabledReason={instance.spec.disks.length < SPEC_BOUNDS.disks.max ? undefined : { key: 'disk.full' }}
+        disabledReason={instance.spec.disks.length < SPEC_BOUNDS.disks.max ? instance.disk_move && { key: 'disk_move.in_progress' } : { key: 'disk.full' }}
       />
       <AddDeviceMenu context={context} />
     </>
@@ -55,6 +56,7 @@ export function HardwareTab(props: InstanceProps) {
   return (
     <>
       <PendingNotice {...props} />
+      <DiskMoveNotice {...props} />
       <Card title={i18n.t('hardware.devices')} actions={addButtons}>
         <HardwareTable label={i18n.t('hardware.devices')}>
           <PartRows context={context} parts={DEVICE_PARTS} />

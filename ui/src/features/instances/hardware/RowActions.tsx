@@ -3,6 +3,7 @@ import { hardwareDisabledReason, listCdDrives } from '../../../domain/hardware';
 import type { Message } from '../../../domain/message';
 import { useI18n } from '../../../i18n/useI18n';
 import { Button } from '../../../primitives/Button';
+import { diskMoveDisabledReason } from '../diskMove';
 import { EditButton } from '../EditButton';
 import { findConflict } from './checks';
 import { withCd, withLink, withoutPart, type HardwareContext } from './edits';
@@ -26,7 +27,12 @@ export function RowActions({ context, row: { target, name, next } }: { context: 
   const linkReason: Message | undefined = instance.wanted_running && instance.engine?.kind === 'microvm' ? { key: 'hardware.link.microvm' } : undefined;
   return (
     <>
-      {part === 'disk' && <EditButton host={host} subject={name} label={i18n.t('disk.resize')} dialog={{ kind: 'instance_disk', id, index }} />}
+      {part === 'disk' && (
+        <>
+          <EditButton host={host} subject={name} label={i18n.t('disk_move.open')} dialog={{ kind: 'move_disk', id, index }} disabledReason={diskMoveDisabledReason(host, instance)} />
+          <EditButton host={host} subject={name} label={i18n.t('disk.resize')} dialog={{ kind: 'instance_disk', id, index }} disabledReason={instance.disk_move && { key: 'disk_move.in_progress' }} />
+        </>
+      )}
       {part === 'cd' && (
         <InstantButton
           context={context}
