@@ -129,7 +129,7 @@ test: ## Run all checks and tests as CI does; slow tests run only if their input
 	$(RUN_TESTS) $(NEXTEST) $(TESTED)
 
 test-long: practice ## Run the tests that `make test` omits (about an hour): large matrices, the optimal solver, and guests on an emulated KVM host
-	tests/setup.sh test
+	tests/setup.sh test-long
 	$(CARGO) build --locked --workspace --all-targets
 	$(RUN_TESTS) npm --prefix tests/e2e run --silent test-long
 	$(RUN_TESTS) $(NEXTEST) --locked --workspace --profile long
@@ -145,7 +145,7 @@ check: ## Check formatting, lints and types without running tests
 	npm --prefix tests/e2e run --silent typecheck
 
 chaos: ## Fail the hosts of a real pool in turn and check that an instance never runs twice or loses a write: make chaos [SEEDS=10] [FROM=1] [JOBS=3]
-	tests/setup.sh test
+	tests/setup.sh test-long
 	$(CARGO) build $(TESTED) --all-targets
 	SEEDS='$(or $(SEEDS),10)' FROM='$(or $(FROM),1)' $(CARGO) test $(TESTED) -p tests --test integration -- --exact --nocapture \
 		chaos::protected_instance_never_runs_twice_and_always_recovers

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Installs the missing dependencies of a Makefile target, announcing each installation first. Fast when nothing is missing.
 #
-#   tests/setup.sh run|practice|package|package-windows|demo|test|bench
+#   tests/setup.sh run|practice|package|package-windows|demo|test|test-long|bench
 #
 #   run      dependencies of the app and of local guests
 #   practice only what builds the practice pool: Node.js, and Rust for WebAssembly
 #   package  also the packaging tools; package-windows adds the tools for the Windows installer
 #   demo     as for run, plus a headless display and a temporary SSH server
-#   test     also the test dependencies
+#   test     also the test dependencies; test-long adds Ceph
 #   bench    also the programs that benchmark guests run
 #
 # On Debian and Ubuntu, installs packages with apt-get (through sudo unless root). On other systems, lists the missing packages and exits.
@@ -17,7 +17,7 @@ export PATH=$PATH:/usr/sbin:/sbin:$HOME/.cargo/bin
 
 readonly RUST_MIN=90 NODE_MIN=18
 goal=${1:-run}
-case $goal in run | practice | package | package-windows | demo | test | bench) ;; *) sed -n '2,14p' "$0" >&2; exit 2 ;; esac
+case $goal in run | practice | package | package-windows | demo | test | test-long | bench) ;; *) sed -n '2,14p' "$0" >&2; exit 2 ;; esac
 
 say() { printf 'setup: %s\n' "$*"; }
 stop() { printf 'setup: %s\n' "$@" >&2; exit 1; }
@@ -122,6 +122,11 @@ missing_packages() {
   # The database that a guest runs while its host fails.
   has sqlite3 || echo sqlite3
   [ "$goal" = test ] && return
+  # A throwaway Ceph cluster, and QEMU's driver for it.
+  has rbd || echo ceph-common
+  for daemon in ceph-mon ceph-mgr ceph-osd; do has $daemon || echo $daemon; done
+  compgen -G '/usr/lib*/*/qemu/block-rbd.so' >/dev/null || compgen -G '/usr/lib*/qemu*/block-rbd.so' >/dev/null || echo qemu-block-extra
+  [ "$goal" = test-long ] && return
   has fio || echo fio
   has iperf3 || echo iperf3
 }
@@ -205,7 +210,7 @@ install_rust() {
 rust_is_recent || install_rust
 rust_is_recent || stop "Rust 1.$RUST_MIN or newer is required; found $(cargo --version 2>/dev/null || echo none)"
 
-if [ "$goal" = test ]; then
+if [[ $goal = test* ]]; then
   cargo clippy --version >/dev/null 2>&1 && cargo fmt --version >/dev/null 2>&1 || {
     say 'installing rustfmt and clippy with rustup'
     rustup component add rustfmt clippy
@@ -254,7 +259,7 @@ install_modules() {
 
 install_modules ui
 [ "$goal" != practice ] || exit 0
-case $goal in test | bench) install_modules tests/e2e ;; esac
+case $goal in test* | bench) install_modules tests/e2e ;; esac
 
 # The agent builds Tiny Linux from a package that must be in apt's lists.
 if [[ $goal != run && $goal != package* ]]; then
