@@ -170,7 +170,16 @@ pub enum StorageAction {
         #[ts(optional = nullable)]
         name: Option<String>,
     },
-    /// Removes a storage pool. Its directory is left untouched.
+    /// Mounts an NFS or SMB share.
+    MountShare { request: api::MountShare },
+    /// Attaches an RBD pool of a Ceph cluster.
+    AttachCeph { request: api::AttachCeph },
+    /// Replaces the cephx key of a Ceph storage pool.
+    ReplaceCephKey {
+        name: String,
+        request: api::ReplaceCephKey,
+    },
+    /// Removes a storage pool. Its data is left untouched.
     Remove { name: String },
 }
 

@@ -19,6 +19,7 @@ mod simulate;
 mod size;
 mod snapshot_schedule;
 mod stack;
+mod storage;
 mod task;
 #[cfg(test)]
 mod tests;
@@ -60,6 +61,7 @@ pub use simulate::{
 };
 pub use snapshot_schedule::SnapshotScheduleCommand;
 pub use stack::{StackApplyArgs, StackCommand, StackNameArgs, StackTemplateArgs};
+pub use storage::{ShareArgs, StorageAddCommand, StorageCommand};
 pub use task::{TaskCommand, TaskIdArgs, TaskListArgs, TaskShowArgs};
 pub use token::{TokenCommand, TokenCreateArgs, TokenListArgs, TokenPermission, TokenRevokeArgs};
 pub use user::{Clearable, RoleChoice, UserCommand, UserListArgs, UserNameArgs, UserSettingsArgs};
@@ -207,6 +209,11 @@ pub enum Command {
     Stack {
         #[command(subcommand)]
         command: StackCommand,
+    },
+    /// Manage a host's storages for instance disks: folders, NFS and SMB shares, and Ceph pools
+    Storage {
+        #[command(subcommand)]
+        command: StorageCommand,
     },
     /// Manage tokens for the pool API
     Token {

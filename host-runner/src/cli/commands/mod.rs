@@ -24,6 +24,7 @@ mod service;
 mod simulate;
 mod snapshot_schedule;
 mod stack;
+mod storage;
 mod table;
 mod task;
 mod text_file;
@@ -82,6 +83,8 @@ pub enum CommandError {
     Simulate(#[from] SimulateError),
     #[error(transparent)]
     TextFile(#[from] TextFileError),
+    #[error("the host has no storage named {name}; see `host-runner storage list`")]
+    NoSuchStorage { name: String },
     #[error(transparent)]
     Image(#[from] ImageError),
     #[error(transparent)]
@@ -116,6 +119,7 @@ pub async fn run(cli: Cli) -> ExitCode {
         Command::Service { command } => Box::pin(service::run(&cli.common, command)).await,
         Command::SnapshotSchedule { command } => Box::pin(snapshot_schedule::run(&cli.common, command)).await,
         Command::Stack { command } => Box::pin(stack::run(&cli.common, command)).await,
+        Command::Storage { command } => Box::pin(storage::run(&cli.common, command)).await,
         Command::Task { command } => Box::pin(task::run(&cli.common, command)).await,
         Command::Device { command } => Box::pin(device::run(&cli.common, command)).await,
         Command::Folder { command } => folder::run(&cli.common, command),

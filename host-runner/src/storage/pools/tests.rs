@@ -298,3 +298,47 @@ async fn image_is_copied_once_and_pruned_after_an_hour() {
     probe(in_an_hour + Duration::from_secs(60));
     assert!(!copy.exists());
 }
+
+#[tokio::test]
+async fn released_list_is_read_and_written_unchanged() {
+    let (state, disk, _) = setup();
+    let path = state.path().join("storages.json");
+    let released =
+        serde_json::json!({"id": "0197a6b4-0000-7000-8000-0000000000aa", "name": "nas", "path": "/mnt/nas"});
+    std::fs::write(&path, format!("[{released}]")).unwrap();
+    let storages = StoragePools::open(state.path()).unwrap();
+    assert_eq!(storages.list()[0].backend, StorageBackend::Directory);
+    storages.add(add_request(disk.path(), None)).await.unwrap();
+    let saved: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+    assert_eq!(saved[0], released);
+}
+
+#[test]
+fn ceph_storage_has_no_directory_and_ignores_outdated_probes() {
+    let state = tempfile::tempdir().unwrap();
+    let id = Uuid::from_u128(1);
+    let list = serde_json::json!([{"id": id, "name": "vms", "path": "rbd:vms", "ceph": {
+        "fsid": Uuid::from_u128(2), "monitors": [{"host": "mon", "port": null}], "pool": "vms", "user": "millpond",
+    }}]);
+    std::fs::write(state.path().join("storages.json"), list.to_string()).unwrap();
+    let storages = StoragePools::open(state.path()).unwrap();
+    assert!(storages.ceph("vms").unwrap_err().unavailable_storage().is_some());
+    assert_eq!(storages.ceph("other").unwrap(), None);
+
+    let started_at = Instant::now();
+    storages.entries()[0].probe_started_at = Some(started_at);
+    let outcome = |result| ProbeOutcome {
+        result,
+        pause: CEPH_POLL_INTERVAL,
+    };
+    storages.record_probe(id, started_at, outcome(Ok(Measurement::default())));
+    storages.record_probe(id, started_at, outcome(Err("the old key is rejected".to_owned())));
+    let pool = storages.ceph("vms").unwrap().unwrap();
+    assert!(pool.key_file.starts_with(state.path()));
+    assert_eq!(
+        storages.data_dir("vms").unwrap_err().err.kind(),
+        std::io::ErrorKind::Unsupported
+    );
+    let is_due = |now| storages.entries()[0].is_probe_due(now);
+    assert!(!is_due(started_at) && is_due(Instant::now() + CEPH_POLL_INTERVAL));
+}

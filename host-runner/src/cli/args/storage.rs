@@ -1,0 +1,124 @@
+//! Arguments of `host-runner storage`. Secrets are read from files, so that they stay out of process lists.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::instance::TargetArgs;
+
+/// Subcommands of `storage`.
+#[derive(Debug, Subcommand)]
+pub enum StorageCommand {
+    /// List a host's storages, other than its local disk
+    List(TargetArgs),
+    /// Add a storage for instance disks to a host
+    Add {
+        #[command(subcommand)]
+        command: StorageAddCommand,
+    },
+    /// Replace the cephx key of a Ceph storage
+    ReplaceKey {
+        #[command(flatten)]
+        storage: StorageNameArgs,
+
+        /// File with the new key or a keyring, or `-` for standard input
+        #[arg(long, value_name = "FILE")]
+        keyring: PathBuf,
+    },
+    /// Remove a storage from a host; its data is kept
+    Remove(StorageNameArgs),
+}
+
+/// Subcommands of `storage add`.
+#[derive(Debug, Subcommand)]
+pub enum StorageAddCommand {
+    /// Add an existing folder, such as the mount point of a disk
+    Folder {
+        #[command(flatten)]
+        storage: NewStorageArgs,
+
+        /// Absolute path on the host
+        path: String,
+    },
+    /// Mount an NFS export
+    Nfs(ShareArgs),
+    /// Mount an SMB share
+    Smb {
+        #[command(flatten)]
+        share: ShareArgs,
+
+        /// User on the server, optionally as DOMAIN\USER [default: guest access]
+        #[arg(long, requires = "password_file")]
+        user: Option<String>,
+
+        /// File with the user's password, or `-` for standard input
+        #[arg(long, value_name = "FILE", requires = "user")]
+        password_file: Option<PathBuf>,
+    },
+    /// Attach an RBD pool of an existing Ceph cluster
+    Ceph(CephArgs),
+}
+
+/// Selects a storage.
+#[derive(Debug, Args)]
+pub struct StorageNameArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    /// Name of the storage
+    pub name: String,
+}
+
+/// Options common to all types of storage.
+#[derive(Debug, Args)]
+pub struct NewStorageArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    /// Name of the storage [default: that of the folder, share or pool]
+    #[arg(long)]
+    pub name: Option<String>,
+}
+
+/// Options of `storage add nfs` and `storage add smb`.
+#[derive(Debug, Args)]
+pub struct ShareArgs {
+    #[command(flatten)]
+    pub storage: NewStorageArgs,
+
+    /// Host name or IP address of the file server
+    pub server: String,
+
+    /// The NFS export, such as /srv/vms, or the SMB share, such as vms
+    pub share: String,
+
+    /// Protocol version, such as 4.2 for NFS or 3.1.1 for SMB [default: negotiated]
+    #[arg(long, value_name = "VERSION")]
+    pub protocol_version: Option<String>,
+}
+
+/// Options of `storage add ceph`.
+#[derive(Debug, Args)]
+pub struct CephArgs {
+    #[command(flatten)]
+    pub storage: NewStorageArgs,
+
+    /// Name of the RBD pool
+    pub pool: String,
+
+    /// Address of a monitor; can be repeated
+    #[arg(long = "monitor", value_name = "ADDRESS", required_unless_present = "conf")]
+    pub monitors: Vec<String>,
+
+    /// A ceph.conf from which to read the monitors
+    #[arg(long, value_name = "FILE")]
+    pub conf: Option<PathBuf>,
+
+    /// The cephx user [default: the only one in the keyring]
+    #[arg(long)]
+    pub user: Option<String>,
+
+    /// File with a keyring or the user's key, or `-` for standard input
+    #[arg(long, value_name = "FILE")]
+    pub keyring: PathBuf,
+}
