@@ -47,7 +47,7 @@ export function ReplicationSettingsFields({ settings, onChange, haLabel, synchro
         <Facts>
           <Fact name={i18n.t('sync.cost.latency')}>{i18n.t('sync.cost.latency.line')}</Fact>
           <Fact name={i18n.t('sync.cost.pause')}>{i18n.t('sync.cost.pause.line')}</Fact>
-          <Fact name={i18n.t('sync.cost.space')}>{i18n.t('sync.cost.space.line', { size: diskMib })}</Fact>
+          <Fact name={i18n.t('sync.cost.space')}>{i18n.t('sync.cost.space.line', { size: 2 * diskMib })}</Fact>
         </Facts>
       )}
       <IfSupported feature="optional_failover">

@@ -109,11 +109,12 @@ function OldestReplicaTile({ entries }: { entries: readonly ReplicationEntry[] }
   const now = useNow(10_000);
   const label = i18n.t('ha.tile.oldest');
   const lagging = entries.filter(({ instance }) => syncStateOf(instance) !== 'in_sync');
-  const replicas = lagging.flatMap(({ instance: { spec, copy }, replica }) => (replica && copy ? [{ name: spec.name, minutes: copy.every_minutes, takenAt: Date.parse(replica.taken_at) }] : []));
+  const replicas = lagging.flatMap(({ instance, replica }) => (replica && instance.copy ? [{ instance, minutes: instance.copy.every_minutes, takenAt: Date.parse(replica.taken_at) }] : []));
   const [oldest] = replicas.sort((a, b) => a.takenAt - b.takenAt);
   if (!oldest) return <Tile label={label}>{i18n.t(lagging.length < entries.length ? 'sync.state.in_sync' : 'ha.tile.none')}</Tile>;
+  const syncState = syncStateOf(oldest.instance);
   return (
-    <Tile label={label} detail={`${oldest.name} · ${describeReplicationInterval(oldest.minutes, i18n)}`}>
+    <Tile label={label} detail={`${oldest.instance.spec.name} · ${syncState ? i18n.t(`sync.state.${syncState}`) : describeReplicationInterval(oldest.minutes, i18n)}`}>
       {formatDuration(now - oldest.takenAt, i18n.locale)}
     </Tile>
   );

@@ -45,7 +45,7 @@ export function ReplicationTable({ pool, entries }: { pool: Pool; entries: reado
       {
         id: 'schedule',
         label: i18n.t('replication.schedule'),
-        width: 140,
+        width: 132,
         sortKey: ({ instance }) => instance.copy?.every_minutes ?? Infinity,
         cell: ({ instance: { copy } }) => copy && describeReplicationInterval(copy.every_minutes, i18n),
       },
@@ -66,7 +66,7 @@ export function ReplicationTable({ pool, entries }: { pool: Pool; entries: reado
       {
         id: 'protection',
         label: i18n.t('ha.column.protection'),
-        width: 150,
+        width: 134,
         sortKey: protectionOf,
         cell: (entry) => <Status tone={PROTECTION_TONES[protectionOf(entry)]}>{i18n.t(`ha.protection.${protectionOf(entry)}`)}</Status>,
       },
@@ -74,7 +74,7 @@ export function ReplicationTable({ pool, entries }: { pool: Pool; entries: reado
         id: 'action',
         label: i18n.t('ha.column.action'),
         hideLabel: true,
-        width: 180,
+        width: 176,
         align: 'end',
         cell: ({ instance }) => (
           <Button small kind={instance.copy ? 'quiet' : 'plain'} onClick={() => openDialog({ kind: 'replication', id: instance.id })}>

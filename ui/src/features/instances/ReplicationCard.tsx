@@ -29,12 +29,11 @@ export function ReplicationCard({ host, instance }: InstanceProps) {
   const unreplicatedKey = session.supports('backups') ? 'replication.disabled' : 'practice.unreplicated';
   const otherHosts = [...pool.hosts.values()].filter(({ id }) => id !== host.id);
   const sharedStorage = otherHosts.map((otherHost) => findSharedStorage(instance, host, otherHost)).find((name) => name !== undefined);
-  const syncState = syncStateOf(instance);
   const replicaHost = replication && findHostByAgentId(pool, replication.machine);
   return (
     <Card title={i18n.t('protection.replication')} hint={replication && describeReplicationInterval(replication.every_minutes, i18n)} padded>
       {replication ? (
-        <ReplicaStatus replication={replication} syncState={syncState} nameOf={nameOf} />
+        <ReplicaStatus replication={replication} syncState={syncStateOf(instance)} nameOf={nameOf} />
       ) : (
         instance.spec.disks.length > 0 && (
           <p>{i18n.t(sharedStorage === undefined ? unreplicatedKey : 'replication.disabled.shared', { host: createHostNamer(i18n).within(host), storage: sharedStorage ?? '' })}</p>
@@ -46,7 +45,7 @@ export function ReplicationCard({ host, instance }: InstanceProps) {
         {/* Both buttons share one slot, so that keyboard focus stays here after a press and never lands on "Disable replication". */}
         {replication ? (
           replicaHost && (
-            <Button icon="again" disabledReason={syncState === 'in_sync' ? i18n.t('sync.blocked.in_sync') : disabledReason} onClick={() => act({ kind: 'copy', to: replicaHost.id, every_minutes: replication.every_minutes, failover: replication.failover === true })}>
+            <Button icon="again" disabledReason={disabledReason} onClick={() => act({ kind: 'copy', to: replicaHost.id, every_minutes: replication.every_minutes, failover: replication.failover === true })}>
               {i18n.t('replication.now')}
             </Button>
           )
