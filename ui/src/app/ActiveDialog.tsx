@@ -127,6 +127,9 @@ export function ActiveDialog() {
     case 'backup_job':
     case 'delete_backup_job':
     case 'backup_files':
+    case 'backup_target':
+    case 'delete_backup_target':
+    case 'offsite_copy':
     case 'backup_runs':
     case 'backup_settings':
     case 'restore':

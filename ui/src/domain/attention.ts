@@ -159,6 +159,8 @@ const PAGE_BY_PROBLEM: Readonly<Partial<Record<MessageKey, RemedyPage>>> = {
   'problem.cluster_network': 'network',
   'problem.backups_late': 'backups',
   'problem.backups_damaged': 'backups',
+  'problem.offsite_copy_failing': 'backups',
+  'problem.offsite_copy_late': 'backups',
   'problem.backup_settings_unreadable': 'backups',
   'problem.restore_test_failed': 'backups',
   'problem.restore_tests_overdue': 'backups',

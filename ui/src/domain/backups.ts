@@ -3,6 +3,8 @@
 import type { ApiError, ErrorCode, BackupInfo, BackupDestination, BackupRetention, BackupSelection, BackupStatus, PoolHost } from '../api/generated/contract';
 import type { I18n } from '../i18n/useI18n';
 import { createAgentNamer } from './agentNames';
+import type { BackupReports } from './backupCoverage';
+import { findRemoteTarget, isRemoteFolder } from './backupTargets';
 import type { Pool } from './pool';
 
 /** Selectable backup intervals. */
@@ -71,7 +73,7 @@ export function normalizeTarget({ folder, machine: hostId }: BackupDestination):
 
 /** The message that says what a form's target or selection lacks, if anything. */
 export function describeIncompleteForm(target: BackupDestination, selection: BackupSelection | undefined) {
-  if (target.machine === undefined && !target.folder.startsWith('/')) return 'backups.folder.hint';
+  if (target.machine === undefined && !target.folder.startsWith('/') && !isRemoteFolder(target.folder)) return 'backups.folder.hint';
   return selection && selection.instances.length + selection.groups.length === 0 ? 'backups.which.none' : undefined;
 }
 
@@ -132,8 +134,9 @@ export function backupTargetHostName(pool: Pool, { machine: targetId }: BackupDe
   return createAgentNamer(pool, i18n)(targetId, peer?.name ?? targetId.slice(0, 8));
 }
 
-/** Formats a target, such as "/mnt/nas" or "Host kvm-02". */
-export function formatBackupTarget(pool: Pool, target: BackupDestination, i18n: I18n): string {
+/** Formats a target, such as "/mnt/nas", "Host kvm-02" or the name of a remote target. */
+export function formatBackupTarget(pool: Pool, reports: BackupReports, target: BackupDestination, i18n: I18n): string {
+  if (isRemoteFolder(target.folder)) return findRemoteTarget(reports, target)?.spec.name ?? i18n.t('backup_targets.unknown');
   const host = backupTargetHostName(pool, target, i18n);
   return host === undefined ? target.folder : i18n.t('backups.target.host', { host });
 }

@@ -111,6 +111,11 @@ function describeProblem(problem: Problem, locale: string): HostProblem {
       const { folder } = problem;
       return { ...createProblem(`${kind} ${folder}`, { key: 'problem.backups_stay' }, { key: 'problem.backups_stay.line', values: { folder } }), canWait: true };
     }
+    case 'offsite_copy_failing':
+    case 'offsite_copy_late': {
+      const values = { job: problem.job, target: problem.target };
+      return createProblem(`${kind} ${problem.job}`, { key: `problem.${problem.kind}`, values }, { key: `problem.${problem.kind}.line`, values });
+    }
     case 'backups_damaged': {
       const { folder, backups: count } = problem;
       const descriptionKey = count === 0 ? 'problem.backups_damaged.line' : 'problem.backups_damaged.lost.line';

@@ -2,7 +2,7 @@
 
 import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
-import type { ApiError, BackupInfo, BackupJob, BackupLocation, InstanceAction, InstanceRequest, HostAddress, HostOutcome, PowerAction, SavedUser, StackTemplate, Template, User } from '../api/generated/contract';
+import type { ApiError, BackupInfo, BackupJob, BackupLocation, InstanceAction, InstanceRequest, HostAddress, HostOutcome, OffsiteCopy, PowerAction, RemoteTarget, SavedUser, StackTemplate, Template, User } from '../api/generated/contract';
 import type { AddablePart, HardwareTarget } from '../domain/hardware';
 import type { Message } from '../domain/message';
 import { HOME, type Route } from '../domain/route';
@@ -110,6 +110,11 @@ export type OpenDialog =
   | { readonly kind: 'delete_backup_job'; readonly job: BackupJob; readonly host: string }
   /** Browse the files in a backup by way of `host`. */
   | { readonly kind: 'backup_files'; readonly host: string; readonly backup: BackupInfo; readonly place: BackupLocation }
+  /** Add an S3 or SFTP target by way of `host`, or edit `target`. */
+  | { readonly kind: 'backup_target'; readonly host: string; readonly target?: RemoteTarget }
+  | { readonly kind: 'delete_backup_target'; readonly host: string; readonly target: RemoteTarget }
+  /** Configure the off-site copy of a backup job by way of `host`. */
+  | { readonly kind: 'offsite_copy'; readonly host: string; readonly job: BackupJob; readonly copy: OffsiteCopy | undefined }
   /** Show the runs of a backup job. */
   | { readonly kind: 'backup_runs'; readonly job: string; readonly name: string }
   /** Schedule the restore tests of a backup job. */

@@ -293,6 +293,20 @@ export const VIEWS: Readonly<Record<string, View>> = {
       await waitForElement('dialog form select');
     },
   },
+  'new backup target': { scene: 'office', open: ({ session }) => showDialog(session, { kind: 'backup_target', host: session.pool.getState().pool.order[0] ?? '' }) },
+  'off-site copy': {
+    scene: 'office',
+    open: async ({ session }) => {
+      const machine = session.pool.getState().pool.order[0] ?? '';
+      const spec = { name: 'Storage box', sftp: { host: 'backup.example.com', port: 22, user: 'millpond', path: '/srv/backups' } };
+      const copy = { target: { folder: 'target:box' }, retention: { daily: 7, weekly: 8, monthly: 12 }, upload_mbit_per_s: 50 };
+      await session.platform.call('machine_backups', { machine, action: { kind: 'save_target', id: 'box', target: { spec } } });
+      await session.platform.call('machine_backups', { machine, action: { kind: 'set_offsite_copy', job: 'nightly', copy } });
+      await showBackupJob(session);
+      const [first] = listPoolJobs(session.backups.store.getState().reports);
+      if (first) await showDialog(session, { kind: 'offsite_copy', host: machine, job: first.job, copy });
+    },
+  },
   'backup run history': {
     scene: 'office',
     open: async ({ session }) => {

@@ -6,6 +6,7 @@ import { BackupProblems } from '../../features/backups/BackupProblems';
 import { BackupTiles } from '../../features/backups/BackupTiles';
 import { CoverageTable } from '../../features/backups/CoverageTable';
 import { JobTable } from '../../features/backups/JobTable';
+import { RemoteTargetTable } from '../../features/backups/RemoteTargetTable';
 import { RepositoryTable } from '../../features/backups/RepositoryTable';
 import { useRestorePoints } from '../../features/backups/useRestorePoints';
 import { useI18n } from '../../i18n/useI18n';
@@ -27,6 +28,7 @@ export function BackupsPage() {
       <JobTable coverage={coverage} reports={reports} />
       <CoverageTable coverage={coverage} reports={reports} restorePoints={restorePoints} />
       <RepositoryTable coverage={coverage} reports={reports} />
+      <RemoteTargetTable reports={reports} />
     </Page>
   );
 }

@@ -3,13 +3,15 @@ import { BackupSettingsDialog } from './BackupSettingsDialog';
 import { DeleteJobDialog } from './DeleteJobDialog';
 import { BackupFilesDialog } from './files/BackupFilesDialog';
 import { JobDialog } from './JobDialog';
+import { OffsiteCopyDialog } from './OffsiteCopyDialog';
 import { RecoveryKeyDialog } from './RecoveryKeyDialog';
+import { DeleteRemoteTargetDialog, RemoteTargetDialog } from './RemoteTargetDialog';
 import { ReplaceKeyDialog } from './ReplaceKeyDialog';
 import { RestoreDialog } from './RestoreDialog';
 import { RestoreTestScheduleDialog } from './RestoreTestScheduleDialog';
 import { RunHistoryDialog } from './RunHistoryDialog';
 
-type BackupDialog = Extract<OpenDialog, { kind: 'backup_job' | 'delete_backup_job' | 'backup_files' | 'backup_runs' | 'backup_settings' | 'restore' | 'restore_test_schedule' | 'replace_recovery_key' | 'recovery_key' }>;
+type BackupDialog = Extract<OpenDialog, { kind: 'backup_job' | 'delete_backup_job' | 'backup_target' | 'delete_backup_target' | 'offsite_copy' | 'backup_files' | 'backup_runs' | 'backup_settings' | 'restore' | 'restore_test_schedule' | 'replace_recovery_key' | 'recovery_key' }>;
 
 /** The backup dialogs load together, so that a new recovery key replaces the form that requested it without a gap. */
 export function BackupDialogs({ dialog }: { dialog: BackupDialog }) {
@@ -20,6 +22,12 @@ export function BackupDialogs({ dialog }: { dialog: BackupDialog }) {
       return <DeleteJobDialog job={dialog.job} hostId={dialog.host} />;
     case 'backup_files':
       return <BackupFilesDialog key={dialog.backup.backup} request={dialog} />;
+    case 'backup_target':
+      return <RemoteTargetDialog key={dialog.target?.id} hostId={dialog.host} target={dialog.target} />;
+    case 'delete_backup_target':
+      return <DeleteRemoteTargetDialog hostId={dialog.host} target={dialog.target} />;
+    case 'offsite_copy':
+      return <OffsiteCopyDialog key={dialog.job.id} hostId={dialog.host} job={dialog.job} copy={dialog.copy} />;
     case 'backup_runs':
       return <RunHistoryDialog key={dialog.job} jobId={dialog.job} name={dialog.name} />;
     case 'backup_settings':

@@ -5,6 +5,7 @@ import { Link } from '../../components/Link';
 import type { BackupReport, BackupReports } from '../../domain/backupCoverage';
 import { listCoveredInstances, listOutdatedHosts, listPoolJobs } from '../../domain/backupJobs';
 import { listBackupHosts } from '../../domain/backups';
+import { isRemoteFolder, summarizeOffsiteCopy } from '../../domain/backupTargets';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
 import { describeError } from '../../domain/errors';
 import { useI18n } from '../../i18n/useI18n';
@@ -68,26 +69,46 @@ export function BackupProblems({ reports, restorePoints }: { reports: BackupRepo
   const listJobProblems = (host: PoolHost, { status }: BackupReport): readonly ReactNode[] => {
     const hostName = namer.within(host);
     const affectedJobs = jobs.map(({ job }) => job).filter(({ spec }) => listCoveredInstances(spec, pool, host).length > 0);
+    const openHost = <Link to={{ page: 'host', id: host.id }}>{i18n.t('backup_jobs.open_host')}</Link>;
     if (outdated.includes(host) && affectedJobs.length > 0) {
-      const openHost = <Link to={{ page: 'host', id: host.id }}>{i18n.t('backup_jobs.open_host')}</Link>;
       return [
         <Item key={`${host.id} outdated`} icon="warning" tone="warn" title={i18n.t('backup_jobs.outdated', { host: hostName })} trailing={openHost}>
           {i18n.t('backup_jobs.outdated.form', { hosts: hostName })}
         </Item>,
       ];
     }
-    return affectedJobs.flatMap(({ id, spec: { name } }) => {
+    const unsupported = status?.jobs && !status.remote_targets ? affectedJobs.filter(({ id, spec }) => isRemoteFolder(spec.target.folder) || summarizeOffsiteCopy(reports, id)) : [];
+    const upgrade = unsupported.length > 0 && (
+      <Item key={`${host.id} outdated`} icon="warning" tone="warn" title={i18n.t('backup_targets.outdated', { host: hostName })} trailing={openHost}>
+        {i18n.t('backup_targets.outdated.line', { jobs: formatNameList(unsupported.map(({ spec }) => spec.name), i18n) })}
+      </Item>
+    );
+    const targetProblems = affectedJobs.flatMap(({ id, spec: { name } }) => {
       const cause = status?.jobs?.find(({ job }) => job.id === id)?.problem;
       // Once a run has failed for this reason, the failed backups report it.
       if (!cause || status.instances.some(({ problem }) => problem?.message === cause.message)) return [];
       const retry = <RunBackupButton hostId={host.id} label={i18n.t('backups.restore.again')} onlyFailed />;
       return [<ErrorItem key={`${host.id} ${id}`} title={i18n.t('backup_jobs.problem', { host: hostName, name })} error={cause} actions={retry} />];
     });
+    return upgrade ? [upgrade, ...targetProblems] : targetProblems;
   };
+
+  const listOffsiteProblems = (hostId: string, host: string, { status }: BackupReport): readonly ReactNode[] =>
+    (status?.jobs ?? []).flatMap(({ job: { id, spec }, offsite }) => {
+      const [key, values] = [`${hostId} offsite ${id}`, { host, name: spec.name }];
+      const retry = <RunBackupButton hostId={hostId} label={i18n.t('backups.restore.again')} onlyFailed />;
+      if (offsite?.problem) return [<ErrorItem key={key} title={i18n.t('offsite.problem', values)} error={offsite.problem} note={i18n.t('offsite.problem.note')} actions={retry} />];
+      if (!offsite?.is_late) return [];
+      return [
+        <Item key={key} icon="warning" tone="warn" title={i18n.t('offsite.late', values)}>
+          {i18n.t('offsite.late.line')}
+        </Item>,
+      ];
+    });
 
   const problems = hosts.flatMap((host) => {
     const report = reports.get(host.id);
-    return report ? [...listJobProblems(host, report), ...listProblems(host.id, namer.within(host), report)] : [];
+    return report ? [...listJobProblems(host, report), ...listProblems(host.id, namer.within(host), report), ...listOffsiteProblems(host.id, namer.within(host), report)] : [];
   });
   if (problems.length + onOwnDisk.length === 0) return null;
   return (

@@ -26,7 +26,7 @@ export function FolderField({ host, ...fieldProps }: FolderFieldProps) {
   const reports = useBackupReports();
   const foldersInUse = [...hosts.values()].flatMap((other) => {
     const folder = backupTargetOf(reports.get(other.id)?.status)?.folder ?? '';
-    return other.id === host.id || folder === '' ? [] : [[folder, other] as const];
+    return other.id === host.id || !folder.startsWith('/') ? [] : [[folder, other] as const];
   });
   const folders = new Map([...suggestSharedDirectories(host, hosts.values()), ...foldersInUse]);
   const otherFolders = [...folders].filter(([folder]) => !storages.some(({ path }) => path === folder));

@@ -119,7 +119,7 @@ function StatusCard({ coverage, reports }: { coverage: BackupCoverage; reports: 
             {formatBackupInterval(config.every_hours, i18n)}
           </Fact>
         )}
-        {target && <Fact name={i18n.t('backups.column.target')}>{formatBackupTarget(pool, target, i18n)}</Fact>}
+        {target && <Fact name={i18n.t('backups.column.target')}>{formatBackupTarget(pool, reports, target, i18n)}</Fact>}
       </Facts>
       <ErrorNotice error={error} />
       {state === 'unprotected' && <p>{i18n.t('backups.excluded')}</p>}

@@ -5,6 +5,7 @@ import { ScheduleField } from '../../components/ScheduleField';
 import type { BackupReports } from '../../domain/backupCoverage';
 import { listCoveredInstances, listJobHosts, listOutdatedHosts, listPoolJobs } from '../../domain/backupJobs';
 import { backupTargetOf, describeIncompleteForm, formatBackupTarget, isSameTarget, listBackupHosts, listBackupPeers, normalizeTarget, RETENTION_PRESETS } from '../../domain/backups';
+import { isRemoteFolder } from '../../domain/backupTargets';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
 import { defaultSchedule, isValidSchedule } from '../../domain/schedule';
 import { useI18n } from '../../i18n/useI18n';
@@ -58,7 +59,7 @@ function JobForm({ job, fallbackHost, reports }: { job: BackupJob | undefined; f
   const result = { ...spec, name: spec.name.trim(), target: normalizeTarget(spec.target) };
 
   const hosts = listBackupHosts(pool.hosts.values());
-  const jobHosts = listJobHosts(pool, reports);
+  const jobHosts = listJobHosts(pool, reports).filter((member) => !isRemoteFolder(result.target.folder) || reports.get(member.id)?.status?.remote_targets);
   const hasInstances = (host: PoolHost) => listCoveredInstances(result, pool, host).length > 0;
   // A host with a selected instance tests the target before it accepts the job.
   const host = jobHosts.find(hasInstances) ?? jobHosts[0] ?? fallbackHost;
@@ -110,7 +111,7 @@ function JobForm({ job, fallbackHost, reports }: { job: BackupJob | undefined; f
         </Notice>
       )}
       {conflicts[0] && (
-        <Notice tone="warn">{i18n.t('backup_jobs.target.conflict', { hosts: namesOf(conflicts.map(({ member }) => member)), target: formatBackupTarget(pool, conflicts[0].inUse, i18n) })}</Notice>
+        <Notice tone="warn">{i18n.t('backup_jobs.target.conflict', { hosts: namesOf(conflicts.map(({ member }) => member)), target: formatBackupTarget(pool, reports, conflicts[0].inUse, i18n) })}</Notice>
       )}
       <ScheduleField value={spec.schedule} onChange={(schedule) => setSpec({ ...spec, schedule })} />
       <RetentionField value={spec.retention} onChange={(retention) => setSpec({ ...spec, retention })} />

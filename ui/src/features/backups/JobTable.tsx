@@ -5,18 +5,22 @@ import { DataTable, type Column } from '../../components/DataTable';
 import { summarizeBackups, type BackupCoverage, type BackupReports } from '../../domain/backupCoverage';
 import { listCoveredInstances, listJobHosts, listPoolJobs, type PoolJob } from '../../domain/backupJobs';
 import { formatBackupInterval, formatBackupTarget, formatRetention, listBackupHosts } from '../../domain/backups';
+import { chooseTargetHost, summarizeOffsiteCopy, type PoolOffsiteCopy } from '../../domain/backupTargets';
 import { createHostNamer } from '../../domain/displayNames';
 import { findRestoreTestSchedule } from '../../domain/restoreTests';
 import { formatSchedule } from '../../i18n/schedule';
 import { useI18n } from '../../i18n/useI18n';
 import { MenuButton } from '../../primitives/MenuButton';
 import { Card, EmptyState, Status } from '../../primitives/Page';
+import { tooltipProps } from '../../primitives/Tooltip';
 import { useSession } from '../../session';
 import { RunSummary, SummaryResult } from './BackupResult';
 import styles from './Backups.module.css';
 import { RunBackupButton } from './RunBackupButton';
 import { TruncatedText } from './TruncatedText';
 import { useBackupAction } from './useBackupAction';
+
+const OFFSITE_TONES = { failed: 'no', late: 'warn', copying: 'plain', current: 'ok', waiting: 'plain' } as const;
 
 /** A job of the pool, or the settings of a single host. */
 interface JobRow {
@@ -27,6 +31,7 @@ interface JobRow {
   readonly target: BackupDestination;
   readonly retention: BackupRetention;
   readonly result: ReactNode;
+  readonly offsite?: PoolOffsiteCopy | undefined;
   readonly actions: ReactNode;
 }
 
@@ -35,13 +40,16 @@ export function JobTable({ coverage, reports }: { coverage: readonly BackupCover
   const i18n = useI18n();
   const pool = useSession().pool((state) => state.pool);
   const hosts = listBackupHosts(pool.hosts.values());
-  const jobHostId = listJobHosts(pool, reports)[0]?.id ?? '';
+  // An older agent does not have the jobs whose target is remote.
+  const targetHostId = chooseTargetHost(pool, reports)?.id;
+  const jobHostId = targetHostId ?? listJobHosts(pool, reports)[0]?.id ?? '';
 
   const poolJobRow = (poolJob: PoolJob): JobRow => {
     const { id, spec } = poolJob.job;
     const counts = hosts.map((host) => listCoveredInstances(spec, pool, host).length).filter((count) => count > 0);
     const tests = findRestoreTestSchedule(id, reports);
     const schedules = [formatSchedule(spec.schedule, i18n), ...(tests ? [i18n.t('restore_tests.schedule.summary', { schedule: formatSchedule(tests, i18n) })] : [])].join(' · ');
+    const offsite = summarizeOffsiteCopy(reports, id);
     return {
       id,
       name: spec.name,
@@ -50,7 +58,8 @@ export function JobTable({ coverage, reports }: { coverage: readonly BackupCover
       target: spec.target,
       retention: spec.retention,
       result: poolJob.lastRun ? <RunSummary run={poolJob.lastRun} /> : <Status tone="plain">{i18n.t('backup_jobs.never')}</Status>,
-      actions: <PoolJobActions poolJob={poolJob} hostId={jobHostId} />,
+      offsite,
+      actions: <PoolJobActions poolJob={poolJob} hostId={jobHostId} offsite={offsite} supportsOffsite={targetHostId !== undefined} />,
     };
   };
   const hostJobRow = (host: PoolHost, config: BackupConfig): JobRow => {
@@ -74,13 +83,27 @@ export function JobTable({ coverage, reports }: { coverage: readonly BackupCover
   });
   const rows = [...listPoolJobs(reports).map(poolJobRow), ...hostJobRows];
 
+  const offsiteColumn: Column<JobRow> = {
+    id: 'offsite',
+    label: i18n.t('offsite.title'),
+    width: 124,
+    cell: ({ offsite }) =>
+      offsite ? (
+        <span {...tooltipProps(formatBackupTarget(pool, reports, offsite.copy.target, i18n))}>
+          <Status tone={OFFSITE_TONES[offsite.state]}>{i18n.t(`offsite.state.${offsite.state}`)}</Status>
+        </span>
+      ) : (
+        i18n.t('backups.summary.none')
+      ),
+  };
   const columns: readonly Column<JobRow>[] = [
     { id: 'name', label: i18n.t('backup_jobs.column.job'), sortKey: ({ name }) => name, cell: ({ name }) => <TruncatedText text={name} /> },
     { id: 'instances', label: i18n.t('backup_jobs.column.instances'), width: 112, optional: true, cell: ({ instances }) => instances },
     { id: 'schedule', label: i18n.t('backups.schedule'), cell: ({ schedule }) => schedule },
-    { id: 'target', label: i18n.t('backups.column.target'), optional: true, cell: ({ target }) => <TruncatedText text={formatBackupTarget(pool, target, i18n)} /> },
+    { id: 'target', label: i18n.t('backups.column.target'), optional: true, cell: ({ target }) => <TruncatedText text={formatBackupTarget(pool, reports, target, i18n)} /> },
     { id: 'retention', label: i18n.t('backups.retention'), optional: true, cell: ({ retention }) => <TruncatedText text={formatRetention(retention, i18n)} /> },
     { id: 'result', label: i18n.t('backup_jobs.column.last_run'), width: 168, cell: ({ result }) => result },
+    ...(rows.some(({ offsite }) => offsite) ? [offsiteColumn] : []),
     { id: 'actions', label: i18n.t('table.actions'), hideLabel: true, width: 132, cell: ({ actions }) => <div className={styles.rowActions}>{actions}</div> },
   ];
   const isLoading = hosts.some(({ id, link }) => link.state === 'connected' && !reports.has(id));
@@ -99,7 +122,7 @@ export function JobTable({ coverage, reports }: { coverage: readonly BackupCover
   );
 }
 
-function PoolJobActions({ poolJob: { job }, hostId }: { poolJob: PoolJob; hostId: string }) {
+function PoolJobActions({ poolJob: { job }, hostId, offsite, supportsOffsite }: { poolJob: PoolJob; hostId: string; offsite: PoolOffsiteCopy | undefined; supportsOffsite: boolean }) {
   const i18n = useI18n();
   const { openDialog } = useSession().view.getState();
   const { run, isBusy } = useBackupAction(hostId, 'toast');
@@ -113,6 +136,11 @@ function PoolJobActions({ poolJob: { job }, hostId }: { poolJob: PoolJob; hostId
         actions={[
           { label: i18n.t('backup_jobs.history'), run: () => openDialog({ kind: 'backup_runs', job: id, name: spec.name }) },
           { label: i18n.t('backup_jobs.edit'), run: () => openDialog({ kind: 'backup_job', job }) },
+          {
+            label: i18n.t('offsite.open'),
+            disabledReason: supportsOffsite ? undefined : i18n.t('backup_targets.no_host'),
+            run: () => openDialog({ kind: 'offsite_copy', host: hostId, job, copy: offsite?.copy }),
+          },
           { label: i18n.t('restore_tests.schedule'), run: () => openDialog({ kind: 'restore_test_schedule', job }) },
           {
             label: i18n.t(spec.is_paused ? 'backup_jobs.resume' : 'backup_jobs.pause'),

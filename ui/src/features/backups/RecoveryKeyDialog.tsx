@@ -2,6 +2,7 @@ import { useState } from 'react';
 
 import type { ApiError, HostOutcome } from '../../api/generated/contract';
 import { backupTargetHostName, backupTargetOf } from '../../domain/backups';
+import { findRemoteTarget, formatRemoteLocation } from '../../domain/backupTargets';
 import { formatDateTime } from '../../domain/format';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
 import { useI18n } from '../../i18n/useI18n';
@@ -32,7 +33,9 @@ export function RecoveryKeyDialog({ hostId, recoveryKey, problem, otherOutcomes 
   const i18n = useI18n();
   const pool = session.pool((state) => state.pool);
   const { hosts } = pool;
-  const config = backupTargetOf(useBackupReports('foreground').get(hostId)?.status);
+  const reports = useBackupReports('foreground');
+  const config = backupTargetOf(reports.get(hostId)?.status);
+  const remoteTarget = config && findRemoteTarget(reports, config);
   const targetHost = config && backupTargetHostName(pool, config, i18n);
   const coveredIds = [...new Set([hostId, ...otherOutcomes.filter(({ error }) => error === null).map((outcome) => outcome.machine)])];
   const coveredNames = coveredIds.flatMap((id) => hosts.get(id) ?? []).map(createHostNamer(i18n).within);
@@ -63,7 +66,7 @@ export function RecoveryKeyDialog({ hostId, recoveryKey, problem, otherOutcomes 
           <p>{i18n.t('backups.key.printed', { date: formatDateTime(printedAt, i18n.locale) })}</p>
           <pre>{recoveryKey}</pre>
           {coverageNote}
-          {config && <p>{targetHost === undefined ? i18n.t('backups.where', { folder: config.folder }) : i18n.t('backups.where.host', { host: targetHost })}</p>}
+          {config && <p>{targetHost === undefined ? i18n.t('backups.where', { folder: remoteTarget ? formatRemoteLocation(remoteTarget.spec) : config.folder }) : i18n.t('backups.where.host', { host: targetHost })}</p>}
           <p>{i18n.t('backups.key.use')}</p>
           <p>{i18n.t('backups.key.secret')}</p>
         </PrintSheet>

@@ -34,7 +34,7 @@ export function RepositoryTable({ coverage, reports }: { coverage: readonly Back
   }));
   const renderTarget = ({ report }: HostRow) => {
     const target = backupTargetOf(report?.status);
-    return target && <TruncatedText text={formatBackupTarget(pool, target, i18n)} />;
+    return target && <TruncatedText text={formatBackupTarget(pool, reports, target, i18n)} />;
   };
   const columns: readonly Column<HostRow>[] = [
     {

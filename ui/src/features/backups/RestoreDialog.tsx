@@ -5,7 +5,8 @@ import { useCallback, useEffect, useState, type KeyboardEvent } from 'react';
 import type { ApiError, BackupLocation, BackupInfo, PoolHost } from '../../api/generated/contract';
 import { activeVirtualIp } from '../../domain/virtualIp';
 import type { BackupReport } from '../../domain/backupCoverage';
-import { backupTargetOf, listBackupHosts, listBackupPeers, groupBackupsByInstance } from '../../domain/backups';
+import { backupTargetOf, isSameTarget, listBackupHosts, listBackupPeers, groupBackupsByInstance } from '../../domain/backups';
+import { isRemoteFolder, remoteFolderOf } from '../../domain/backupTargets';
 import { formatDateTime, formatMib } from '../../domain/format';
 import { createAgentNamer } from '../../domain/agentNames';
 import type { Message } from '../../domain/message';
@@ -90,9 +91,13 @@ function RestoreForm({ host, report, request, onHostChange }: SharedProps & { ho
   const needsOtherSource = fromOtherHost || (requestedInstanceId !== undefined && host.id !== request.host);
   // A host without backups of its own is probably the backup target of its peers.
   const likelySource = needsOtherSource && !hasOwnBackups && peers.length > 0 ? host.host?.id : undefined;
-  /** `SOURCE_OWN`, `SOURCE_FOLDER`, or the agent ID of a host that stores other hosts' backups. */
-  const [source, setSource] = useState(hasOwnBackups && !needsOtherSource ? SOURCE_OWN : (likelySource ?? SOURCE_FOLDER));
-  const [folder, setFolder] = useState(config?.folder ?? '');
+  const remoteTargets = report.status?.remote_targets ?? [];
+  const likelyRemote = remoteTargets.map(remoteFolderOf).find((remote) => !hasOwnBackups || remote === config.folder);
+  /** `SOURCE_OWN`, `SOURCE_FOLDER`, the folder that names a remote target, or the agent ID of a host that stores other hosts' backups. */
+  const [source, setSource] = useState(hasOwnBackups && !needsOtherSource ? SOURCE_OWN : (likelyRemote ?? likelySource ?? SOURCE_FOLDER));
+  const [folder, setFolder] = useState(config && !isRemoteFolder(config.folder) ? config.folder : '');
+  const place = source === SOURCE_FOLDER ? { folder: folder.trim() } : isRemoteFolder(source) ? { folder: source } : { machine: source };
+  const isOffsiteCopy = report.status?.jobs?.some(({ offsite }) => offsite && isSameTarget(offsite.copy.target, { folder: '', ...place }));
   const [key, setKey] = useState('');
   const [isKeyVisible, setKeyVisible] = useState(false);
   const [listing, setListing] = useState<{ place: BackupLocation; found: readonly BackupInfo[] } | undefined>(undefined);
@@ -133,7 +138,7 @@ function RestoreForm({ host, report, request, onHostChange }: SharedProps & { ho
     setListRequested(true);
     setListError(undefined);
     setListing(undefined);
-    const result = await fetchListing({ ...(source === SOURCE_FOLDER ? { folder: folder.trim() } : { machine: source }), key: key.trim() });
+    const result = await fetchListing({ ...place, key: key.trim() });
     setListing(result.listing);
     setListError(result.error);
     setListRequested(false);
@@ -236,6 +241,7 @@ function RestoreForm({ host, report, request, onHostChange }: SharedProps & { ho
         options={[
           ...(hasOwnBackups ? [{ value: SOURCE_OWN, label: i18n.t('backups.restore.own') }] : []),
           { value: SOURCE_FOLDER, label: i18n.t('backups.restore.folder') },
+          ...remoteTargets.map((target) => ({ value: remoteFolderOf(target), label: i18n.t('backup_targets.source', { name: target.spec.name }) })),
           // Offer this even if the host has no peers left: the host that made the backups may have failed.
           ...(host.host ? [{ value: host.host.id, label: i18n.t('backups.restore.held') }] : []),
           ...peers.map((peer) => ({ value: peer.host, label: i18n.t('backups.restore.host', { host: peerName(peer.host, peer.name) }) })),
@@ -253,7 +259,7 @@ function RestoreForm({ host, report, request, onHostChange }: SharedProps & { ho
           <Field
             type={isKeyVisible ? 'text' : 'password'}
             label={i18n.t('backups.key.typed')}
-            hint={i18n.t('backups.key.typed.hint')}
+            hint={i18n.join(i18n.t('backups.key.typed.hint'), isOffsiteCopy ? i18n.t('offsite.key.hint') : undefined)}
             value={key}
             onKeyDown={listOnEnter}
             problem={isKeyMalformed ? i18n.t('backups.key.typed.bad') : undefined}

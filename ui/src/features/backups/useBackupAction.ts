@@ -38,7 +38,8 @@ export function useBackupAction(hostId: string, errorDisplay: 'inline' | 'toast'
       }
       // The key gets its own dialog, so that it is shown even if the user has left the form meanwhile.
       if (key !== undefined) session.view.getState().openDialog({ kind: 'recovery_key', host: hostId, key, problem, others });
-      void session.backups.refresh([hostId, ...others.map(({ machine }) => machine)]);
+      const changesAllHosts = action.kind === 'save_target' || action.kind === 'delete_target' || action.kind === 'set_offsite_copy';
+      void session.backups.refresh(changesAllHosts ? [...session.backups.store.getState().reports.keys()] : [hostId, ...others.map(({ machine }) => machine)]);
       return result;
     } catch (thrown) {
       if (errorDisplay === 'inline' && thrown instanceof CommandRefused) setError(thrown.error);

@@ -3,6 +3,7 @@ import { app } from './app';
 import { audit } from './audit';
 import { backupFiles } from './backupFiles';
 import { backups } from './backups';
+import { backupTargets } from './backupTargets';
 import { classes } from './classes';
 import { clusterNetwork } from './clusterNetwork';
 import { diskMove } from './diskMove';
@@ -90,6 +91,7 @@ export const en = {
   ...classes,
   ...backupFiles,
   ...backups,
+  ...backupTargets,
   ...audit,
   ...health,
   ...metrics,

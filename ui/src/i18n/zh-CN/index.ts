@@ -4,6 +4,7 @@ import { app } from './app';
 import { audit } from './audit';
 import { backupFiles } from './backupFiles';
 import { backups } from './backups';
+import { backupTargets } from './backupTargets';
 import { classes } from './classes';
 import { clusterNetwork } from './clusterNetwork';
 import { diskMove } from './diskMove';
@@ -88,6 +89,7 @@ export const zhCN: Catalogue = {
   ...classes,
   ...backupFiles,
   ...backups,
+  ...backupTargets,
   ...audit,
   ...health,
   ...metrics,

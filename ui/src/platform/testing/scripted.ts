@@ -42,6 +42,7 @@ import {
 } from '../platform';
 import { DEFAULT_SETTINGS } from '../../session/settings';
 import { ScriptedBackupJobs } from './backupJobs';
+import { ScriptedBackupTargets } from './backupTargets';
 import { BACKUP_STATUS, DAMAGED_REPOSITORY, listBackupRecords, listStoredBackups, LOST_HOST_BACKUPS } from './backups';
 import { previewBatch } from './batch';
 import { handleBackupFilesCommand, isBackupFilesCommand } from './backupFiles';
@@ -130,6 +131,7 @@ export class ScriptedPlatform implements Platform {
   /** Hosts with backups enabled; initially only the first host. */
   private readonly backupHosts: Set<string>;
   private readonly backupJobs = new ScriptedBackupJobs();
+  private readonly backupTargets = new ScriptedBackupTargets();
   private readonly restoreTests = new ScriptedRestoreTests();
   private readonly exports = new ScriptedExports();
   readonly users = new ScriptedUsers({ pool: () => this.pool, update: (update) => this.updatePool(update) });
@@ -418,7 +420,7 @@ export class ScriptedPlatform implements Platform {
         this.setDraining({ machine: command.args.host, draining: command.name === 'maintenance_enter' });
         return null;
       case 'machine_backups':
-        return this.restoreTests.handle(this.pool, command.args.action) ?? this.restoreTests.extend(this.handleBackupAction(command.args));
+        return this.restoreTests.handle(this.pool, command.args.action) ?? this.backupTargets.handle(command.args.action) ?? this.backupTargets.extend(this.restoreTests.extend(this.handleBackupAction(command.args)));
       case 'backups_find':
         return this.findBackups(command.args);
       case 'machine_storage':
