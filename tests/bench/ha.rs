@@ -58,13 +58,14 @@ const FAILURE_ROUNDS: u64 = 5;
 const WRITE_ROUNDS: u64 = 9;
 
 /// The measurements, each named after its main figure.
-const MEASUREMENTS: [&str; 6] = [
+const MEASUREMENTS: [&str; 7] = [
     "agent_idle_cpu_percent",
     "failover_s",
     "sync_stall_s",
     "sync_write_vs_qemu_mirror",
     "double_runs",
     "sync_acknowledged_writes_lost",
+    "ceph_acknowledged_writes_lost",
 ];
 
 #[tokio::main]
@@ -82,6 +83,7 @@ async fn main() {
             "sync_write_vs_qemu_mirror" => report_write_cost().await,
             "double_runs" => report_double_runs().await,
             "sync_acknowledged_writes_lost" => report_lost_writes("sync", Protection::Synchronous, 50),
+            "ceph_acknowledged_writes_lost" => report_lost_writes("ceph", Protection::Ceph, 10),
             _ => panic!("unknown figure {name}; expected one of {MEASUREMENTS:?}"),
         }
     }
@@ -174,10 +176,7 @@ async fn report_write_cost() {
         vs_unreplicated.push(synchronous / unreplicated);
     }
     for (name, ratios) in [("qemu_mirror", vs_mirror), ("unreplicated", vs_unreplicated)] {
-        println!(
-            "bench sync_write_vs_{name} {:.2} x",
-            median_and_worst(ratios).0
-        );
+        println!("bench sync_write_vs_{name} {:.2} x", median_and_worst(ratios).0);
     }
 }
 

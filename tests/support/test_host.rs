@@ -89,6 +89,11 @@ impl TestHost {
         subnet_address(self.number, 2)
     }
 
+    /// Returns the address at which this host reaches the local computer.
+    pub fn local_address(&self) -> Ipv4Addr {
+        subnet_address(self.number, 1)
+    }
+
     /// Adds IPv6 link-local addresses to the veth pair. Returns the host's address, scoped to the local
     /// interface: `fe80::2%millpond7`.
     pub fn link_local_address(&self) -> Result<String, TestError> {

@@ -9,6 +9,7 @@ use api::{HaState, REPLICATION_SYNCHRONOUS};
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
+use support::{CephCluster, CephOptions, TestHost};
 use tokio::time::Instant;
 
 use super::faults::Fault;
@@ -41,6 +42,37 @@ const REPLICA_FAULT_DURATIONS_MS: [u64; 3] = [2_000, 7_000, 14_000];
 #[derive(Debug, Clone, Copy)]
 pub enum Protection {
     Synchronous,
+    Ceph,
+}
+
+/// One Ceph cluster for all pools. They reach it through the local computer, so a host that is cut off from its
+/// pool can still write to its disks.
+struct SharedCeph {
+    cluster: CephCluster,
+    /// The cluster listens on the local end of this host's link.
+    link: TestHost,
+}
+
+impl SharedCeph {
+    fn start() -> Self {
+        let link = TestHost::new().expect("host namespace is created");
+        let options = CephOptions {
+            address: link.local_address().into(),
+            ..CephOptions::default()
+        };
+        let cluster = CephCluster::start_with(&options).expect("Ceph starts");
+        Self { cluster, link }
+    }
+
+    async fn attach(&self, pool: &LedgerPool) {
+        let request = self.cluster.attach_request();
+        for host in &pool.hosts {
+            let [ceph, gateway] = [&self.link, &host.netns].map(|netns| netns.local_address().to_string());
+            host.exec("ip", &["route", "add", &ceph, "via", &gateway]);
+            let attached = host.client.attach_ceph(&host.context, &request).await;
+            attached.expect("Ceph is attached");
+        }
+    }
 }
 
 /// A fault on one host, with its start and end in milliseconds.
@@ -151,13 +183,16 @@ pub struct WriteStats {
 }
 
 /// Runs one schedule. Returns whether the instance failed over, and the number of lost writes.
-async fn run_schedule(seed: u64, protection: Protection) -> (bool, usize) {
+async fn run_schedule(seed: u64, ceph: Option<&SharedCeph>) -> (bool, usize) {
     let schedule = generate_schedule(seed);
     eprintln!("seed {seed}: {schedule:?}");
     let mut pool = LedgerPool::start_with_fillable_replica().await;
     let disk_count = if seed.is_multiple_of(3) { 2 } else { 1 };
-    let (storage, every_minutes) = match protection {
-        Protection::Synchronous => (None, REPLICATION_SYNCHRONOUS),
+    let (storage, every_minutes) = if let Some(ceph) = ceph {
+        ceph.attach(&pool).await;
+        (Some(CephCluster::POOL), 60)
+    } else {
+        (None, REPLICATION_SYNCHRONOUS)
     };
     let ledger = pool.create_ledger("ledger", disk_count, storage).await;
     pool.protect(ledger.id, every_minutes).await;
@@ -172,7 +207,10 @@ async fn run_schedule(seed: u64, protection: Protection) -> (bool, usize) {
 
 /// Runs `SEEDS` schedules, by default `default_seeds`.
 pub fn run(protection: Protection, default_seeds: u64) -> WriteStats {
-    let results = run_seeds(default_seeds, async |seed| run_schedule(seed, protection).await);
+    let ceph = matches!(protection, Protection::Ceph).then(SharedCeph::start);
+    let results = run_seeds(default_seeds, async |seed| {
+        run_schedule(seed, ceph.as_ref()).await
+    });
     let mut stats = WriteStats {
         failed_seeds: failed_seeds(&results),
         ..WriteStats::default()
@@ -193,6 +231,15 @@ mod long {
     #[test]
     fn synchronous_instance_loses_no_acknowledged_write() {
         let stats = run(Protection::Synchronous, 6);
+        assert!(
+            stats.lost_writes == 0 && stats.failed_seeds.is_empty(),
+            "{stats:?}"
+        );
+    }
+
+    #[test]
+    fn instance_on_ceph_loses_no_acknowledged_write() {
+        let stats = run(Protection::Ceph, 4);
         assert!(
             stats.lost_writes == 0 && stats.failed_seeds.is_empty(),
             "{stats:?}"
