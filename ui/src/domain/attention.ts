@@ -156,6 +156,8 @@ const PAGE_BY_PROBLEM: Readonly<Partial<Record<MessageKey, RemedyPage>>> = {
   'problem.disk_almost_full': 'storage',
   'problem.disk_filling': 'storage',
   'problem.storage_lost': 'storage',
+  'problem.ceph_warning': 'storage',
+  'problem.ceph_error': 'storage',
   'problem.cluster_network': 'network',
   'problem.backups_late': 'backups',
   'problem.backups_damaged': 'backups',
@@ -174,18 +176,18 @@ function hostProblemAlerts(host: PoolHost, i18n: I18n): AttentionItem[] {
   // A storage's state arrives with the usage figures, up to a minute before the health report names it.
   const lostStorage = listStoragePools(host)
     .filter(({ state }) => state === 'lost')
-    .map(({ name }): { id: string; title: Message; description: Message } => ({
+    .map(({ name }): { id: string; title: Message; description: Message; isShared?: boolean } => ({
       id: name,
       title: { key: 'problem.storage_lost', values: { storage: name } },
       description: { key: 'problem.storage_lost.line' },
     }));
   const problems = new Map([...lostStorage, ...urgentProblems(listHostProblems(host, i18n.locale))].map((problem) => [problem.id, problem]));
-  return [...problems.values()].map(({ id, title, description }) => {
+  return [...problems.values()].map(({ id, title, description, isShared = false }) => {
     const page = PAGE_BY_PROBLEM[title.key];
     return {
-      id: `problem ${host.id} ${id}`,
+      id: isShared ? `problem ${id}` : `problem ${host.id} ${id}`,
       tone: 'warn',
-      title: i18n.t('health.notification', { host: createHostNamer(i18n).title(host), problem: i18n.format(title) }),
+      title: isShared ? i18n.format(title) : i18n.t('health.notification', { host: createHostNamer(i18n).title(host), problem: i18n.format(title) }),
       detail: i18n.format(description),
       remedies: [page ? { kind: 'open_page', page } : { kind: 'open_host', host: host.id }],
     };

@@ -15,6 +15,8 @@ export interface HostProblem {
   readonly description: Message;
   /** Whether the problem is minor enough to be shown only in the host's panel. */
   readonly canWait: boolean;
+  /** Whether its cause is outside the host, so that several hosts may report it. */
+  readonly isShared?: boolean;
   /** Id of the affected instance, whose block on the map also shows the problem. */
   readonly instance?: string;
   /** Id of the instance to stop on this host to resolve the problem. */
@@ -146,6 +148,11 @@ function describeProblem(problem: Problem, locale: string): HostProblem {
     case 'machine_silent': {
       const { machine: hostName } = problem;
       return createProblem(`${kind} ${hostName}`, { key: 'problem.machine_silent', values: { host: hostName } }, { key: 'problem.machine_silent.line' });
+    }
+    case 'ceph_unhealthy': {
+      const title = { key: problem.is_error ? 'problem.ceph_error' : 'problem.ceph_warning', values: { storage: problem.storage } } as const;
+      const description = { key: 'problem.ceph.line', values: { checks: problem.checks.join('; ') } } as const;
+      return { ...createProblem(`${kind} ${problem.storage}`, title, description), isShared: true };
     }
     case 'storage_lost':
       return createProblem(problem.storage, { key: 'problem.storage_lost', values: { storage: problem.storage } }, { key: 'problem.storage_lost.line' });

@@ -54,25 +54,26 @@ export function unavailableStorageFor({ spec }: Pick<Instance, 'spec'>, host: Pi
 const FREE_SPACE_TOLERANCE_MIB = 1024;
 
 /** Whether a storage pool appears to be on the same disk as the host's own data, judging by size and free space. */
-export function isOnHostDisk({ state, total_mib: total, available_mib: available }: Storage, usage: HostUsage | null): boolean {
+export function isOnHostDisk({ kind = 'directory', state, total_mib: total, available_mib: available }: Storage, usage: HostUsage | null): boolean {
+  if (kind !== 'directory') return false;
   // An older agent does not report its free disk space.
   if (state !== 'ready' || usage?.disk_available_mib === undefined) return false;
   return total > 0 && total === usage.disk_total_mib && Math.abs(available - usage.disk_available_mib) <= FREE_SPACE_TOLERANCE_MIB;
 }
 
-/** The storage pools suitable for backups: those that are ready and would survive the loss of the host's own disk. */
+/** The storage pools suitable for backups: those that hold files, are ready and would survive the loss of the host's own disk. */
 export function backupStorageCandidates(host: Pick<PoolHost, 'usage'>): readonly Storage[] {
-  return listStoragePools(host).filter((storage) => storage.state === 'ready' && !isOnHostDisk(storage, host.usage));
+  return listStoragePools(host).filter((storage) => storage.kind !== 'ceph' && storage.state === 'ready' && !isOnHostDisk(storage, host.usage));
 }
 
 /**
  * Storage directories that at least two other hosts share and this host does not use, each with a host that has it at
  * that path. They must be network shares, so this host may have mounted them too. A storage pool on a single host may
- * be a local disk.
+ * be a local disk, and a share that an agent mounts has another path on each host.
  */
 export function suggestSharedDirectories(host: PoolHost, hosts: Iterable<PoolHost>): ReadonlyMap<string, PoolHost> {
   const ownIds = new Set(listStoragePools(host).map(({ id }) => id));
-  const candidates = [...hosts].flatMap((other) => backupStorageCandidates(other).flatMap(({ id, path }) => (ownIds.has(id) ? [] : [{ id, path, other }])));
+  const candidates = [...hosts].flatMap((other) => backupStorageCandidates(other).flatMap(({ id, path, source }) => (ownIds.has(id) || source !== undefined ? [] : [{ id, path, other }])));
   const shared = candidates.filter(({ id, other }) => candidates.some((entry) => entry.id === id && entry.other !== other));
   return new Map(shared.map(({ path, other }) => [path, other]));
 }

@@ -1,6 +1,6 @@
 // The pool's storage as one list: how full each location is, and what is stored on it.
 
-import type { HostUsage, Instance, Mib, PoolHost, Storage } from '../api/generated/contract';
+import type { CephStorage, HostUsage, Instance, Mib, PoolHost, Storage, StorageKind } from '../api/generated/contract';
 import { NO_INSTANCES, type Pool } from './pool';
 import { isOnHostDisk, listStoragePools } from './storagePools';
 
@@ -14,7 +14,7 @@ export interface StorageMount {
 }
 
 /** `degraded` is shared storage that only some of its hosts can use. */
-export type StorageStatus = 'unavailable' | 'degraded' | 'almost_full' | 'unknown' | 'online';
+export type StorageStatus = 'unavailable' | 'ceph_error' | 'degraded' | 'almost_full' | 'ceph_warning' | 'unknown' | 'online';
 
 /** Measured space of a file system, including whatever other programs store on it. */
 export interface StorageSpace {
@@ -26,6 +26,10 @@ export interface StorageSpace {
 export interface StorageLocation {
   readonly id: string;
   readonly kind: 'local' | 'directory' | 'shared';
+  /** What provides the space. A share that any host's agent mounts counts as a share. */
+  readonly backend: StorageKind;
+  /** The cluster, with its health only if a connected host can reach it. */
+  readonly ceph: CephStorage | undefined;
   /** Undefined for a local disk. */
   readonly name: string | undefined;
   readonly mounts: readonly StorageMount[];
@@ -46,8 +50,14 @@ function measure(totalMib: Mib, availableMib: Mib | undefined): StorageSpace | u
   return totalMib > 0 && availableMib !== undefined ? { totalMib, usedMib: Math.max(0, totalMib - availableMib) } : undefined;
 }
 
-function statusOfUsable(space: StorageSpace | undefined): StorageStatus {
-  return space && usedFraction(space) >= ALMOST_FULL_FRACTION ? 'almost_full' : 'online';
+function statusOfUsable(space: StorageSpace | undefined, ceph?: CephStorage): StorageStatus {
+  if (ceph?.health?.status === 'error') return 'ceph_error';
+  if (space && usedFraction(space) >= ALMOST_FULL_FRACTION) return 'almost_full';
+  return ceph?.health?.status === 'warning' ? 'ceph_warning' : 'online';
+}
+
+function withoutHealth({ fsid, monitors, pool, user }: CephStorage): CephStorage {
+  return { fsid, monitors, pool, user };
 }
 
 function localLocation(host: PoolHost, usage: HostUsage): StorageLocation {
@@ -55,6 +65,8 @@ function localLocation(host: PoolHost, usage: HostUsage): StorageLocation {
   return {
     id: host.id,
     kind: 'local',
+    backend: 'directory',
+    ceph: undefined,
     name: undefined,
     mounts: [{ host, storage: undefined }],
     status: host.link.state === 'connected' ? statusOfUsable(space) : 'unknown',
@@ -71,12 +83,16 @@ function addedLocation(id: string, mounts: readonly { host: PoolHost; storage: S
   const isLostSomewhere = current.some(({ storage }) => storage.state === 'lost');
   const space = ready && measure(ready.storage.total_mib, ready.storage.available_mib);
   const statusIfLost = ready ? 'degraded' : 'unavailable';
+  const lastCeph = mounts[0]?.storage.ceph;
+  const ceph = ready?.storage.ceph ?? (lastCeph && withoutHealth(lastCeph));
   return {
     id,
     kind: mounts.length > 1 ? 'shared' : 'directory',
+    backend: mounts.find(({ storage }) => storage.kind !== undefined)?.storage.kind ?? 'directory',
+    ceph,
     name: mounts[0]?.storage.name,
     mounts,
-    status: isLostSomewhere ? statusIfLost : ready ? statusOfUsable(space) : 'unknown',
+    status: isLostSomewhere ? statusIfLost : ready ? statusOfUsable(space, ceph) : 'unknown',
     space,
     allocatedMib: mounts.reduce((sum, { storage }) => sum + storage.promised_mib, 0),
     isOnLocalDisk: mounts.some(({ host, storage }) => isOnHostDisk(storage, host.usage)),
@@ -95,15 +111,25 @@ export function listStorageLocations(hosts: Iterable<PoolHost>): readonly Storag
   return [...local, ...[...mountsById].map(([id, mounts]) => addedLocation(id, mounts))];
 }
 
-/** Adds up the measured space, counting each file system once. Undefined if nothing was measured. */
+/**
+ * Adds up the measured space, counting each file system once. The pools of a Ceph cluster draw on the same free space,
+ * so only the largest figure counts. Undefined if nothing was measured.
+ */
 export function sumStorageSpace(locations: readonly StorageLocation[]): StorageSpace | undefined {
-  const spaces = locations.flatMap(({ space, isOnLocalDisk }) => (space && !isOnLocalDisk ? [space] : []));
-  if (spaces.length === 0) return undefined;
-  return spaces.reduce((sum, { usedMib, totalMib }) => ({ usedMib: sum.usedMib + usedMib, totalMib: sum.totalMib + totalMib }));
+  let usedMib = 0;
+  const freeBySource = new Map<string, Mib>();
+  for (const { id, space, ceph, isOnLocalDisk } of locations) {
+    if (!space || isOnLocalDisk) continue;
+    const source = ceph?.fsid ?? id;
+    usedMib += space.usedMib;
+    freeBySource.set(source, Math.max(freeBySource.get(source) ?? 0, space.totalMib - space.usedMib));
+  }
+  if (freeBySource.size === 0) return undefined;
+  return { usedMib, totalMib: [...freeBySource.values()].reduce((sum, freeMib) => sum + freeMib, usedMib) };
 }
 
 /** Statuses from most to least urgent. */
-export const STORAGE_STATUS_ORDER: readonly StorageStatus[] = ['unavailable', 'degraded', 'almost_full', 'unknown', 'online'];
+export const STORAGE_STATUS_ORDER: readonly StorageStatus[] = ['unavailable', 'ceph_error', 'degraded', 'almost_full', 'ceph_warning', 'unknown', 'online'];
 
 /** The location to look at first: one with a problem, or otherwise the fullest. */
 export function mostUrgentLocation(locations: readonly StorageLocation[]): StorageLocation | undefined {

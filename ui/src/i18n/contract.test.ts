@@ -20,6 +20,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   BootDeviceKind: (kind) => [`hardware.part.${kind}`],
   CapabilityName: (name) => [`capability.${name}`, `capability.${name}.lacks`, `capability.${name}.fix`],
   CapabilityState: (state) => [`host.capability.${state}`],
+  CephHealthStatus: (status) => [`storage.ceph.health.${status}`],
   ChartKind: (kind) => [`metrics.chart.${kind}`],
   ClockBase: (clock) => [`hardware.clock.${clock}`],
   ConnectionState: (state) => [`connection.${state}`],
@@ -72,6 +73,8 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   RosterProblem: (problem) => [`classes.roster.${problem}`],
   ScalingReason: (reason) => [`services.why.${reason}`],
   ScsiController: (controller) => [`hardware.scsi.${controller}`],
+  ShareProtocol: (protocol) => [`storage.kind.${protocol}`],
+  StorageKind: (kind) => [`storage.kind.${kind}`],
   // An unknown state is shown as stale.
   SyncState: (state) => (state === 'unknown' ? [] : [`sync.state.${state}`, `sync.status.${state}`]),
   TaskAction: (action) => [`task.${action}`, `task.${action}.named`],

@@ -352,6 +352,8 @@ export const VIEWS: Readonly<Record<string, View>> = {
     scene: 'storages',
     open: ({ session }) => showDialog(session, { kind: 'add_storage', host: session.pool.getState().pool.order[0] ?? '' }),
   },
+  'Ceph storage': { scene: 'network_storage', open: ({ session }) => showPageWith(session, { page: 'storage' }, 'main dl') },
+  'replace Ceph key': { scene: 'network_storage', open: ({ session }) => showDialog(session, { kind: 'replace_ceph_key', storage: 'storage-vms', user: 'millpond' }) },
   'instance with unavailable storage': { scene: 'storages', open: ({ session }) => selectInstance(session, 'files', 'overview') },
   'instance with first boot errors': { scene: 'storages', open: ({ session }) => selectInstance(session, 'shop', 'overview') },
   'images': { scene: 'image_download', open: ({ session }) => showPageWith(session, { page: 'images' }, 'main tbody th') },

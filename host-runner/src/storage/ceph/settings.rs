@@ -40,13 +40,21 @@ pub enum InvalidSettings {
 impl InvalidSettings {
     /// Converts this to an API error.
     pub fn to_api(&self) -> ApiError {
-        let field = match self {
-            Self::NoMonitors | Self::Monitor(_) | Self::TooManyMonitors => "monitors",
-            Self::Pool => "pool",
-            Self::User | Self::SeveralUsers(_) => "user",
-            Self::NoKey | Self::Key => "key",
+        let (field, why) = match self {
+            Self::NoMonitors | Self::Monitor(_) | Self::TooManyMonitors => ("monitors", "ceph_monitors"),
+            Self::Pool => ("pool", "ceph_pool"),
+            Self::User => ("user", "ceph_user"),
+            Self::SeveralUsers(_) => ("user", "ceph_several_users"),
+            Self::NoKey => ("key", "ceph_no_key"),
+            Self::Key => ("key", "ceph_key"),
         };
-        ApiError::new(ErrorCode::MalformedRequest, self.to_string()).with("field", field)
+        let error = ApiError::new(ErrorCode::MalformedRequest, self.to_string())
+            .with("field", field)
+            .with("why", why);
+        match self {
+            Self::SeveralUsers(users) => error.with("users", users.join(", ")),
+            _ => error,
+        }
     }
 }
 

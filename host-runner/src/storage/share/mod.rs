@@ -34,7 +34,9 @@ impl InvalidShare {
 
     /// Converts this to an API error.
     pub fn to_api(self) -> ApiError {
-        ApiError::new(ErrorCode::MalformedRequest, self.to_string()).with("field", self.field)
+        ApiError::new(ErrorCode::MalformedRequest, self.to_string())
+            .with("field", self.field)
+            .with("why", format!("share_{}", self.field))
     }
 }
 

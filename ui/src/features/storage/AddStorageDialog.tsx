@@ -1,21 +1,26 @@
 import { useState } from 'react';
 
-import type { PoolHost, StorageAction } from '../../api/generated/contract';
-import { describeError } from '../../domain/errors';
+import type { PoolHost } from '../../api/generated/contract';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
-import { canAddStorage, storageSharingCandidates, listStoragePools } from '../../domain/storagePools';
+import { canAddStorage, listStoragePools } from '../../domain/storagePools';
 import { useI18n } from '../../i18n/useI18n';
-import { CommandRefused } from '../../platform';
 import { Checkbox, Field, Select } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
-import { Disclosure, Notice } from '../../primitives/Panel';
+import { Notice } from '../../primitives/Panel';
 import { useSession } from '../../session';
-import { showCommandError } from '../../session/instances';
 import { useCloseDialog } from '../../session/useCloseDialog';
+import { RejectionNotices } from './RejectionNotices';
+import { canMount, draftBlocker, EMPTY_DRAFT, otherHostsFor, STORAGE_TYPES, toAction, type StorageDraft } from './storageDraft';
+import { CephFields, FolderFields, ShareFields } from './StorageFields';
+import { useStorageAction } from './useStorageAction';
+
+function folderPaths(host: PoolHost): readonly string[] {
+  return listStoragePools(host).flatMap(({ kind = 'directory', path }) => (kind === 'directory' ? [path] : []));
+}
 
 /**
- * Dialog that adds a folder on a host as storage for instance disks. Without `hostId`, it also asks for the host. A
- * rejection is shown in the form.
+ * Dialog that adds a folder, a network share or a Ceph pool as storage for instance disks. Without `hostId`, it also
+ * asks for the host. It stays open while any host rejects the storage; submitting it again is harmless.
  */
 export function AddStorageDialog({ hostId }: { hostId: string | undefined }) {
   const session = useSession();
@@ -23,84 +28,68 @@ export function AddStorageDialog({ hostId }: { hostId: string | undefined }) {
   const pool = session.pool((state) => state.pool);
   const candidates = [...pool.hosts.values()].filter(canAddStorage);
   const [selectedId, setSelectedId] = useState(hostId ?? candidates[0]?.id ?? '');
-  const host = pool.hosts.get(selectedId);
-  const [path, setPath] = useState('');
-  const [name, setName] = useState('');
-  const [addToAll, setAddToAll] = useState(false);
-  const otherHosts = host ? storageSharingCandidates(host, pool.hosts.values()) : [];
-  const suggestedPaths = [...new Set(otherHosts.flatMap((otherHost) => listStoragePools(otherHost).map((storage) => storage.path)))];
-  const [rejection, setRejection] = useState<CommandRefused | undefined>(undefined);
-  const [isBusy, setBusy] = useState(false);
+  const [draft, setDraft] = useState<StorageDraft>(EMPTY_DRAFT);
+  const [addToAllChoice, setAddToAll] = useState<boolean | undefined>(undefined);
+  const { perform, isBusy, rejections, clearRejections } = useStorageAction();
   const close = useCloseDialog();
+  const host = pool.hosts.get(selectedId);
   if (!host) return null;
+
+  const { type } = draft;
+  const isShare = type === 'nfs' || type === 'smb';
+  const change = (changed: Partial<StorageDraft>) => setDraft({ ...draft, ...changed });
   const formatHosts = (hosts: readonly PoolHost[]) => formatNameList(hosts.map(createHostNamer(i18n).within), i18n);
-  const isAbsolute = path.trim().startsWith('/');
-  /**
-   * Adds the storage on another host and resolves to whether that host now has it. Each failure is reported
-   * separately, because the folder may not be mounted on every host.
-   */
-  const addToHost = async (otherHost: PoolHost, action: Extract<StorageAction, { kind: 'add' }>) => {
-    if (listStoragePools(otherHost).some((storage) => storage.path === action.path)) return true;
-    try {
-      await session.platform.call('machine_storage', { machine: otherHost.id, action });
-      return true;
-    } catch (thrown) {
-      showCommandError(session.toasts, thrown);
-      return false;
-    }
-  };
+  const otherHosts = otherHostsFor(type, host, pool.hosts.values());
+  // A folder may be local to one host, whereas network storage is usually meant for all.
+  const addToAll = addToAllChoice ?? type !== 'directory';
+  const blocker = draftBlocker(draft, host);
   const add = async () => {
-    setBusy(true);
-    try {
-      const action = { kind: 'add', path: path.trim(), ...(name.trim() !== '' && { name: name.trim() }) } as const;
-      const storageName = await session.platform.call('machine_storage', { machine: host.id, action });
-      close();
-      const targets = addToAll ? otherHosts : [];
-      const succeeded = await Promise.all(targets.map((otherHost) => addToHost(otherHost, action)));
-      const hostNames = formatHosts([host, ...targets.filter((_, index) => succeeded[index])]);
-      session.toasts.getState().show({ kind: 'said', message: { key: 'storages.added', values: { name: storageName ?? '', host: hostNames } } });
-    } catch (thrown) {
-      if (thrown instanceof CommandRefused) setRejection(thrown);
-      else showCommandError(session.toasts, thrown);
-    }
-    setBusy(false);
+    const others = addToAll ? otherHosts : [];
+    const existing = others.filter((other) => type === 'directory' && folderPaths(other).includes(draft.path.trim()));
+    const targets = [host, ...others.filter((other) => !existing.includes(other))];
+    const { name, accepted } = await perform(targets, () => toAction(draft));
+    if (accepted.length === targets.length) close();
+    if (accepted.length > 0) session.toasts.getState().show({ kind: 'said', message: { key: 'storages.added', values: { name, host: formatHosts([...accepted, ...existing]) } } });
   };
-  const errorText = rejection && describeError(rejection.error, i18n);
   return (
     <FormDialog
       title={hostId === undefined ? i18n.t('storage.add') : i18n.t('storages.add.title', { host: formatHosts([host]) })}
       subtitle={i18n.t('storages.add.line')}
       closeLabel={i18n.t('dialog.close')}
       cancelLabel={i18n.t('dialog.cancel')}
-      submit={{
-        label: i18n.t('storage.add'),
-        icon: 'plus',
-        disabledReason: isBusy ? i18n.t('storages.add.asking') : isAbsolute ? undefined : i18n.t('storages.add.path.hint'),
-      }}
+      submit={{ label: i18n.t('storage.add'), icon: 'plus', disabledReason: blocker && i18n.t(blocker) }}
+      busyLabel={isBusy ? i18n.t('storage.form.checking') : undefined}
+      note={isBusy && type !== 'directory' ? <small role="status">{i18n.t('storage.form.checking.line')}</small> : rejections.length > 0 && <RejectionNotices rejections={rejections} />}
       onClose={close}
       onSubmit={() => {
-        if (isAbsolute && !isBusy) void add();
+        if (blocker === undefined && !isBusy) void add();
       }}
     >
+      <Select
+        label={i18n.t('storage.column.type')}
+        value={type}
+        options={STORAGE_TYPES.map((value) => ({ value, label: i18n.t(`storage.kind.${value}`) }))}
+        onValue={(value) => {
+          change({ type: STORAGE_TYPES.find((known) => known === value) ?? type });
+          clearRejections();
+        }}
+        hint={i18n.t(`storage.form.${type}.line`)}
+      />
       {hostId === undefined && (
         <Select label={i18n.t('host.title')} value={selectedId} options={candidates.map((option) => ({ value: option.id, label: createHostNamer(i18n).title(option) }))} onValue={setSelectedId} />
       )}
-      <Field label={i18n.t('storages.add.path')} value={path} suggestions={suggestedPaths} placeholder="/mnt/disk" onValue={setPath} hint={i18n.t('storages.add.path.hint')} />
-      <Field label={i18n.t('storages.add.name')} value={name} onValue={setName} hint={i18n.t('storages.add.name.hint')} />
+      {isShare && !canMount(host) && <Notice tone="warn">{i18n.t('storage.form.needs_root')}</Notice>}
+      {type === 'directory' && <FolderFields draft={draft} onChange={change} suggestions={[...new Set(otherHosts.flatMap(folderPaths))]} />}
+      {isShare && <ShareFields draft={draft} onChange={change} protocol={type} />}
+      {type === 'ceph' && <CephFields draft={draft} onChange={change} />}
+      <Field label={i18n.t('storages.add.name')} value={draft.name} onValue={(name) => change({ name })} hint={i18n.t(type === 'ceph' ? 'storage.form.ceph.name.hint' : 'storages.add.name.hint')} />
       {otherHosts.length > 0 && (
         <Checkbox
           label={i18n.t('storages.add.everywhere')}
           checked={addToAll}
           onCheck={setAddToAll}
-          hint={i18n.t('storages.add.everywhere.hint', { hosts: formatHosts(otherHosts) })}
+          hint={i18n.t(type === 'directory' ? 'storages.add.everywhere.hint' : 'storage.form.everywhere.hint', { hosts: formatHosts(otherHosts) })}
         />
-      )}
-      {errorText && (
-        <Notice tone="no">
-          <b>{errorText.cause}</b>
-          {errorText.remedy !== undefined && <p>{errorText.remedy}</p>}
-          <Disclosure title={i18n.t('details.technical')}>{errorText.details}</Disclosure>
-        </Notice>
       )}
     </FormDialog>
   );

@@ -1,5 +1,6 @@
 import { useMemo, useState } from 'react';
 
+import type { Storage } from '../../api/generated/contract';
 import { DataTable, type Column } from '../../components/DataTable';
 import { Link } from '../../components/Link';
 import { createHostNamer } from '../../domain/displayNames';
@@ -10,6 +11,7 @@ import { useI18n, type I18n } from '../../i18n/useI18n';
 import { SegmentedControl } from '../../primitives/Filters';
 import { Card } from '../../primitives/Page';
 import { Disclosure, Notice } from '../../primitives/Panel';
+import { CephFacts } from './CephFacts';
 import { locationTitle } from './labels';
 import styles from './Storage.module.css';
 
@@ -52,7 +54,7 @@ export function LocationDetails({ pool, location }: { pool: Pool; location: Stor
   const [filter, setFilter] = useState<(typeof FILTERS)[number]>('all');
   const isShared = location.kind === 'shared';
   const columns = useMemo(() => buildColumns(i18n, isShared), [i18n, isShared]);
-  const paths = new Set(location.mounts.flatMap(({ storage }) => storage?.path ?? []));
+  const paths = new Set(location.mounts.flatMap(({ storage }) => storage?.source ?? storage?.path ?? []));
   const options = FILTERS.map((id) => ({ id, label: i18n.t(`storage.filter.${id}`) }));
   return (
     <Card
@@ -62,6 +64,11 @@ export function LocationDetails({ pool, location }: { pool: Pool; location: Stor
       actions={location.kind === 'local' && <SegmentedControl label={i18n.t('storage.column.type')} options={options} selected={filter} onSelect={setFilter} />}
     >
       <LocationNotices location={location} />
+      {location.ceph && (
+        <div className={styles.ceph}>
+          <CephFacts ceph={location.ceph} />
+        </div>
+      )}
       <DataTable
         label={i18n.t('storage.contents')}
         rows={listVolumes(pool, location).filter(({ kind }) => filter === 'all' || kind === filter)}
@@ -74,6 +81,11 @@ export function LocationDetails({ pool, location }: { pool: Pool; location: Stor
   );
 }
 
+function lostRemedy({ ceph, source, path }: Storage, i18n: I18n): string {
+  if (ceph) return i18n.t('storage.lost.ceph');
+  return source === undefined ? i18n.t('storages.lost.remedy', { path }) : i18n.t('storage.lost.share', { source });
+}
+
 function LocationNotices({ location }: { location: StorageLocation }) {
   const i18n = useI18n();
   return (
@@ -84,7 +96,7 @@ function LocationNotices({ location }: { location: StorageLocation }) {
           host.link.state === 'connected' && (
             <Notice key={host.id} tone="no">
               <b>{i18n.t('storage.lost', { name: storage.name, host: createHostNamer(i18n).within(host) })}</b>
-              <p>{i18n.t('storages.lost.remedy', { path: storage.path })}</p>
+              <p>{lostRemedy(storage, i18n)}</p>
               <Disclosure title={i18n.t('details.technical')}>{storage.problem}</Disclosure>
             </Notice>
           ),

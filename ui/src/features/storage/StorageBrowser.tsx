@@ -11,7 +11,7 @@ import { MenuButton, type MenuAction } from '../../primitives/MenuButton';
 import { Card, Meter, Status } from '../../primitives/Page';
 import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
-import { locationName, locationTitle, STATUS_TONES } from './labels';
+import { locationName, locationTitle, locationType, STATUS_TONES } from './labels';
 import { LocationDetails } from './LocationDetails';
 import styles from './Storage.module.css';
 
@@ -41,7 +41,14 @@ function buildColumns(i18n: I18n, select: (id: string) => void): readonly Column
         </button>
       ),
     },
-    { id: 'type', label: i18n.t('storage.column.type'), width: 96, optional: true, sortKey: ({ kind }) => kind, cell: ({ kind }) => <span className={styles.secondary}>{i18n.t(`storage.kind.${kind}`)}</span> },
+    {
+      id: 'type',
+      label: i18n.t('storage.column.type'),
+      width: 104,
+      optional: true,
+      sortKey: (location) => locationType(location, i18n),
+      cell: (location) => <span className={styles.secondary}>{locationType(location, i18n)}</span>,
+    },
     {
       id: 'host',
       label: i18n.t('host.title'),
@@ -55,7 +62,7 @@ function buildColumns(i18n: I18n, select: (id: string) => void): readonly Column
     {
       id: 'status',
       label: i18n.t('storage.column.status'),
-      width: 130,
+      width: 140,
       sortKey: ({ status }) => STORAGE_STATUS_ORDER.indexOf(status),
       cell: ({ status }) => <Status tone={STATUS_TONES[status]}>{i18n.t(`storage.status.${status}`)}</Status>,
     },
@@ -105,11 +112,16 @@ function RowMenu({ location }: { location: StorageLocation }) {
       showCommandError(session.toasts, thrown);
     }
   };
-  const actions = location.mounts.flatMap(({ host, storage }): MenuAction[] => {
+  const cephUsers = new Set(location.mounts.flatMap(({ storage }) => storage?.ceph?.user ?? []));
+  const keyActions = [...cephUsers].map(
+    (user): MenuAction => ({ label: i18n.t('storage.key.replace', { user }), run: () => session.view.getState().openDialog({ kind: 'replace_ceph_key', storage: location.id, user }) }),
+  );
+  const removals = location.mounts.flatMap(({ host, storage }): MenuAction[] => {
     if (!storage) return [];
     const hostName = createHostNamer(i18n).within(host);
     const disabledReason = host.link.state === 'connected' ? undefined : i18n.t('blocked.link');
     return [{ label: i18n.t('storage.remove', { host: hostName }), isDanger: true, disabledReason, run: () => void remove(host.id, hostName, storage.name) }];
   });
+  const actions = [...keyActions, ...removals];
   return actions.length > 0 && <MenuButton compact label={i18n.t('hosts.actions', { name: locationTitle(location, i18n) })} actions={actions} />;
 }

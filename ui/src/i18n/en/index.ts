@@ -42,6 +42,7 @@ import { settings } from './settings';
 import { snapshots } from './snapshots';
 import { stacks } from './stacks';
 import { start } from './start';
+import { networkStorage } from './networkStorage';
 import { storage } from './storage';
 import { tasks } from './tasks';
 import { users } from './users';
@@ -72,6 +73,7 @@ export const en = {
   ...hosts,
   ...hostPages,
   ...storage,
+  ...networkStorage,
   ...network,
   ...install,
   ...clusterNetwork,

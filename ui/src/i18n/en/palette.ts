@@ -60,7 +60,7 @@ export const palette = {
   'palette.also.off': 'power off poweroff shutdown switch turn node',
   'palette.also.import': 'proxmox pve vmware esxi vsphere libvirt kvm hyper-v hyperv virtualbox ova ovf vmx vhdx vzdump migrate convert v2v',
   'palette.also.new': 'server vm guest create add launch',
-  'palette.also.add_storage': 'datastore directory folder shared NAS NFS SMB CIFS',
+  'palette.also.add_storage': 'datastore directory folder shared NAS NFS SMB CIFS Ceph RBD',
   'palette.also.add_host': 'node join cluster pool',
   'palette.also.ha': 'high availability failover quorum fencing cluster',
   'palette.also.cluster_network': 'create link nodes hosts wireguard',

@@ -44,5 +44,5 @@ export const storage = {
   'storage.add': 'Add storage',
   'storage.no_host': 'No host is connected.',
   'storage.remove': 'Remove from {{host}}',
-  'storage.removed': 'Storage {{name}} was removed from {{host}}. Its folder is unchanged.',
+  'storage.removed': 'Storage {{name}} was removed from {{host}}. Its data is unchanged.',
 } as const;

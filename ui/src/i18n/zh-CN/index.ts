@@ -43,6 +43,7 @@ import { settings } from './settings';
 import { snapshots } from './snapshots';
 import { stacks } from './stacks';
 import { start } from './start';
+import { networkStorage } from './networkStorage';
 import { storage } from './storage';
 import { tasks } from './tasks';
 import { users } from './users';
@@ -70,6 +71,7 @@ export const zhCN: Catalogue = {
   ...hosts,
   ...hostPages,
   ...storage,
+  ...networkStorage,
   ...network,
   ...install,
   ...clusterNetwork,

@@ -63,7 +63,7 @@ export const palette: InWords<typeof english> = {
   'palette.also.off': '电源 关闭 关机 断电 节点 shutdown poweroff',
   'palette.also.import': '迁移 迁入 转换 搬迁',
   'palette.also.new': '服务器 云主机 虚拟机 客户机 创建 新建 添加 启动 vm',
-  'palette.also.add_storage': '数据存储 目录 文件夹 共享 NAS NFS SMB CIFS',
+  'palette.also.add_storage': '数据存储 目录 文件夹 共享 NAS NFS SMB CIFS Ceph RBD',
   'palette.also.add_host': '节点 宿主机 机器 加入 集群 资源池',
   'palette.also.ha': '高可用 故障转移 故障切换 仲裁 隔离 集群 HA',
   'palette.also.cluster_network': '创建集群 互联 组网 节点 主机 WireGuard',

@@ -47,5 +47,5 @@ export const storage: InWords<typeof english> = {
   'storage.add': '添加存储',
   'storage.no_host': '没有已连接的主机。',
   'storage.remove': '从 {{host}} 移除',
-  'storage.removed': '已从 {{host}} 移除存储 {{name}}，其文件夹保持不变。',
+  'storage.removed': '已从 {{host}} 移除存储 {{name}}，其数据保持不变。',
 };

@@ -1,6 +1,7 @@
 // Fixture pools ("scenes") for tests and screenshots, and builders for their hosts and instances.
 
 import type {
+  CephHealth,
   ApiError,
   Capability,
   PlannedMigration,
@@ -225,6 +226,11 @@ export function buildStorage(name: string, path: string, problem?: string): Stor
     available_mib: 2_900_000,
     ...(problem !== undefined && { problem }),
   };
+}
+
+export function buildCephStorage(pool: string, health: CephHealth = { status: 'ok', checks: [] }): Storage {
+  const ceph = { fsid: '6a085292-56a1-4c60-b15c-a0ff2e2fc562', monitors: ['10.0.8.1:3300', '10.0.8.2:3300', '10.0.8.3:3300'], pool, user: 'millpond', health };
+  return { ...buildStorage(pool, `rbd:${pool}`), kind: 'ceph', ceph, promised_mib: 200_000 };
 }
 
 /** Options for `buildInstance`. All other fields of the instance are derived or have defaults. */
@@ -639,6 +645,7 @@ export const SCENES: Readonly<Record<string, () => PoolSnapshot>> = {
   stack_capacity: stackCapacityScene,
   stacks: runningStacksScene,
   storages: storageScene,
+  network_storage: networkStorageScene,
   synchronous: synchronousScene,
   backed_up: backupScene,
   classroom: classroomScene,
@@ -843,6 +850,19 @@ function runningStacksScene(): PoolSnapshot {
   );
   const hostsWithServices = hosts.flatMap((host) => (host.host?.links ? withServices([host], () => roles) : host));
   return { version, machines: hostsWithServices.map((host) => withAllocations(host, placed)), instances: placed };
+}
+
+/** Four hosts that share a degraded Ceph pool and an NFS export. */
+function networkStorageScene(): PoolSnapshot {
+  const pool = SCENES['office']?.() ?? buildPool([], []);
+  const checks = [
+    { code: 'OSD_DOWN', summary: '1 osds down' },
+    { code: 'PG_DEGRADED', summary: 'Degraded data redundancy: 5120/46080 objects degraded (11.111%), 43 pgs degraded' },
+  ];
+  const storages: Storage[] = [buildCephStorage('vms', { status: 'warning', checks }), { ...buildStorage('nas', '/mnt/millpond/nas'), kind: 'nfs', source: 'nas.lan:/srv/vms', promised_mib: 0 }];
+  const problem = { kind: 'ceph_unhealthy' as const, storage: 'vms', is_error: false, checks: checks.map(({ summary }) => summary) };
+  const health = { problems: [problem], notifications: { generation: 0 } };
+  return { ...pool, machines: pool.machines.map((host) => ({ ...host, host: host.host && { ...host.host, health }, usage: host.usage && { ...host.usage, storages } })) };
 }
 
 /**

@@ -53,7 +53,8 @@ import { buildMetricsCharts } from './metrics';
 import { listDisksAtStake, generatePlan, checkRecovery, findReserveViolations } from './plans';
 import { predictRecovery } from './recovery';
 import { ScriptedRestoreTests } from './restoreTests';
-import { fixtureId, buildInstance, buildHost, buildStorage, TEMPLATES, withAllocations } from './scenes';
+import { fixtureId, buildInstance, buildHost, TEMPLATES, withAllocations } from './scenes';
+import { storageAddedBy } from './storageActions';
 import { applySnapshotAction, applySnapshotPolicy, completePendingSnapshots } from './snapshots';
 import { findHostGroup, listStackMemberIds, buildStackSecrets, buildRoleService, STACK_TEMPLATES, planStackPlacement, withServices } from './stacks';
 import { applyTaskAction, buildImportTask, sceneTasks } from './tasks';
@@ -566,11 +567,12 @@ export class ScriptedPlatform implements Platform {
   private handleStorageAction({ machine: host, action }: CommandArgs<'machine_storage'>): string | null {
     const current = this.pool.machines.find(({ id }) => id === host);
     if (!current?.usage) return null;
-    const others = (current.usage.storages ?? []).filter(({ name }) => name !== action.name);
-    const name = action.name ?? 'disk';
-    const added = action.kind === 'add' ? [buildStorage(name, action.path)] : [];
-    this.updatePool({ hosts: [{ ...current, usage: { ...current.usage, storages: [...others, ...added] } }] });
-    return action.kind === 'add' ? name : null;
+    if (action.kind === 'replace_ceph_key') return action.name;
+    const added = storageAddedBy(action);
+    const replacedName = action.kind === 'remove' ? action.name : added?.name;
+    const others = (current.usage.storages ?? []).filter(({ name }) => name !== replacedName);
+    this.updatePool({ hosts: [{ ...current, usage: { ...current.usage, storages: added ? [...others, added] : others } }] });
+    return added?.name ?? null;
   }
 
   private createBatch(batch: InstanceBatch): BatchOutcome {
