@@ -162,6 +162,65 @@ describe('additional storage', () => {
   });
 });
 
+describe('network storage', () => {
+  async function openAddDialog(user: UserEvent, type: string) {
+    await openStoragePage(user);
+    await user.click(screen.getByRole('button', { name: 'Add storage' }));
+    const dialog = within(await screen.findByRole('dialog'));
+    await user.selectOptions(dialog.getByLabelText('Type'), type);
+    const fill = async (label: string, text: string) => {
+      await user.click(dialog.getByLabelText(label));
+      await user.paste(text);
+    };
+    return { dialog, fill, submit: () => user.click(dialog.getByRole('button', { name: 'Add storage' })) };
+  }
+
+  it('shows a Ceph warning once for all hosts, with its checks, and replaces the key on each host', async () => {
+    const { user, argsOf } = setup({}, 'network_storage');
+    expect(await screen.findAllByText('The Ceph cluster of vms reports a warning')).toHaveLength(1);
+    await openStoragePage(user);
+    expect(await findLocationRow(/^nas on /)).toHaveTextContent('NFS');
+    expect(await findLocationRow(/^vms on /)).toHaveTextContent(/Ceph RBD.*4 hosts.*Ceph warning/);
+    expect(screen.getByRole('region', { name: /^vms on / })).toHaveTextContent('1 osds down');
+    await user.click(screen.getByRole('button', { name: /^Actions for vms / }));
+    await user.click(screen.getByRole('menuitem', { name: 'Replace key of client.millpond…' }));
+    await user.type(await screen.findByLabelText('New key'), 'AQ=={Enter}');
+    expect(await screen.findByText(/^The key of vms was replaced on /)).toBeVisible();
+    expect(argsOf('machine_storage')).toMatchObject(Array(4).fill({ action: { kind: 'replace_ceph_key', name: 'vms', request: { key: 'AQ==' } } }));
+  });
+
+  it('attaches Ceph on all hosts, and keeps the form open for a host that fails', async () => {
+    let attempts = 0;
+    const unreachable = { code: 'ceph_failed', message: 'no', details: { why: 'unreachable', pool: 'fast' } } as const;
+    const { user, argsOf } = setup({ refuse: ({ name }) => (name === 'machine_storage' && ++attempts === 2 ? unreachable : undefined) }, 'office');
+    const { dialog, fill, submit } = await openAddDialog(user, 'Ceph RBD');
+    await fill('RBD pool', 'fast');
+    await fill('ceph.conf and keyring', 'mon_host = a');
+    await submit();
+    expect(await dialog.findByRole('alert')).toHaveTextContent(/^Failed on kvm-\d+: The Ceph monitors cannot be reached.*3300/);
+    expect(argsOf('machine_storage')).toMatchObject(Array(4).fill({ action: { kind: 'attach_ceph', request: { pool: 'fast', config: 'mon_host = a' } } }));
+    await submit();
+    await waitFor(() => expect(screen.queryByRole('dialog')).toBeNull());
+    expect(await findLocationRow(/^fast on /)).toHaveTextContent('4 hosts');
+  });
+
+  it('tries a wrong SMB password on one host only, and does not send it for NFS', async () => {
+    const rejected = { code: 'mount_failed', message: 'no', details: { why: 'login_rejected', source: '//nas/vms' } } as const;
+    const { user, argsOf } = setup({ refuse: ({ name }) => (name === 'machine_storage' ? rejected : undefined) }, 'office');
+    const { dialog, fill, submit } = await openAddDialog(user, 'SMB');
+    await fill('File server', 'nas');
+    await fill('Share', 'vms');
+    await fill('User', 'ada');
+    await fill('Password', ' secret');
+    await submit();
+    expect(await dialog.findByRole('alert')).toHaveTextContent('rejects the user or password');
+    await user.selectOptions(dialog.getByLabelText('Type'), 'NFS');
+    await submit();
+    const mount = (request: object) => ({ machine: expect.any(String) as string, action: { kind: 'mount_share', request: { server: 'nas', share: 'vms', ...request } } });
+    expect(argsOf('machine_storage')).toEqual([mount({ protocol: 'smb', user: 'ada', password: ' secret' }), mount({ protocol: 'nfs' })]);
+  });
+});
+
 describe('an instance’s first boot', () => {
   it('is shown while in progress, and with its errors afterwards', async () => {
     const { user } = setup();

@@ -75,7 +75,8 @@ export function listAlerts({ pool, report, backups, nowMs }: PoolObservation, i1
     ...hosts.filter(isUnexpectedlyDown).map((host) => unreachableHostAlert(pool, host, i18n)),
     ...failedInstanceAlerts(pool, i18n),
     ...outOfSyncItems(pool, 'stale', i18n),
-    ...hosts.flatMap((host) => hostProblemAlerts(host, i18n)),
+    // A problem that several hosts report has one id.
+    ...new Map(hosts.flatMap((host) => hostProblemAlerts(host, i18n)).map((item) => [item.id, item])).values(),
     ...failedBackupAlerts(pool, backups, i18n),
     ...serviceAlerts(pool, nowMs, i18n),
     ...failbackAlerts(pool, nowMs, i18n),

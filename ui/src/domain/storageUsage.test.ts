@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import type { DiskSpec, PoolHost, Storage } from '../api/generated/contract';
-import { buildHost, buildInstance, buildStorage, fixtureId } from '../platform/testing/scenes';
+import { buildCephStorage, buildHost, buildInstance, buildStorage, fixtureId } from '../platform/testing/scenes';
 import { poolFromSnapshot } from './pool';
 import { listStorageLocations, listVolumes, mostUrgentLocation, sumStorageSpace } from './storageUsage';
 
@@ -24,6 +24,19 @@ describe('storage locations', () => {
     expect(locations.map(({ kind }) => kind)).toEqual(['local', 'local', 'shared']);
     expect(locations[2]).toMatchObject({ name: 'nas', allocatedMib: 1000, space: { usedMib: 2000, totalMib: 8000 } });
     expect(sumStorageSpace(locations)).toEqual({ usedMib: 112_000, totalMib: 208_000 });
+  });
+
+  it('count the free space of a Ceph cluster once for all of its pools', () => {
+    const cephPool = (name: string, usedMib: number) => ({ ...buildCephStorage(name), total_mib: usedMib + 5000, available_mib: 5000 });
+    const pools = [cephPool('vms', 1000), cephPool('scratch', 300)];
+    expect(sumStorageSpace(listStorageLocations([host(1, undefined, ...pools), host(2, undefined, ...pools)]))).toEqual({ usedMib: 1300, totalMib: 6300 });
+  });
+
+  it('show the health of Ceph only while a connected host reports it', () => {
+    const reporter = host(1, undefined, buildCephStorage('vms', { status: 'error', checks: [] }));
+    expect(listStorageLocations([reporter])[1]).toMatchObject({ backend: 'ceph', status: 'ceph_error' });
+    const stale = listStorageLocations([disconnected(reporter)])[1];
+    expect([stale?.status, stale?.ceph?.pool, stale?.ceph?.health]).toEqual(['unknown', 'vms', undefined]);
   });
 
   it('keep different storage with the same name apart', () => {

@@ -44,11 +44,11 @@ describe('message catalogues', () => {
   it('reserve “server” for programs such as SSH, and never use it for an instance', () => {
     // Search synonyms may use terms that the UI does not display.
     const displayed = [...Object.entries(en), ...Object.entries(zhCN)].filter(([key]) => !key.startsWith('palette.also.'));
-    expect(displayed.filter(([, text]) => /(?<!(?:SSH|web|time) )(?:\bservers?\b(?! 20\d\d)|服务器)|台实例/i.test(text))).toEqual([]);
+    expect(displayed.filter(([, text]) => /(?<!文件|(?:file|SSH|web|time) )(?:\bservers?\b(?! 20\d\d)|服务器)|台实例/i.test(text))).toEqual([]);
   });
 
   it('leave only proper names and units untranslated', () => {
-    const allowed = ['Millpond', 'Tiny', 'Linux', 'QEMU', 'microVM', 'CPU', 'vCPU', 'GiB', 'W', 'Docker', 'Windows', 'UEFI', 'TPM', 'VirtIO', 'SCSI', 'SATA', 'IDE', 'USB', 'PCI'];
+    const allowed = ['Millpond', 'NFS', 'SMB', 'Ceph', 'RBD', 'Tiny', 'Linux', 'QEMU', 'microVM', 'CPU', 'vCPU', 'GiB', 'W', 'Docker', 'Windows', 'UEFI', 'TPM', 'VirtIO', 'SCSI', 'SATA', 'IDE', 'USB', 'PCI'];
     for (const [key, text] of Object.entries(zhCN)) {
       if (/\p{Script=Han}/u.test(text)) continue;
       const latinWords = text.replace(/\{\{.*?\}\}/g, '').match(/\p{Letter}+/gu) ?? [];

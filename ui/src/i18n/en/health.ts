@@ -13,7 +13,7 @@ export const health = {
   'problem.filesystem_damaged': 'File system on {{device}} damaged',
   'problem.filesystem_damaged.line': 'Copy important data to another disk, then check this one with fsck.',
   'problem.storage_lost': '{{storage}} is unavailable',
-  'problem.storage_lost.line': 'Instances with disks on this storage are waiting for it. Check that it is mounted or reachable, and that its server is running.',
+  'problem.storage_lost.line': 'Instances with disks on this storage are waiting for it. Check that it is mounted or reachable, and that the system providing it is powered on.',
   'problem.memory_pressure': 'High memory pressure',
   'problem.memory_pressure.line':
     'Processes stalled on memory for {{percent}}% of the last 5 minutes. Stop an instance on this host, and start new instances on other hosts.',

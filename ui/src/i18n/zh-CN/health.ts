@@ -14,7 +14,7 @@ export const health: InWords<typeof english> = {
   'problem.filesystem_damaged': '{{device}} 上的文件系统已损坏',
   'problem.filesystem_damaged.line': '请将重要数据复制到其他磁盘，然后使用 fsck 检查此磁盘。',
   'problem.storage_lost': '{{storage}} 不可用',
-  'problem.storage_lost.line': '磁盘位于此存储的实例正在等待存储恢复。请确认存储已挂载或可以访问，且其服务器正在运行。',
+  'problem.storage_lost.line': '磁盘位于此存储的实例正在等待存储恢复。请确认存储已挂载或可以访问，且提供该存储的设备已开机。',
   'problem.memory_pressure': '内存压力过高',
   'problem.memory_pressure.line': '最近 5 分钟内，进程有 {{percent}}% 的时间因等待内存而阻塞。请停止此主机上的某个实例，并在其他主机上启动新实例。',
   'problem.clock_unset': '时钟未同步',
