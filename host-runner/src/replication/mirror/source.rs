@@ -367,7 +367,7 @@ impl MirrorSession<'_> {
             {
                 Ok(()) => return,
                 Err(error) => {
-                    tracing::debug!(instance = %self.id, %error, "cannot remove the mirror jobs yet")
+                    tracing::debug!(instance = %self.id, %error, "cannot remove the mirror jobs yet");
                 }
             }
             sleep(POLL_INTERVAL).await;
