@@ -206,7 +206,7 @@ describe('network storage', () => {
 
   it('tries a wrong SMB password on one host only, and does not send it for NFS', async () => {
     const rejected = { code: 'mount_failed', message: 'no', details: { why: 'login_rejected', source: '//nas/vms' } } as const;
-    const { user, argsOf } = setup({ refuse: ({ name }) => (name === 'machine_storage' ? rejected : undefined) }, 'office');
+    const { user, argsOf } = setup({ refuse: ({ name }) => (name === 'machine_storage' ? rejected : undefined) }, 'infrastructure');
     const { dialog, fill, submit } = await openAddDialog(user, 'SMB');
     await fill('File server', 'nas');
     await fill('Share', 'vms');

@@ -266,7 +266,7 @@ function HostStatusLine({ host }: { host: PoolHost }) {
   const i18n = useI18n();
   const now = useNow(1000, host.link.state === 'unreachable');
   if (host.link.state === 'connected') {
-    const [firstProblem, ...otherProblems] = urgentProblems(listHostProblems(host, i18n.locale));
+    const [firstProblem, ...otherProblems] = urgentProblems(listHostProblems(host, i18n.locale)).filter(({ isShared }) => isShared !== true);
     if (!firstProblem) {
       const usageLabel = host.host?.door ? i18n.t('ingress.title') : host.draining ? i18n.t('map.draining') : undefined;
       const site = host.host?.pool?.site;
