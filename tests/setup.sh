@@ -7,7 +7,7 @@
 #   practice only what builds the practice pool: Node.js, and Rust for WebAssembly
 #   package  also the packaging tools; package-windows adds the tools for the Windows installer
 #   demo     as for run, plus a headless display and a temporary SSH server
-#   test     also the test dependencies; test-long adds Ceph
+#   test     also the test dependencies; test-long adds Ceph and an S3 server
 #   bench    also the programs that benchmark guests run
 #
 # On Debian and Ubuntu, installs packages with apt-get (through sudo unless root). On other systems, lists the missing packages and exits.
@@ -243,6 +243,19 @@ if [[ $goal = package* ]] && [ "$(cat "$ZIG/made-of" 2>/dev/null)" != "$ZIG_PACK
   # shellcheck disable=SC2086 # two words
   "$ZIG/bin/pip" install --quiet --disable-pip-version-check $ZIG_PACKAGES
   echo "$ZIG_PACKAGES" >"$ZIG/made-of"
+fi
+
+# The S3 server of the backup tests. `rclone serve s3` needs rclone 1.65, which is newer than that of Debian 12.
+readonly RCLONE=${CARGO_TARGET_DIR:-target}/tools/rclone
+if [ "$goal" = test-long ] && [ -z "${MILLPOND_TEST_RCLONE:-}" ] && [ ! -x "$RCLONE/bin/rclone" ]; then
+  if has micromamba; then
+    say "installing rclone from conda-forge into $RCLONE with micromamba"
+    mkdir -p "$(dirname "$RCLONE")"
+    micromamba create --yes --quiet --prefix "$(realpath -m "$RCLONE")" --channel conda-forge 'rclone>=1.65'
+  else
+    say 'warning: the tests of S3 backup targets will fail, because they need rclone 1.65 or newer and micromamba is missing.' \
+      'Install micromamba and run this again, or set MILLPOND_TEST_RCLONE to the path of such an rclone.'
+  fi
 fi
 
 # --- npm --------------------------------------------------------------------------------------------------------------------

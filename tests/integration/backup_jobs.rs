@@ -4,7 +4,7 @@ use std::path::Path;
 
 use api::{
     BackupDestination, BackupJob, BackupJobSet, BackupJobSpec, BackupLocation, BackupRetention, DiskSpec,
-    InstanceSpec, Mib, PromoteReplica, Schedule, Timestamp,
+    InstanceSpec, Mib, PromoteReplica, RemoteTargetSpec, S3Bucket, Schedule, SetRemoteTarget, Timestamp,
 };
 use millpond::contract::{BackupAction, Command, InstanceRequest};
 use support::{ExecTarget, wait_until_async};
@@ -13,7 +13,7 @@ use uuid::Uuid;
 use crate::agent_host::{AgentHost, BOOT_TIMEOUT, read_marker, write_marker};
 use crate::backups::{find_instance_id, restore_and_wait, wait_for_backup};
 use crate::disaster_recovery::{run_backup_action, start_workstation, wait_for_backup_status};
-use crate::migration::{disconnect, migrate, replicate, start_two_hosts_with_instance};
+use crate::migration::{disconnect, migrate, replicate, start_two_hosts, start_two_hosts_with_instance};
 
 pub fn daily_job(dir: &Path) -> BackupJobSpec {
     BackupJobSpec {
@@ -85,6 +85,48 @@ async fn job_follows_a_migration_and_its_deletion_reaches_a_host_that_was_offlin
         .expect("agent restarts");
     wait_for_job_count(&atlas, 0).await;
     wait_for_job_count(&borea, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn remote_target_reaches_a_peer_with_its_secret_and_the_peer_deletes_it_for_both() {
+    let (atlas, borea) = start_two_hosts().await;
+    let bucket = S3Bucket {
+        endpoint: "http://127.0.0.1:1".to_owned(),
+        bucket: "vault".to_owned(),
+        prefix: String::new(),
+        region: String::new(),
+        access_key_id: "KEY".to_owned(),
+        is_dns_style: false,
+        ca_certificate: None,
+    };
+    let target = SetRemoteTarget {
+        spec: RemoteTargetSpec {
+            name: "Vault".to_owned(),
+            s3: Some(bucket),
+            sftp: None,
+        },
+        secret_access_key: Some("secret".to_owned()),
+    };
+    let wait_for_target_count = async |host: &AgentHost, count: usize| {
+        let wait = wait_until_async("the targets have converged", BOOT_TIMEOUT, async || {
+            let list = host.client.remote_targets(&host.context).await.ok()?;
+            (list.targets.len() == count).then_some(())
+        });
+        wait.await
+            .unwrap_or_else(|err| panic!("{err}\n{}", host.agent.log()));
+    };
+    let id = Uuid::now_v7();
+    (atlas.client.set_remote_target(&atlas.context, id, &target).await).expect("target is saved");
+    wait_for_target_count(&borea, 1).await;
+    let nothing = api::RemoteTargetSet::default();
+    let stored = borea
+        .client
+        .exchange_remote_targets(&borea.context, &nothing)
+        .await;
+    assert_eq!(stored.expect("targets are returned").targets[0].secret, "secret");
+
+    (borea.client.delete_remote_target(&borea.context, id).await).expect("target is deleted");
+    wait_for_target_count(&atlas, 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -20,6 +20,16 @@ pub enum BackupCommand {
         #[command(subcommand)]
         command: super::RestoreTestCommand,
     },
+    /// Manage the pool's S3 and SFTP targets
+    Target {
+        #[command(subcommand)]
+        command: super::BackupTargetCommand,
+    },
+    /// Manage the off-site copies of backup jobs
+    Offsite {
+        #[command(subcommand)]
+        command: super::OffsiteCommand,
+    },
 }
 
 /// Options of `backup list`.

@@ -3,6 +3,7 @@
 //! alias.
 
 mod backup;
+mod backup_target;
 mod device;
 mod hardware;
 mod import;
@@ -37,6 +38,9 @@ use crate::compute::fencing::watchdog::{WatchdogArgs, WatchdogKind};
 use crate::sys::paths::{AgentPaths, PathError, UserEnvironment};
 
 pub use backup::{BackupChoiceArgs, BackupCommand, BackupFetchArgs, BackupFilesArgs, BackupListArgs};
+pub use backup_target::{
+    BackupTargetCommand, OffsiteCommand, SetOffsiteArgs, SetS3TargetArgs, SetSftpTargetArgs,
+};
 pub use device::{DeviceCommand, FolderCommand};
 pub use hardware::{HardwareCommand, HardwareInstanceArgs, HardwareSetting};
 pub use import::{

@@ -31,6 +31,12 @@ pub async fn run(common: &CommonArgs, command: BackupCommand) -> Result<ExitCode
     match command {
         BackupCommand::List(args) => list(common, &args).await?,
         BackupCommand::Test { command } => return Box::pin(super::restore_test::run(common, command)).await,
+        BackupCommand::Target { command } => {
+            return Box::pin(super::backup_target::run_target(common, command)).await;
+        }
+        BackupCommand::Offsite { command } => {
+            return Box::pin(super::backup_target::run_offsite(common, command)).await;
+        }
         BackupCommand::Files(args) => {
             let session = Session::open(common, &args.backup).await?;
             let result = Box::pin(files(&session, &args)).await;

@@ -1,6 +1,7 @@
 //! Implementations of the `host-runner` subcommands, with their shared logging setup and error reporting.
 
 mod backup;
+mod backup_target;
 mod client;
 mod connect;
 mod device;

@@ -1,0 +1,150 @@
+//! Arguments of `host-runner backup target` and `host-runner backup offsite`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::instance::TargetArgs;
+
+/// Subcommands of `backup target`.
+#[derive(Debug, Subcommand)]
+pub enum BackupTargetCommand {
+    /// List the pool's S3 and SFTP targets
+    List(TargetArgs),
+    /// Add a bucket on S3-compatible storage, or replace the settings of the target with that name
+    SetS3(SetS3TargetArgs),
+    /// Add a folder on an SFTP server, or replace the settings of the target with that name
+    ///
+    /// Prints the public key to add to the user's authorized keys on the server.
+    SetSftp(SetSftpTargetArgs),
+    /// Test whether the host can list, write, read and delete at a target; exits with status 1 if not
+    Test(BackupTargetNameArgs),
+    /// Delete a target and its secret; the backups on it are kept
+    Delete(BackupTargetNameArgs),
+}
+
+/// Selects a backup target.
+#[derive(Debug, Args)]
+pub struct BackupTargetNameArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    /// Name of the backup target
+    #[arg(value_name = "NAME")]
+    pub name: String,
+}
+
+/// Options of `backup target set-s3`.
+#[derive(Debug, Args)]
+pub struct SetS3TargetArgs {
+    #[command(flatten)]
+    pub named: BackupTargetNameArgs,
+
+    /// URL of the service, without the bucket
+    #[arg(long, value_name = "URL")]
+    pub endpoint: String,
+
+    /// Name of an existing bucket
+    #[arg(long)]
+    pub bucket: String,
+
+    /// Folder in the bucket
+    #[arg(long)]
+    pub prefix: Option<String>,
+
+    /// Region [default: us-east-1]
+    #[arg(long)]
+    pub region: Option<String>,
+
+    /// ID of the access key
+    #[arg(long, value_name = "ID")]
+    pub access_key_id: String,
+
+    /// File with the secret access key, or - for standard input [default: keep the stored secret]
+    #[arg(long, value_name = "FILE")]
+    pub secret_file: Option<PathBuf>,
+
+    /// Address the bucket as a subdomain of the endpoint
+    #[arg(long)]
+    pub dns_style: bool,
+
+    /// File with the CA certificates to trust instead of the host's
+    #[arg(long, value_name = "FILE")]
+    pub ca_file: Option<PathBuf>,
+}
+
+/// Options of `backup target set-sftp`.
+#[derive(Debug, Args)]
+pub struct SetSftpTargetArgs {
+    #[command(flatten)]
+    pub named: BackupTargetNameArgs,
+
+    /// Host name or IP address of the server
+    #[arg(long, value_name = "ADDRESS")]
+    pub server: String,
+
+    /// SSH port
+    #[arg(long, default_value_t = 22)]
+    pub port: u16,
+
+    /// User name on the server
+    #[arg(long)]
+    pub user: String,
+
+    /// An existing folder: absolute, or relative to the user's home
+    #[arg(long)]
+    pub path: String,
+
+    /// Fingerprint of the server's host key; without it, the command prints the one to compare and saves nothing
+    #[arg(long, value_name = "SHA256:...")]
+    pub fingerprint: Option<String>,
+}
+
+/// Subcommands of `backup offsite`.
+#[derive(Debug, Subcommand)]
+pub enum OffsiteCommand {
+    /// Show the state of the host's off-site copies
+    List(TargetArgs),
+    /// Copy the backups of a job to a second target
+    Set(SetOffsiteArgs),
+    /// Stop copying the backups of a job; the existing copies are kept
+    Disable(OffsiteJobArgs),
+}
+
+/// Selects the job of an off-site copy.
+#[derive(Debug, Args)]
+pub struct OffsiteJobArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    /// Name or ID of the backup job
+    #[arg(value_name = "JOB")]
+    pub name: String,
+}
+
+/// Options of `backup offsite set`.
+#[derive(Debug, Args)]
+pub struct SetOffsiteArgs {
+    #[command(flatten)]
+    pub job: OffsiteJobArgs,
+
+    /// Name of an S3 or SFTP target, or an absolute path on each host
+    #[arg(long, value_name = "TARGET")]
+    pub to: String,
+
+    /// Number of daily backups to keep [default: as the job]
+    #[arg(long, value_name = "COUNT")]
+    pub daily: Option<u32>,
+
+    /// Number of weekly backups to keep [default: as the job]
+    #[arg(long, value_name = "COUNT")]
+    pub weekly: Option<u32>,
+
+    /// Number of monthly backups to keep [default: as the job]
+    #[arg(long, value_name = "COUNT")]
+    pub monthly: Option<u32>,
+
+    /// Upload limit of each host in Mbit/s [default: none]
+    #[arg(long, value_name = "MBIT")]
+    pub upload_limit: Option<u32>,
+}
