@@ -227,8 +227,8 @@ pub(super) mod tests {
     }
 
     fn rejected_field(result: Result<(), BackupError>) -> &'static str {
-        match result {
-            Err(BackupError::InvalidField { field, .. }) => field,
+        match result.err() {
+            Some(BackupError::InvalidField { field, .. }) => field,
             _ => "",
         }
     }
