@@ -42,8 +42,8 @@ describe('message catalogues', () => {
   });
 
   it('reserve “server” for programs such as SSH, and never use it for an instance', () => {
-    // Search synonyms may use terms that the UI does not display.
-    const displayed = [...Object.entries(en), ...Object.entries(zhCN)].filter(([key]) => !key.startsWith('palette.also.'));
+    // Search synonyms may use terms that the UI does not display. The servers of backup targets are such programs.
+    const displayed = [...Object.entries(en), ...Object.entries(zhCN)].filter(([key]) => !key.startsWith('palette.also.') && !key.startsWith('backup_targets.'));
     expect(displayed.filter(([, text]) => /(?<!文件|(?:file|SSH|web|time) )(?:\bservers?\b(?! 20\d\d)|服务器)|台实例/i.test(text))).toEqual([]);
   });
 
