@@ -303,6 +303,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
       await session.platform.call('machine_backups', { machine, action: { kind: 'save_target', id: 'box', target: { spec } } });
       await session.platform.call('machine_backups', { machine, action: { kind: 'set_offsite_copy', job: 'nightly', copy } });
       await showBackupJob(session);
+      await session.backups.refresh([machine]);
       const [first] = listPoolJobs(session.backups.store.getState().reports);
       if (first) await showDialog(session, { kind: 'offsite_copy', host: machine, job: first.job, copy });
     },

@@ -6,7 +6,7 @@ import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Field, Select } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
-import { Actions } from '../../primitives/Panel';
+import { Actions, Stack } from '../../primitives/Panel';
 import { Progress } from '../../primitives/Progress';
 import { useSession } from '../../session';
 import { useCloseDialog } from '../../session/useCloseDialog';
@@ -84,10 +84,17 @@ export function RemoteTargetDialog({ hostId, target }: { hostId: string; target:
       cancelLabel={i18n.t('dialog.cancel')}
       submit={{ label: i18n.t('backup_targets.save'), disabledReason: saveReason }}
       note={
-        <div role="status">
-          {isBusy ? <Progress text={i18n.t('backups.busy')} percent={null} /> : <ErrorNotice error={error} />}
-          {!isBusy && !error && result && <ConnectionTestResult result={result} hostName={hostName} onTrust={trust} />}
-        </div>
+        <Stack>
+          <div role="status">
+            {isBusy ? <Progress text={i18n.t('backups.busy')} percent={null} /> : <ErrorNotice error={error} />}
+            {!isBusy && !error && result && <ConnectionTestResult result={result} hostName={hostName} onTrust={trust} />}
+          </div>
+          <Actions>
+            <Button disabledReason={testReason} onClick={() => void test(draft)}>
+              {i18n.t('backup_targets.test')}
+            </Button>
+          </Actions>
+        </Stack>
       }
       onClose={close}
       onSubmit={() => {
@@ -108,11 +115,6 @@ export function RemoteTargetDialog({ hostId, target }: { hostId: string; target:
       ) : (
         <SftpFields hostId={hostId} targetId={id} folder={draft.sftp} onChange={(sftp) => setDraft({ ...draft, sftp })} />
       )}
-      <Actions>
-        <Button disabledReason={testReason} onClick={() => void test(draft)}>
-          {i18n.t('backup_targets.test')}
-        </Button>
-      </Actions>
     </FormDialog>
   );
 }
