@@ -158,7 +158,7 @@ details: { [key in string]: DetailValue }, };
 /**
  * An operation recorded in the audit log.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "host_change" | "door_open" | "door_close" | "host_power" | "host_link" | "host_unlink" | "notifications_set" | "notifications_test" | "notifications_read" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "storage_key_replace" | "host_change" | "door_open" | "door_close" | "host_power" | "host_link" | "host_unlink" | "notifications_set" | "notifications_test" | "notifications_read" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
 
 /**
  * An entry in a host's audit log.
@@ -239,7 +239,7 @@ only?: BackupSelection,
  * Applies the same settings to all other reachable hosts, so that an instance is backed up whichever
  * host runs it.
  */
-everywhere?: boolean, } | { "kind": "new_key" } | { "kind": "end" } | { "kind": "run" } | { "kind": "retry" } | { "kind": "save_job", id: string, spec: BackupJobSpec, } | { "kind": "delete_job", id: string, } | { "kind": "run_job", id: string, } | { "kind": "list_runs", id: string, } | { "kind": "save_target", id: string, target: SetRemoteTarget, } | { "kind": "delete_target", id: string, } | { "kind": "test_target", id: string, target: SetRemoteTarget, } | { "kind": "get_target_key", id: string, } | { "kind": "set_offsite_copy", job: string, copy?: OffsiteCopy, } | { "kind": "check" } | { "kind": "remove_damaged" } | { "kind": "restore", order: RestoreRequest, } | { "kind": "again" } | { "kind": "restore_all", place: BackupLocation, };
+everywhere?: boolean, } | { "kind": "new_key" } | { "kind": "end" } | { "kind": "run" } | { "kind": "retry" } | { "kind": "save_job", id: string, spec: BackupJobSpec, } | { "kind": "delete_job", id: string, } | { "kind": "run_job", id: string, } | { "kind": "list_runs", id: string, } | { "kind": "save_target", id: string, target: SetRemoteTarget, } | { "kind": "delete_target", id: string, } | { "kind": "test_target", id: string, target: SetRemoteTarget, } | { "kind": "get_target_key", id: string, } | { "kind": "set_offsite_copy", job: string, copy?: OffsiteCopy, } | { "kind": "test_restore", instance: string, } | { "kind": "list_restore_tests", instance: string, } | { "kind": "schedule_restore_tests", job: string, schedule?: Schedule, } | { "kind": "check" } | { "kind": "remove_damaged" } | { "kind": "restore", order: RestoreRequest, } | { "kind": "again" } | { "kind": "restore_all", place: BackupLocation, };
 
 /**
  * Result of a [`BackupAction`]: the host's backup status, or the outcome of setting a new recovery key.
@@ -265,6 +265,10 @@ target_test?: RemoteTargetTest,
  * The public key of an SFTP target.
  */
 target_key?: RemoteTargetKey, 
+/**
+ * The restore tests that were listed, newest first.
+ */
+restore_tests?: Array<RestoreTest>, 
 /**
  * Set when an entire pool is being restored.
  */
@@ -330,6 +334,62 @@ folder: string,
  * ID of the host that stores the backups. Its own instances are not backed up there.
  */
 machine?: string, };
+
+/**
+ * The download of a file, or of a directory as a tar archive.
+ */
+export type BackupDownload = { 
+/**
+ * Download ID.
+ */
+id: string, 
+/**
+ * Suggested file name.
+ */
+name: string, 
+/**
+ * Size, in bytes. `null` for an archive, which is written while it is read.
+ */
+size_bytes: number | null, };
+
+/**
+ * An entry of a directory in a backup.
+ */
+export type BackupEntry = { 
+/**
+ * Name for display, in which U+FFFD stands for what cannot be shown.
+ */
+name: string, 
+/**
+ * Absolute path within the volume. `%`, control characters and bytes that are not UTF-8 are written as `%XX`.
+ */
+path: string, 
+/**
+ * Type of the entry.
+ */
+kind: BackupEntryKind, 
+/**
+ * Size of a regular file, in bytes.
+ */
+size_bytes: number | null, 
+/**
+ * Time of the last change of the content.
+ */
+modified_at: Timestamp | null, 
+/**
+ * Target of a symbolic link, for display.
+ */
+link_target: string | null, };
+
+/**
+ * Type of a directory entry.
+ */
+export type BackupEntryKind = "directory" | "file" | "symlink" | "special" | "unknown";
+
+/**
+ * Why a backup cannot be relied on. Only a failure counts for an instance that would come back in another way.
+ */
+export type BackupGap = "test_failed" | "test_overdue" | "test_inconclusive" | "untested";
 
 /**
  * A backup of one instance.
@@ -448,6 +508,40 @@ offsite?: OffsiteCopyStatus,
 problem?: ApiError, };
 
 /**
+ * A page of a directory in a backup.
+ */
+export type BackupListing = { 
+/**
+ * Entries, ordered by name.
+ */
+entries: Array<BackupEntry>, 
+/**
+ * Number of entries in the directory.
+ */
+total: number, 
+/**
+ * Offset of the next page. `null` on the last page.
+ */
+next: number | null, };
+
+/**
+ * Query parameters of `GET /v1/backup-sessions/{id}/entries`.
+ */
+export type BackupListingQuery = { 
+/**
+ * Name of the volume.
+ */
+volume: string, 
+/**
+ * Absolute path of the directory within the volume.
+ */
+path: string, 
+/**
+ * Number of entries to skip: the `next` of the previous page.
+ */
+offset: number, };
+
+/**
  * Location of a backup repository. Body of `POST /v1/backups/find`. Without `folder` and `machine`, it
  * refers to this host's own backups.
  */
@@ -481,6 +575,20 @@ is_restore: boolean,
  * Progress from 0 to 100, if known.
  */
 percent?: number, };
+
+/**
+ * What restore tests have shown about an instance's backups.
+ */
+export type BackupProof = { 
+/**
+ * When a test last passed.
+ */
+proven_at: Timestamp | null, 
+/**
+ * How long that test took to restore and boot. Only if the instance would be restored, and its last test has not
+ * failed.
+ */
+back_after_s: number | null, gap: BackupGap | null, };
 
 /**
  * Retention policy: the number of days, weeks and months for which the last backup is retained.
@@ -546,6 +654,19 @@ added_mib: Mib,
 problem?: ApiError, };
 
 /**
+ * How far a download has come on its way to a local folder.
+ */
+export type BackupSaveProgress = { 
+/**
+ * Number of bytes received.
+ */
+received_bytes: number, 
+/**
+ * Path of the local file. `null` until it is complete.
+ */
+path: string | null, };
+
+/**
  * The instances to back up: those listed, plus all current and future members of the listed groups.
  */
 export type BackupSelection = { 
@@ -557,6 +678,32 @@ instances: Array<string>,
  * Group names.
  */
 groups: Array<string>, };
+
+/**
+ * A backup that a host has opened for browsing.
+ */
+export type BackupSession = { 
+/**
+ * The task that opens the backup.
+ */
+task: Task, 
+/**
+ * The volumes on the backup's disks. Empty until the task has succeeded.
+ */
+volumes: Array<BackupVolume>, };
+
+/**
+ * A backup that is open for browsing.
+ */
+export type BackupSessionRef = { 
+/**
+ * The host that reads the backup.
+ */
+host: string, 
+/**
+ * Session ID, chosen by the UI.
+ */
+id: string, };
 
 /**
  * Backup status of a host.
@@ -611,6 +758,31 @@ check?: RepositoryCheck,
  * Why the host cannot read its backup settings, with the remedy. No backups are made meanwhile.
  */
 settings_problem?: ApiError, };
+
+/**
+ * A partition, a logical volume or an unpartitioned disk in a backup.
+ */
+export type BackupVolume = { 
+/**
+ * Name, such as `sda1` for the first partition of the first disk, or `vg0/root` for a logical volume.
+ */
+name: string, 
+/**
+ * Type of the content as `blkid` names it, such as `ext4` or `crypto_LUKS`. Empty if unknown.
+ */
+file_system: string, 
+/**
+ * File system label. May be empty.
+ */
+label: string, 
+/**
+ * Size, in bytes.
+ */
+size_bytes: number, 
+/**
+ * Why the volume cannot be browsed. `null` if it can.
+ */
+obstacle: VolumeObstacle | null, };
 
 /**
  * Why a batch could not be placed.
@@ -765,6 +937,62 @@ export type CdDrive = {
  * Name of the CD image in the drive. Absent if the drive is empty. Can be changed while the guest runs.
  */
 image?: string, };
+
+/**
+ * Health of a Ceph cluster, as `ceph health` reports it.
+ */
+export type CephHealth = { 
+/**
+ * Overall status.
+ */
+status: CephHealthStatus, 
+/**
+ * Failing checks that are not muted, most severe first.
+ */
+checks: Array<CephHealthCheck>, };
+
+/**
+ * A failing health check of a Ceph cluster.
+ */
+export type CephHealthCheck = { 
+/**
+ * Ceph's code for the check, such as `OSD_DOWN`.
+ */
+code: string, 
+/**
+ * Ceph's summary, such as `1 osds down`.
+ */
+summary: string, };
+
+/**
+ * Overall status of a Ceph cluster.
+ */
+export type CephHealthStatus = "ok" | "warning" | "error" | "unknown";
+
+/**
+ * The Ceph cluster and pool of a storage pool.
+ */
+export type CephStorage = { 
+/**
+ * ID of the cluster.
+ */
+fsid: string, 
+/**
+ * Monitor addresses, as `HOST` or `HOST:PORT`.
+ */
+monitors: Array<string>, 
+/**
+ * Name of the RBD pool.
+ */
+pool: string, 
+/**
+ * The cephx user, without `client.`.
+ */
+user: string, 
+/**
+ * Health of the cluster. Absent while it is unreachable.
+ */
+health?: CephHealth, };
 
 /**
  * The subject of a chart.
@@ -1011,7 +1239,7 @@ after: number, } } | { "name": "notifications_set", "args": {
 /**
  * A webhook URL or an email address; absent disables notifications.
  */
-target: string | null, } } | { "name": "notifications_test", "args": Record<symbol, never> } | { "name": "tasks_list", "args": Record<symbol, never> } | { "name": "task_control", "args": { machine: string, task: string, action: TaskAction, } } | { "name": "export_start", "args": { host: string, target: ExportTarget, request: StartExport, } } | { "name": "export_step", "args": { host: string, target: ExportTarget, } } | { "name": "export_discard", "args": { host: string, target: ExportTarget, } } | { "name": "import_scan", "args": { host: string, source: ImportSource, } } | { "name": "import_key_get", "args": { host: string, } } | { "name": "import_files_list", "args": { path: string, } } | { "name": "import_upload", "args": { host: string, folder: string, files: Array<string>, } } | { "name": "import_upload_discard", "args": { host: string, upload: string, } } | { "name": "import_place", "args": { request: ImportPlacementRequest, } } | { "name": "import_start", "args": { host: string, id: string, request: StartImport, } } | { "name": "import_request_get", "args": { id: string, } } | { "name": "machine_audit", "args": { machine: string, 
+target: string | null, } } | { "name": "notifications_test", "args": Record<symbol, never> } | { "name": "tasks_list", "args": Record<symbol, never> } | { "name": "task_control", "args": { machine: string, task: string, action: TaskAction, } } | { "name": "backup_session_open", "args": { session: BackupSessionRef, request: OpenBackup, } } | { "name": "backup_session_get", "args": { session: BackupSessionRef, } } | { "name": "backup_session_close", "args": { session: BackupSessionRef, } } | { "name": "backup_session_list", "args": { session: BackupSessionRef, query: BackupListingQuery, } } | { "name": "backup_download_start", "args": { session: BackupSessionRef, request: StartBackupDownload, } } | { "name": "backup_download_step", "args": { session: BackupSessionRef, download: BackupDownload, } } | { "name": "backup_download_discard", "args": { session: BackupSessionRef, download: BackupDownload, } } | { "name": "export_start", "args": { host: string, target: ExportTarget, request: StartExport, } } | { "name": "export_step", "args": { host: string, target: ExportTarget, } } | { "name": "export_discard", "args": { host: string, target: ExportTarget, } } | { "name": "import_scan", "args": { host: string, source: ImportSource, } } | { "name": "import_key_get", "args": { host: string, } } | { "name": "import_files_list", "args": { path: string, } } | { "name": "import_upload", "args": { host: string, folder: string, files: Array<string>, } } | { "name": "import_upload_discard", "args": { host: string, upload: string, } } | { "name": "import_place", "args": { request: ImportPlacementRequest, } } | { "name": "import_start", "args": { host: string, id: string, request: StartImport, } } | { "name": "import_request_get", "args": { id: string, } } | { "name": "machine_audit", "args": { machine: string, 
 /**
  * The `earlier` cursor of the next newer page; absent for the newest page.
  */
@@ -1090,7 +1318,7 @@ instance_act: Instance | null, instance_change: Instance, hardware_set: Instance
 /**
  * `null` if the image defines its own users, or before the instance's first start.
  */
-console_login_get: ConsoleLogin | null, machine_add: AddHostOutcome, machine_remove: null, machine_storage: string | null, machine_backups: BackupActionResult, backups_find: Array<BackupInfo>, machine_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, machine_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, machine_install: AddHostOutcome | null, machine_install_cancel: boolean, machine_upgrade: AddHostOutcome | null, machine_leave: UninstallOutcome, machine_site_set: null, machine_key_authorize: null, machine_audit: AuditPage, tasks_list: TaskList, task_control: null, export_start: null, export_step: ExportProgress, export_discard: null, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, import_request_get: StartImport | null, machine_switch: null, machine_wake: null, machines_link: Array<HostOutcome>, machine_unlink: null, service_set: null, service_scale: null, service_hours_set: null, service_rent_set: null, service_certificate_set: null, service_roll_out: null, service_roll_back: null, service_end: null, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_secrets: Array<Role>, stack_end: null, door_open: null, door_ports_set: null, door_close: null, failover_begin: null, failover_end: null, upkeep_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, user_remove: null, roster_decode: RosterFile, class_preview: ClassPreview, student_enroll: Enrollment, qr_encode: Array<QrSymbol>, plan_apply: string, moves_apply: string, plan_steer: null, instance_travel: Instance, copy_start: null, machine_log: Array<LogLine>, notifications_set: Array<HostOutcome>, notifications_test: Array<HostOutcome>, machine_suggest: Array<HostSuggestion>, port_open: PortTunnel, deleted_list: Array<RecycleBinItem>, instance_snapshot: Instance, snapshot_schedule_set: Instance, file_send: FileUpload, file_send_cancel: boolean, deleted_restore: Instance, deleted_remove: null, activity_list: ActivityPage, plan_make: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, inventory_save: SavedFile, settings_set: Settings, versions_look: ReleaseInfo, metrics_charts: Array<MetricsChart>, };
+console_login_get: ConsoleLogin | null, machine_add: AddHostOutcome, machine_remove: null, machine_storage: string | null, machine_backups: BackupActionResult, backups_find: Array<BackupInfo>, machine_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, machine_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, machine_install: AddHostOutcome | null, machine_install_cancel: boolean, machine_upgrade: AddHostOutcome | null, machine_leave: UninstallOutcome, machine_site_set: null, machine_key_authorize: null, machine_audit: AuditPage, tasks_list: TaskList, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, import_request_get: StartImport | null, machine_switch: null, machine_wake: null, machines_link: Array<HostOutcome>, machine_unlink: null, service_set: null, service_scale: null, service_hours_set: null, service_rent_set: null, service_certificate_set: null, service_roll_out: null, service_roll_back: null, service_end: null, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_secrets: Array<Role>, stack_end: null, door_open: null, door_ports_set: null, door_close: null, failover_begin: null, failover_end: null, upkeep_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, user_remove: null, roster_decode: RosterFile, class_preview: ClassPreview, student_enroll: Enrollment, qr_encode: Array<QrSymbol>, plan_apply: string, moves_apply: string, plan_steer: null, instance_travel: Instance, copy_start: null, machine_log: Array<LogLine>, notifications_set: Array<HostOutcome>, notifications_test: Array<HostOutcome>, machine_suggest: Array<HostSuggestion>, port_open: PortTunnel, deleted_list: Array<RecycleBinItem>, instance_snapshot: Instance, snapshot_schedule_set: Instance, file_send: FileUpload, file_send_cancel: boolean, deleted_restore: Instance, deleted_remove: null, activity_list: ActivityPage, plan_make: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, inventory_save: SavedFile, settings_set: Settings, versions_look: ReleaseInfo, metrics_charts: Array<MetricsChart>, };
 
 /**
  * State of the desktop app's connection to a host.
@@ -1419,7 +1647,7 @@ error: ApiError | null, };
  *
  * Agent, connection and desktop errors share one enum, so that the UI translates them in one place.
  */
-export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "disk_move_failed" | "notification_failed" | "power_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
+export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "ceph_failed" | "mount_failed" | "disk_move_failed" | "notification_failed" | "power_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
 
 /**
  * A position in a host's event stream.
@@ -2962,7 +3190,11 @@ gap: RecoveryGap | null,
 /**
  * The smallest change that closes `gap`. Absent if the gap closes by itself, or no change would help.
  */
-fix: RecoveryFix | null, };
+fix: RecoveryFix | null, 
+/**
+ * Absent if no backup would outlive the host, or if its agent predates restore tests.
+ */
+backup?: BackupProof, };
 
 /**
  * Replication status of an instance, as reported by the host that owns it.
@@ -3682,6 +3914,23 @@ is_late: boolean,
  * Why the last attempt failed. It is retried.
  */
 problem?: ApiError, };
+
+/**
+ * Body of `PUT /v1/backup-sessions/{id}`.
+ */
+export type OpenBackup = { 
+/**
+ * Backup ID.
+ */
+backup: string, 
+/**
+ * ID of the host that made the backup.
+ */
+machine: string, 
+/**
+ * Location of the backup.
+ */
+place: BackupLocation, };
 
 /**
  * Other virtualization or container software found on a host.
@@ -4444,7 +4693,19 @@ device: string, } | { "kind": "storage_lost",
 /**
  * Name of the storage pool.
  */
-storage: string, } | { "kind": "memory_pressure", 
+storage: string, } | { "kind": "ceph_unhealthy", 
+/**
+ * Name of the storage pool.
+ */
+storage: string, 
+/**
+ * Whether the status is `HEALTH_ERR`.
+ */
+is_error: boolean, 
+/**
+ * Ceph's summaries of the failing checks.
+ */
+checks: Array<string>, } | { "kind": "memory_pressure", 
 /**
  * Percentage of the last five minutes spent stalled, rounded to a multiple of ten.
  */
@@ -4620,12 +4881,12 @@ snapshots: number, };
 /**
  * A change that closes a gap.
  */
-export type RecoveryFix = { "kind": "replicate", host: string, } | { "kind": "protect" } | { "kind": "repair_replication" } | { "kind": "enable_ha" } | { "kind": "start_host", host: string, } | { "kind": "free_memory", host: string, memory_mib: Mib, } | { "kind": "add_hosts", count: number, } | { "kind": "enable_backups" };
+export type RecoveryFix = { "kind": "replicate", host: string, } | { "kind": "protect" } | { "kind": "replicate_synchronously" } | { "kind": "repair_replication" } | { "kind": "enable_ha" } | { "kind": "start_host", host: string, } | { "kind": "free_memory", host: string, memory_mib: Mib, } | { "kind": "add_hosts", count: number, } | { "kind": "enable_backups" };
 
 /**
  * Why an instance would not recover fully and automatically.
  */
-export type RecoveryGap = { "kind": "no_replica" } | { "kind": "replica_incomplete" } | { "kind": "replication_failing" } | { "kind": "replica_host_down" } | { "kind": "replica_cannot_start", host: string, refusal: Refusal, } | { "kind": "no_host_for_member" } | { "kind": "stateful_member" } | { "kind": "ha_disabled" } | { "kind": "no_quorum" } | { "kind": "not_protected" } | { "kind": "protection_pending" };
+export type RecoveryGap = { "kind": "no_replica" } | { "kind": "replica_incomplete" } | { "kind": "replication_failing" } | { "kind": "replica_host_down" } | { "kind": "replica_cannot_start", host: string, refusal: Refusal, } | { "kind": "no_host_for_member" } | { "kind": "stateful_member" } | { "kind": "ha_disabled" } | { "kind": "no_quorum" } | { "kind": "not_protected" } | { "kind": "protection_pending" } | { "kind": "replica_resynchronizing" } | { "kind": "replica_stale" } | { "kind": "interval_replication" };
 
 /**
  * How an instance would come back.
@@ -6130,6 +6391,19 @@ instance: string,
 name: string, };
 
 /**
+ * Body of `POST /v1/backup-sessions/{id}/downloads`.
+ */
+export type StartBackupDownload = { 
+/**
+ * Name of the volume.
+ */
+volume: string, 
+/**
+ * Absolute path of a regular file or a directory within the volume.
+ */
+path: string, };
+
+/**
  * Body of `PUT /v1/instances/{id}/exports/{export}`.
  */
 export type StartExport = { 
@@ -6201,7 +6475,7 @@ moves: Array<Move>, };
  */
 export type Storage = { 
 /**
- * Storage pool ID, stored in its directory. Hosts that report the same ID share the storage pool.
+ * Storage pool ID, stored in its directory or derived from its Ceph pool. Hosts that report the same ID share the storage pool.
  */
 id: string, 
 /**
@@ -6209,9 +6483,21 @@ id: string,
  */
 name: string, 
 /**
- * Directory on this host.
+ * Directory on this host. For Ceph, the label `rbd:POOL`.
  */
 path: string, 
+/**
+ * Type of the storage pool. Absent for a directory.
+ */
+kind?: StorageKind, 
+/**
+ * The network share that the agent mounts, such as `nas:/vms` or `//nas/vms`.
+ */
+source?: string, 
+/**
+ * The Ceph cluster and pool.
+ */
+ceph?: CephStorage, 
 /**
  * Current availability.
  */
@@ -6249,6 +6535,11 @@ path: string,
  * Defaults to the name of the directory.
  */
 name?: string | null, } | { "kind": "remove", name: string, };
+
+/**
+ * Type of a storage pool.
+ */
+export type StorageKind = "directory" | "nfs" | "smb" | "ceph" | "unknown";
 
 /**
  * Availability of a storage pool.
@@ -6686,6 +6977,11 @@ trouble?: string, };
  * Format of a VM definition.
  */
 export type VmFormat = "proxmox" | "vma" | "libvirt" | "vmx" | "ovf" | "vhdx" | "unknown";
+
+/**
+ * Why a volume cannot be browsed.
+ */
+export type VolumeObstacle = "encrypted" | "swap" | "no_file_system" | "mount_failed" | "unknown";
 
 /**
  * Answers for Windows Setup. The computer name is the instance name. The account's password is generated,
