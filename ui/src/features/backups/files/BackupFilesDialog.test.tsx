@@ -15,7 +15,7 @@ afterEach(() => session.dispose());
 
 /** Opens the newest backup of the first host by way of the restore form. */
 async function browse(script: Partial<Script> = {}) {
-  const scene = openScene('seven', script);
+  const scene = openScene('storages', script);
   session = scene.session;
   const host = await vi.waitUntil(() => session.pool.getState().pool.order[0]);
   act(() => session.view.getState().openDialog({ kind: 'restore', host }));
