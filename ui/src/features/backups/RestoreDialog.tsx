@@ -20,7 +20,7 @@ import { Button } from '../../primitives/Button';
 import { Dialog } from '../../primitives/Dialog';
 import { Select, Field } from '../../primitives/Field';
 import { FormDialog } from '../../primitives/FormDialog';
-import { Notice } from '../../primitives/Panel';
+import { Actions, Notice } from '../../primitives/Panel';
 import { Progress } from '../../primitives/Progress';
 import { useSession } from '../../session';
 import { useCloseDialog } from '../../session/useCloseDialog';
@@ -310,7 +310,11 @@ function RestoreForm({ host, report, request, onHostChange }: SharedProps & { ho
             }))}
             onValue={setRestorePoint}
           />
-          {listing && <BrowseFilesButton host={host.id} backup={backup} place={listing.place} />}
+          {listing && (
+            <Actions>
+              <BrowseFilesButton host={host.id} backup={backup} place={listing.place} />
+            </Actions>
+          )}
           {!existsOnOtherHost && (
             <Select
               label={i18n.t('backups.restore.as')}

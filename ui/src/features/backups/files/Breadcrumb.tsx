@@ -26,7 +26,7 @@ export function Breadcrumb({ trail, disabledReason, onChange }: { trail: readonl
             <Button kind="quiet" small disabledReason={disabledReason} onClick={() => onChange(trail.slice(0, depth))}>
               {name}
             </Button>
-            <Icon name="right" size={12} />
+            <Icon name="forward" size={12} />
           </li>
         ))}
         <li key={trail.length}>

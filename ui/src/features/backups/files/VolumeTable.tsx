@@ -13,7 +13,7 @@ export function VolumeTable({ volumes, onOpen }: { volumes: readonly BackupVolum
     {
       id: 'name',
       label: i18n.t('backup_files.column.volume'),
-      cell: (volume) => <EntryName icon={volume.obstacle ? 'warning' : 'disk'} name={volume.name} note={volume.label || undefined} onOpen={volume.obstacle ? undefined : () => onOpen(volume)} />,
+      cell: (volume) => <EntryName icon={volume.obstacle ? 'dash' : 'disk'} name={volume.name} note={volume.label || undefined} onOpen={volume.obstacle ? undefined : () => onOpen(volume)} />,
     },
     { id: 'type', label: i18n.t('backup_files.column.type'), width: 140, cell: (volume) => volume.file_system || '–' },
     { id: 'size', label: i18n.t('backup_files.column.size'), width: 110, align: 'end', cell: (volume) => formatBytes(volume.size_bytes, i18n.locale) },
