@@ -7,7 +7,7 @@
 #   practice only what builds the practice pool: Node.js, and Rust for WebAssembly
 #   package  also the packaging tools; package-windows adds the tools for the Windows installer
 #   demo     as for run, plus a headless display and a temporary SSH server
-#   test     also the test dependencies; test-long adds Ceph and an S3 server
+#   test     also the test dependencies; test-long adds Ceph and libguestfs and an S3 server
 #   bench    also the programs that benchmark guests run
 #
 # On Debian and Ubuntu, installs packages with apt-get (through sudo unless root). On other systems, lists the missing packages and exits.
@@ -126,6 +126,10 @@ missing_packages() {
   has rbd || echo ceph-common
   for daemon in ceph-mon ceph-mgr ceph-osd; do has $daemon || echo $daemon; done
   compgen -G '/usr/lib*/*/qemu/block-rbd.so' >/dev/null || compgen -G '/usr/lib*/qemu*/block-rbd.so' >/dev/null || echo qemu-block-extra
+  # Browsing backups. libguestfs builds its VM from an installed kernel, and formats the tests' disks.
+  has guestfish || echo guestfish
+  compgen -G '/usr/lib*/*/guestfs/supermin.d/packages-xfs' >/dev/null || echo libguestfs-xfs
+  compgen -G '/boot/vmlinuz-*' >/dev/null || { grep -q '^ID=ubuntu' /etc/os-release && echo linux-image-generic || echo linux-image-amd64; }
   [ "$goal" = test-long ] && return
   has fio || echo fio
   has iperf3 || echo iperf3
