@@ -27,7 +27,7 @@ async function openPage(scene: string, script: Partial<Script> = {}) {
 }
 
 const rowOf = (table: 'Jobs' | 'By instance' | 'Repositories by host', name: string) => within(screen.getByRole('table', { name: table })).getByRole('row', { name: new RegExp(`^${name}`) });
-const actionsSent = ({ commands }: ScriptedPlatform) => commands.flatMap((command) => (command.name === 'machine_backups' && command.args.action.kind !== 'look' ? [command.args] : []));
+const actionsSent = ({ commands }: ScriptedPlatform) => commands.flatMap((command) => (command.name === 'machine_backups' && !['look', 'list_restore_tests'].includes(command.args.action.kind) ? [command.args] : []));
 
 async function openSettings(hostIndex: number, scene = 'seven') {
   const app = await openPage(scene);

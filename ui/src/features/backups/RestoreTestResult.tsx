@@ -30,7 +30,7 @@ export function RestoreTestSummary({ tests, now }: { tests: RestoreTestStatus; n
 }
 
 /** The usual remedies for these codes are about starting an instance. */
-const CODES_WITH_INSTANCE_REMEDY: readonly ErrorCode[] = ['guest_panicked', 'insufficient_memory', 'insufficient_disk', 'draining'];
+const CODES_WITH_INSTANCE_REMEDY: readonly ErrorCode[] = ['guest_panicked', 'insufficient_memory', 'insufficient_disk'];
 
 /** Words why a test failed or was skipped. */
 export function describeTestError(error: ApiError, i18n: I18n): string {
