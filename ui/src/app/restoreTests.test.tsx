@@ -51,7 +51,7 @@ it('explains a backup that does not boot, on the instance and on the Backups pag
   expect(card).not.toHaveTextContent('Force stop');
   act(() => session.view.getState().navigate({ page: 'backups' }));
   expect(await screen.findByRole('region', { name: 'Needs attention' })).toHaveTextContent('Restore test of mail failed');
-  expect(within(screen.getByRole('table', { name: 'By instance' })).getByRole('row', { name: /^mail/ })).toHaveTextContent('Did not boot');
+  expect(within(screen.getByRole('table', { name: 'By instance' })).getByRole('row', { name: /^mail/ })).toHaveTextContent('Test did not boot');
 });
 
 it('schedules weekly tests for a job, and disables them', async () => {
@@ -90,7 +90,7 @@ it('shows the measured time of a restore and the unproven backups in the recover
   });
   act(() => session.view.getState().navigate({ page: 'ha' }));
 
-  expect(await screen.findByRole('row', { name: /about 1 min 46 s/ })).toHaveTextContent(/Manual restore from backup.*2 days ago$/);
+  expect(await screen.findByRole('row', { name: /about 1 min 46 s/ })).toHaveTextContent(/Manual restore from backupBackup proven 2 days ago/);
   const gaps = screen.getByRole('region', { name: 'Gaps and fixes' });
   expect(gaps).toHaveTextContent('The backup has never been tested');
   expect(gaps).not.toHaveTextContent('No gaps found');

@@ -4,10 +4,8 @@ import type { RestoreTestOutcome, RestoreTestStatus, Schedule } from '../api/gen
 import type { BackupReports } from './backupCoverage';
 import { defaultSchedule } from './schedule';
 
-/** The states of an instance's restore tests, most urgent first. */
-export const RESTORE_TEST_STATES = ['restore_failed', 'boot_failed', 'overdue', 'postponed', 'inconclusive', 'unknown', 'untested', 'running', 'passed'] as const;
-
-export type RestoreTestState = (typeof RESTORE_TEST_STATES)[number];
+/** The outcome of an instance's last test, or what has happened since. */
+export type RestoreTestState = RestoreTestOutcome | 'untested' | 'running' | 'postponed' | 'overdue';
 
 export function isFailure(outcome: RestoreTestOutcome | undefined): outcome is 'restore_failed' | 'boot_failed' {
   return outcome === 'restore_failed' || outcome === 'boot_failed';

@@ -67,7 +67,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   // A missing feature is named by its `HostFeature`.
   Refusal: (reason) => (reason === 'feature_missing' ? [] : [`refusal.${reason}`]),
   RemoteTargetFault: (fault) => [`backup_targets.fault.${fault}`, `backup_targets.fault.${fault}.remedy`],
-  RestoreTestOutcome: (outcome) => [`restore_tests.state.${outcome}`],
+  RestoreTestOutcome: (outcome) => [`restore_tests.state.${outcome}`, `restore_tests.note.${outcome}`],
   // `running` is displayed as either the `booting` or the `ready` phase and has no message of its own.
   RunState: (state) => (state === 'running' ? ['phase.booting', 'phase.ready'] : [`phase.${state}`, `blocked.${state}`]),
   RosterProblem: (problem) => [`classes.roster.${problem}`],

@@ -6,7 +6,6 @@ import { BACKUP_STATES, type BackupCoverage, type BackupReports } from '../../do
 import { createHostNamer } from '../../domain/displayNames';
 import { formatAge, formatMib } from '../../domain/format';
 import { daysWithRestorePoint, type RestorePoint } from '../../domain/restorePoints';
-import { RESTORE_TEST_STATES, restoreTestStateOf } from '../../domain/restoreTests';
 import { filterRows } from '../../domain/table';
 import { useI18n } from '../../i18n/useI18n';
 import { FilterField } from '../../primitives/Filters';
@@ -16,7 +15,7 @@ import { AddToJobButton } from './AddToJobButton';
 import { InstanceResult } from './BackupResult';
 import styles from './Backups.module.css';
 import { RestoreButton } from './RestoreButton';
-import { RestoreTestSummary } from './RestoreTestResult';
+import { RestoreTestNote } from './RestoreTestResult';
 import type { RestorePoints } from './useRestorePoints';
 
 const HISTORY_DAYS = 14;
@@ -68,7 +67,12 @@ export function CoverageTable({ coverage, reports, restorePoints }: CoverageTabl
       label: i18n.t('backups.column.result'),
       width: 160,
       sortKey: ({ state }) => BACKUP_STATES.indexOf(state),
-      cell: (row) => <InstanceResult coverage={row} work={reports.get(row.host.id)?.status?.work} />,
+      cell: (row) => (
+        <>
+          <InstanceResult coverage={row} work={reports.get(row.host.id)?.status?.work} />
+          {row.record?.restore_test && row.record.taken_at !== undefined && <RestoreTestNote tests={row.record.restore_test} now={now} />}
+        </>
+      ),
     },
     {
       id: 'taken',
@@ -79,13 +83,6 @@ export function CoverageTable({ coverage, reports, restorePoints }: CoverageTabl
         const takenAt = takenAtOf(row);
         return takenAt === undefined ? '–' : formatAge(new Date(takenAt), now, i18n.locale);
       },
-    },
-    {
-      id: 'test',
-      label: i18n.t('restore_tests.column.test'),
-      width: 150,
-      sortKey: ({ record }) => (record?.restore_test ? RESTORE_TEST_STATES.indexOf(restoreTestStateOf(record.restore_test)) : Infinity),
-      cell: ({ record }) => (record?.restore_test && record.taken_at !== undefined ? <RestoreTestSummary tests={record.restore_test} now={now} /> : '–'),
     },
     sizeColumn('size_mib', i18n.t('backups.column.size')),
     sizeColumn('added_mib', i18n.t('backups.column.added')),

@@ -16,6 +16,7 @@ import { tooltipProps } from '../../primitives/Tooltip';
 import { useSession } from '../../session';
 import { RunSummary, SummaryResult } from './BackupResult';
 import styles from './Backups.module.css';
+import testStyles from './RestoreTests.module.css';
 import { RunBackupButton } from './RunBackupButton';
 import { TruncatedText } from './TruncatedText';
 import { useBackupAction } from './useBackupAction';
@@ -48,13 +49,22 @@ export function JobTable({ coverage, reports }: { coverage: readonly BackupCover
     const { id, spec } = poolJob.job;
     const counts = hosts.map((host) => listCoveredInstances(spec, pool, host).length).filter((count) => count > 0);
     const tests = findRestoreTestSchedule(id, reports);
-    const schedules = [formatSchedule(spec.schedule, i18n), ...(tests ? [i18n.t('restore_tests.schedule.summary', { schedule: formatSchedule(tests, i18n) })] : [])].join(' · ');
     const offsite = summarizeOffsiteCopy(reports, id);
+    const schedule = (
+      <>
+        <TruncatedText text={formatSchedule(spec.schedule, i18n)} />
+        {tests && (
+          <small className={testStyles.note}>
+            <TruncatedText text={i18n.t('restore_tests.schedule.summary', { schedule: formatSchedule(tests, i18n) })} />
+          </small>
+        )}
+      </>
+    );
     return {
       id,
       name: spec.name,
       instances: i18n.t('backup_jobs.instances', { instances: counts.reduce((sum, count) => sum + count, 0), count: counts.length }),
-      schedule: spec.is_paused ? <Status tone="warn">{i18n.t('backup_jobs.paused')}</Status> : <TruncatedText text={schedules} />,
+      schedule: spec.is_paused ? <Status tone="warn">{i18n.t('backup_jobs.paused')}</Status> : schedule,
       target: spec.target,
       retention: spec.retention,
       result: poolJob.lastRun ? <RunSummary run={poolJob.lastRun} /> : <Status tone="plain">{i18n.t('backup_jobs.never')}</Status>,

@@ -4,6 +4,7 @@ import { formatAge } from '../../domain/format';
 import { restoreTestStateOf, type RestoreTestState } from '../../domain/restoreTests';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Status, type Tone } from '../../primitives/Page';
+import styles from './RestoreTests.module.css';
 
 const STATE_TONES: Readonly<Record<RestoreTestState, Tone>> = {
   restore_failed: 'no',
@@ -27,6 +28,18 @@ export function RestoreTestSummary({ tests, now }: { tests: RestoreTestStatus; n
   const state = restoreTestStateOf(tests);
   if (state !== 'passed' || !tests.last) return <RestoreTestResult state={state} />;
   return <Status tone="ok">{i18n.t('restore_tests.passed', { age: formatAge(new Date(tests.last.started_at), now, i18n.locale) })}</Status>;
+}
+
+/** The same as a second line in a table cell. */
+export function RestoreTestNote({ tests, now }: { tests: RestoreTestStatus; now: Date }) {
+  const i18n = useI18n();
+  const state = restoreTestStateOf(tests);
+  const age = tests.last ? formatAge(new Date(tests.last.started_at), now, i18n.locale) : '';
+  return (
+    <small className={styles.note} data-tone={STATE_TONES[state]}>
+      {i18n.t(`restore_tests.note.${state}`, state === 'passed' ? { age } : {})}
+    </small>
+  );
 }
 
 /** The usual remedies for these codes are about starting an instance. */

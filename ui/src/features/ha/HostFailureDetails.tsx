@@ -14,7 +14,7 @@ import { Card, Columns, EmptyState, Item, Items, Status } from '../../primitives
 import { useSession } from '../../session';
 import { useNameLookup } from '../../session/useNameLookup';
 import { BackupGapItem } from './BackupGapItem';
-import { BackAfter, BackupProofCell, DataLossCell, VERDICT_TONES } from './RecoveryCells';
+import { BackAfter, BackupProofNote, DataLossCell, VERDICT_TONES } from './RecoveryCells';
 
 const GAP_STYLES = { severe: { icon: 'error', tone: 'no' }, warning: { icon: 'warning', tone: 'warn' }, advice: { icon: 'info', tone: 'plain' } } as const;
 
@@ -44,11 +44,15 @@ export function HostFailureDetails({ pool, host, recovery }: { pool: Pool; host:
         label: i18n.t('report.column.outcome'),
         width: 230,
         sortKey: ({ outcome }) => RECOVERY_VERDICTS.indexOf(verdictOf(outcome)),
-        cell: ({ outcome }) => <Status tone={VERDICT_TONES[verdictOf(outcome)]}>{describeOutcome(outcome, nameOf, i18n)}</Status>,
+        cell: ({ outcome, backup }) => (
+          <>
+            <Status tone={VERDICT_TONES[verdictOf(outcome)]}>{describeOutcome(outcome, nameOf, i18n)}</Status>
+            {backup && <BackupProofNote proof={backup} />}
+          </>
+        ),
       },
       { id: 'back', label: i18n.t('report.column.back'), width: 110, sortKey: (row) => backAfterSeconds(row) ?? Infinity, cell: (row) => <BackAfter seconds={backAfterSeconds(row)} /> },
       { id: 'loss', label: i18n.t('report.column.loss'), sortKey: (row) => lossSeverity(row.data_loss), cell: (row) => <DataLossCell loss={row.data_loss} /> },
-      { id: 'proven', label: i18n.t('restore_tests.column.proven'), width: 120, sortKey: ({ backup }) => backup?.proven_at ?? '', cell: ({ backup }) => backup && <BackupProofCell proof={backup} /> },
     ],
     [i18n, nameOf],
   );

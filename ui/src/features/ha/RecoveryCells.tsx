@@ -22,9 +22,13 @@ export function DataLossCell({ loss }: { loss: DataLoss }) {
 }
 
 /** When a restore test last passed. A later failure voids that. */
-export function BackupProofCell({ proof: { proven_at: provenAt, gap } }: { proof: BackupProof }) {
+export function BackupProofNote({ proof: { proven_at: provenAt, gap } }: { proof: BackupProof }) {
   const i18n = useI18n();
   const now = new Date(useNow(10_000));
-  if (gap === 'test_failed') return <Status tone="no">{i18n.t('backups.state.failed')}</Status>;
-  return provenAt === null ? i18n.t('restore_tests.never_proven') : formatAge(new Date(provenAt), now, i18n.locale);
+  const proven = provenAt === null ? i18n.t('restore_tests.never_proven') : i18n.t('restore_tests.proven', { age: formatAge(new Date(provenAt), now, i18n.locale) });
+  return (
+    <div>
+      <small>{gap === 'test_failed' ? i18n.t('restore_tests.gap.test_failed') : proven}</small>
+    </div>
+  );
 }
