@@ -48,5 +48,7 @@ const CODES_WITH_INSTANCE_REMEDY: readonly ErrorCode[] = ['guest_panicked', 'ins
 /** Words why a test failed or was skipped. */
 export function describeTestError(error: ApiError, i18n: I18n): string {
   const { cause, remedy, details } = describeError(error, i18n);
+  // This code's general message would blame the backup operation. The host's own has the cause.
+  if (error.code === 'backup_failed') return i18n.join(remedy, details);
   return CODES_WITH_INSTANCE_REMEDY.includes(error.code) ? cause : i18n.join(cause, remedy, details);
 }
