@@ -51,7 +51,8 @@ fn boot_sector(with_nic: &str, without_nic: &str) -> Vec<u8> {
 
 fn boot_sector_request(name: &str) -> CreateInstance {
     let mut body = tiny_request(name);
-    body.spec.image = String::new();
+    body.spec.image.clear();
+    body.spec.hardware_mut().firmware = Some(api::Firmware::Bios);
     body.spec.disks = vec![DiskSpec::new(Mib(4))];
     body
 }
