@@ -17,8 +17,6 @@ use std::time::Duration;
 
 use api::{HostedRepository, Mib};
 use axum::body::{Body, Bytes};
-use axum::http::HeaderMap;
-use axum::http::header::RANGE;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::StreamExt as _;
@@ -33,6 +31,7 @@ use uuid::Uuid;
 
 use super::proxy::hash_read_token;
 use super::quarantine::move_to_quarantine;
+use super::rest_protocol::{FILE_KINDS, ResticFile};
 use super::target::{BACKUPS_DIR, CLUSTER_METADATA_FILE, OWNER_FILE, PASSWORD_FILE, RepositoryOwner};
 use crate::host::{fs_usage, hex};
 use crate::sys::blocking::{BlockingTaskError, spawn_blocking_thread};
@@ -47,100 +46,10 @@ const HOSTED_DIR: &str = "backups-held";
 const UPLOADS_DIR: &str = "arriving";
 /// Disk space reserved for this host's own instances.
 const RESERVED_SPACE: Mib = Mib(8 * 1024);
-/// Size limit for a pack file. restic writes 16 MiB packs by default, but can be configured to write larger
-/// ones.
-const PACK_BYTES_MAX: u64 = 160 << 20;
-/// Size limit for every other repository file.
-const OTHER_BYTES_MAX: u64 = 64 << 20;
 /// How long an upload may go without delivering data.
 const UPLOAD_STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Number of chunks of a file listing that are buffered ahead of the reader.
 const LISTING_BUFFER_CHUNKS: usize = 2;
-
-/// Media type of a restic file listing that includes sizes.
-pub const LIST_MEDIA_TYPE: &str = "application/vnd.x.restic.rest.v2";
-/// The file types of a restic repository, except `config`.
-const FILE_KINDS: [&str; 5] = ["data", "keys", "locks", "snapshots", "index"];
-
-/// The resource that a restic REST request addresses.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ResticResource {
-    /// The repository itself.
-    Repository,
-    /// The listing of all files of one kind.
-    List(&'static str),
-    File(ResticFile),
-}
-
-/// A validated path of a repository file, with the constraints on its content.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ResticFile {
-    /// Path relative to the repository, in the layout of restic's local backend.
-    path: String,
-    /// Expected SHA-256 of the content, which is also the file name. `None` for `config`.
-    digest: Option<String>,
-    bytes_max: u64,
-}
-
-impl ResticResource {
-    /// Parses the request path after the repository's URL. Returns `None` for a path that no repository can
-    /// contain.
-    pub fn parse(path: &str) -> Option<Self> {
-        let kind = |name: &str| FILE_KINDS.into_iter().find(|kind| *kind == name);
-        match path.split('/').collect::<Vec<_>>().as_slice() {
-            [""] => Some(Self::Repository),
-            ["config"] => Some(Self::File(ResticFile {
-                path: "config".to_owned(),
-                digest: None,
-                bytes_max: OTHER_BYTES_MAX,
-            })),
-            [name, ""] => kind(name).map(Self::List),
-            [name, file] => {
-                let (kind, is_hex_digit) =
-                    (kind(name)?, |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
-                if file.len() != 64 || !file.bytes().all(is_hex_digit) {
-                    return None;
-                }
-                let (path, bytes_max) = match kind {
-                    "data" => (format!("data/{}/{file}", file.get(..2)?), PACK_BYTES_MAX),
-                    kind => (format!("{kind}/{file}"), OTHER_BYTES_MAX),
-                };
-                Some(Self::File(ResticFile {
-                    path,
-                    digest: Some((*file).to_owned()),
-                    bytes_max,
-                }))
-            }
-            _ => None,
-        }
-    }
-}
-
-impl ResticFile {
-    /// Returns the path relative to the repository.
-    pub fn path(&self) -> &str {
-        &self.path
-    }
-}
-
-/// Parses the `Range` forms that restic sends, `bytes=2-5` and `bytes=2-`, into an offset and an optional
-/// length.
-pub fn parse_range(headers: &HeaderMap) -> Option<(u64, Option<u64>)> {
-    let (start, end) = headers
-        .get(RANGE)?
-        .to_str()
-        .ok()?
-        .strip_prefix("bytes=")?
-        .split_once('-')?;
-    let start: u64 = start.parse().ok()?;
-    match end {
-        "" => Some((start, None)),
-        end => {
-            let last: u64 = end.parse().ok()?;
-            Some((start, Some(last.checked_sub(start)?.saturating_add(1))))
-        }
-    }
-}
 
 /// Why an operation on a hosted repository failed.
 #[derive(Debug, thiserror::Error)]
@@ -427,6 +336,7 @@ mod tests {
     use http_body_util::BodyExt as _;
 
     use super::*;
+    use crate::backup::ResticResource;
 
     async fn text(body: Body) -> String {
         String::from_utf8(body.collect().await.unwrap().to_bytes().to_vec()).unwrap()
@@ -542,26 +452,5 @@ mod tests {
             (1, owner, false)
         );
         assert_eq!(repositories[0].password, Some(STANDARD.encode("sealed")));
-    }
-
-    #[test]
-    fn parses_closed_and_open_ended_ranges() {
-        let parse = |text: &'static str| {
-            parse_range(&HeaderMap::from_iter([(
-                RANGE,
-                axum::http::HeaderValue::from_static(text),
-            )]))
-        };
-        assert_eq!(parse("bytes=2-5"), Some((2, Some(4))));
-        assert_eq!(parse("bytes=7-"), Some((7, None)));
-        for invalid in [
-            "bytes=-5",
-            "bytes=5-2",
-            "bytes=1-2,4-5",
-            "lines=1-2",
-            "bytes=99999999999999999999-",
-        ] {
-            assert_eq!(parse(invalid), None, "{invalid}");
-        }
     }
 }

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::run_history::RunKey;
 use super::settings::{self, TargetConfig};
-use super::{BackupError, recovery_key};
+use super::{BackupError, recovery_key, validation};
 use crate::state::db::InstanceRecord;
 
 /// How long hosts join a manual run and retry its failed backups. The clock that dated the request may be behind.
@@ -72,9 +72,9 @@ pub fn validate(spec: &BackupJobSpec, public_key: &str) -> Result<(), BackupErro
             field: error.field(),
             rule: error.to_string(),
         })?;
-    settings::validate_retention(spec.retention)?;
-    settings::validate_selection("selection", spec.selection.as_ref())?;
-    settings::validate_destination(&spec.target)?;
+    validation::validate_retention(spec.retention)?;
+    validation::validate_selection("selection", spec.selection.as_ref())?;
+    validation::validate_destination(&spec.target)?;
     recovery_key::parse_public(public_key).map(drop)
 }
 

@@ -37,6 +37,7 @@ mod quarantine;
 mod queue;
 mod recovery_key;
 mod remote;
+mod rest_protocol;
 mod restic;
 mod restic_process;
 mod restore;
@@ -49,6 +50,7 @@ mod settings_file;
 mod target;
 mod tasks;
 mod unpack;
+mod validation;
 mod worker;
 
 use std::collections::BTreeMap;
@@ -69,8 +71,9 @@ use uuid::Uuid;
 
 pub use self::browse::{BackupBrowser, BrowseError};
 pub use self::error::BackupError;
-pub use self::hosted::{HostedRepositoryError, LIST_MEDIA_TYPE, ResticResource, parse_range};
+pub use self::hosted::HostedRepositoryError;
 pub use self::proxy::{QUARANTINE_QUERY, READ_TOKEN_HEADER};
+pub use self::rest_protocol::{LIST_MEDIA_TYPE, ResticResource, parse_range};
 
 use self::cluster_metadata::TemplateStore;
 use self::hosted::HostedRepositories;

@@ -1,11 +1,10 @@
 //! Persistent backup configuration and per-instance state, and validation of the configuration.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use api::{
-    ApiError, BACKUP_INTERVAL_HOURS_MAX, BACKUP_RETENTION_MAX, BACKUP_SELECTION_MAX, BackupConfig,
-    BackupDestination, BackupJob, BackupRetention, BackupSelection, Mib, Timestamp,
+    ApiError, BACKUP_INTERVAL_HOURS_MAX, BackupConfig, BackupDestination, BackupJob, BackupSelection, Mib,
+    Timestamp,
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -15,6 +14,7 @@ use uuid::Uuid;
 use super::BackupError;
 use super::integrity_state::IntegrityState;
 use super::restore_queue::PendingRestore;
+use super::validation::{validate_destination, validate_retention, validate_selection};
 use crate::state::db::InstanceRecord;
 use crate::sys::clock::now;
 
@@ -183,65 +183,6 @@ pub fn validate(config: &BackupConfig) -> Result<(), BackupError> {
     validate_retention(config.retention())?;
     validate_selection("only", config.only.as_ref())?;
     validate_destination(&config.destination())
-}
-
-fn rule(field: &'static str, rule: &str) -> Result<(), BackupError> {
-    Err(BackupError::InvalidField {
-        field,
-        rule: rule.to_owned(),
-    })
-}
-
-pub fn validate_retention(retention: BackupRetention) -> Result<(), BackupError> {
-    let retention = [retention.daily, retention.weekly, retention.monthly];
-    if retention
-        .iter()
-        .any(|retention| *retention > BACKUP_RETENTION_MAX)
-        || retention == [0; 3]
-    {
-        return rule(
-            "daily",
-            "retention, like weekly and monthly, must be at most 1,000, and at least one of the three must be non-zero",
-        );
-    }
-    Ok(())
-}
-
-pub fn validate_selection(
-    field: &'static str,
-    selection: Option<&BackupSelection>,
-) -> Result<(), BackupError> {
-    if let Some(BackupSelection { instances, groups }) = selection {
-        let count = instances.len().max(groups.len());
-        if !(1..=BACKUP_SELECTION_MAX).contains(&count) {
-            return rule(
-                field,
-                "must list at least one instance or group, and at most 1,000 of each",
-            );
-        }
-    }
-    Ok(())
-}
-
-pub fn validate_destination(destination: &BackupDestination) -> Result<(), BackupError> {
-    if destination.machine.is_some() {
-        return if destination.folder.is_empty() {
-            Ok(())
-        } else {
-            rule("folder", "must be empty if the backup target is another host")
-        };
-    }
-    if destination.remote_target().is_some() {
-        return Ok(());
-    }
-    let dir = Path::new(&destination.folder);
-    if !dir.is_absolute()
-        || destination.folder.len() > 1_000
-        || destination.folder.chars().any(char::is_control)
-    {
-        return rule("folder", "must be an absolute directory path, such as /mnt/nas");
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -179,43 +179,7 @@ fn endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(replication::list))
         .routes(routes!(replication::promote))
         .routes(routes!(replication::remove))
-        .routes(routes!(backups::status, backups::enable, backups::disable))
-        .routes(routes!(backup_jobs::list, backup_jobs::merge))
-        .routes(routes!(backup_jobs::set, backup_jobs::delete))
-        .routes(routes!(backup_jobs::runs, backup_jobs::run))
-        .routes(routes!(backup_targets::list))
-        .routes(routes!(backup_targets::set, backup_targets::delete))
-        .routes(routes!(backup_targets::test))
-        .routes(routes!(backup_targets::key))
-        .routes(routes!(backup_targets::exchange))
-        .routes(routes!(
-            backup_targets::set_offsite_copy,
-            backup_targets::disable_offsite_copy
-        ))
-        .routes(routes!(restore_tests::list, restore_tests::start))
-        .routes(routes!(
-            restore_tests::set_schedule,
-            restore_tests::disable_schedule
-        ))
-        .routes(routes!(restore_tests::schedules, restore_tests::merge_schedules))
-        .routes(routes!(backups::run))
-        .routes(routes!(backups::retry_backups))
-        .routes(routes!(backups::check))
-        .routes(routes!(backups::remove_damaged))
-        .routes(routes!(backups::generate_key))
-        .routes(routes!(backups::find))
-        .routes(routes!(backups::restore))
-        .routes(routes!(backups::retry_restore))
-        .routes(routes!(backups::restore_all))
-        .routes(routes!(backups::store_templates))
-        .routes(routes!(
-            backup_files::open,
-            backup_files::show,
-            backup_files::close
-        ))
-        .routes(routes!(backup_files::list))
-        .routes(routes!(backup_files::start_download))
-        .routes(routes!(backup_files::read, backup_files::end_download))
+        .merge(backup_endpoints())
         .routes(routes!(tasks::list))
         .routes(routes!(tasks::show, tasks::delete))
         .routes(routes!(tasks::retry))
@@ -269,6 +233,48 @@ fn endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(screen::open))
         .routes(routes!(events::stream))
         .routes(routes!(openapi::serve))
+}
+
+/// Registers the endpoints of the agent's socket that concern backups.
+fn backup_endpoints() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new()
+        .routes(routes!(backups::status, backups::enable, backups::disable))
+        .routes(routes!(backup_jobs::list, backup_jobs::merge))
+        .routes(routes!(backup_jobs::set, backup_jobs::delete))
+        .routes(routes!(backup_jobs::runs, backup_jobs::run))
+        .routes(routes!(backup_targets::list))
+        .routes(routes!(backup_targets::set, backup_targets::delete))
+        .routes(routes!(backup_targets::test))
+        .routes(routes!(backup_targets::key))
+        .routes(routes!(backup_targets::exchange))
+        .routes(routes!(
+            backup_targets::set_offsite_copy,
+            backup_targets::disable_offsite_copy
+        ))
+        .routes(routes!(restore_tests::list, restore_tests::start))
+        .routes(routes!(
+            restore_tests::set_schedule,
+            restore_tests::disable_schedule
+        ))
+        .routes(routes!(restore_tests::schedules, restore_tests::merge_schedules))
+        .routes(routes!(backups::run))
+        .routes(routes!(backups::retry_backups))
+        .routes(routes!(backups::check))
+        .routes(routes!(backups::remove_damaged))
+        .routes(routes!(backups::generate_key))
+        .routes(routes!(backups::find))
+        .routes(routes!(backups::restore))
+        .routes(routes!(backups::retry_restore))
+        .routes(routes!(backups::restore_all))
+        .routes(routes!(backups::store_templates))
+        .routes(routes!(
+            backup_files::open,
+            backup_files::show,
+            backup_files::close
+        ))
+        .routes(routes!(backup_files::list))
+        .routes(routes!(backup_files::start_download))
+        .routes(routes!(backup_files::read, backup_files::end_download))
 }
 
 /// Returns the router for the agent's own socket.

@@ -190,7 +190,9 @@ async fn run(app: &Arc<App>, context: &RequestContext, command: Command) -> Resu
         }
         Command::HostAdd { request } => to_json(hosts::add(app, request).await?),
         Command::HostRemove { host } => to_json(remove_host(app, host).await?),
-        Command::HostBackups { host, action } => to_json(backups::perform(app, context, host, action).await?),
+        Command::HostBackups { host, action } => {
+            to_json(Box::pin(backups::perform(app, context, host, action)).await?)
+        }
         Command::BackupsFind { host, location } => {
             to_json(backups::find(app, context, host, &location).await?)
         }

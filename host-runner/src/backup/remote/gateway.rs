@@ -18,8 +18,8 @@ use tokio::net::TcpStream;
 
 use super::{FILE_BYTES_MAX, RemoteStore};
 use crate::backup::BackupError;
-use crate::backup::hosted::{LIST_MEDIA_TYPE, ResticResource, parse_range};
 use crate::backup::proxy::{ResticProxy, http_server};
+use crate::backup::rest_protocol::{LIST_MEDIA_TYPE, ResticResource, parse_range};
 
 struct Gateway {
     store: RemoteStore,
@@ -63,7 +63,7 @@ impl Gateway {
         match resource {
             // restic 0.12 ignores `--no-lock` when it copies. Its lock is discarded.
             ResticResource::List("locks") => Ok(listing(&[])),
-            ResticResource::File(file) if !is_read && file.path().starts_with("locks/") => {
+            ResticResource::File(file) if !is_read && file.path.starts_with("locks/") => {
                 Ok(StatusCode::OK.into_response())
             }
             // A copy finds the packs through the index.
@@ -78,7 +78,7 @@ impl Gateway {
                 let range = parse_range(&request.headers).filter(|range| *range != (0, None));
                 let range = range
                     .map(|(start, length)| start..start.saturating_add(length.unwrap_or(FILE_BYTES_MAX)));
-                let path = format!("{}/{}", self.repository, file.path());
+                let path = format!("{}/{}", self.repository, file.path);
                 Ok(match self.store.read(&path, range).await? {
                     Some(content) => content.into_response(),
                     None => StatusCode::NOT_FOUND.into_response(),

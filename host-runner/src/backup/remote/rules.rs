@@ -13,7 +13,7 @@ use serde::Serialize;
 use url::{Host, Url};
 
 use super::{ssh, trust};
-use crate::backup::{BackupError, settings};
+use crate::backup::{BackupError, validation};
 
 const CA_BYTES_MAX: usize = 16 << 10;
 const UPLOAD_MBIT_PER_S_MAX: u32 = 100_000;
@@ -153,8 +153,8 @@ pub fn has_same_folder(old: &RemoteTargetSpec, new: &RemoteTargetSpec) -> bool {
 }
 
 pub fn validate_offsite_copy(copy: &OffsiteCopy) -> Result<(), BackupError> {
-    settings::validate_destination(&copy.target)?;
-    settings::validate_retention(copy.retention)?;
+    validation::validate_destination(&copy.target)?;
+    validation::validate_retention(copy.retention)?;
     require(
         (copy.upload_mbit_per_s).is_none_or(|limit| (1..=UPLOAD_MBIT_PER_S_MAX).contains(&limit)),
         "upload_mbit_per_s",

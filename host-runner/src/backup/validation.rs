@@ -1,0 +1,66 @@
+//! Validates the parts that jobs, off-site copies and a host's own settings have in common.
+
+use std::path::Path;
+
+use api::{BACKUP_RETENTION_MAX, BACKUP_SELECTION_MAX, BackupDestination, BackupRetention, BackupSelection};
+
+use super::BackupError;
+
+fn rule(field: &'static str, rule: &str) -> Result<(), BackupError> {
+    Err(BackupError::InvalidField {
+        field,
+        rule: rule.to_owned(),
+    })
+}
+
+pub fn validate_retention(retention: BackupRetention) -> Result<(), BackupError> {
+    let retention = [retention.daily, retention.weekly, retention.monthly];
+    if retention
+        .iter()
+        .any(|retention| *retention > BACKUP_RETENTION_MAX)
+        || retention == [0; 3]
+    {
+        return rule(
+            "daily",
+            "retention, like weekly and monthly, must be at most 1,000, and at least one of the three must be non-zero",
+        );
+    }
+    Ok(())
+}
+
+pub fn validate_selection(
+    field: &'static str,
+    selection: Option<&BackupSelection>,
+) -> Result<(), BackupError> {
+    if let Some(BackupSelection { instances, groups }) = selection {
+        let count = instances.len().max(groups.len());
+        if !(1..=BACKUP_SELECTION_MAX).contains(&count) {
+            return rule(
+                field,
+                "must list at least one instance or group, and at most 1,000 of each",
+            );
+        }
+    }
+    Ok(())
+}
+
+pub fn validate_destination(destination: &BackupDestination) -> Result<(), BackupError> {
+    if destination.machine.is_some() {
+        return if destination.folder.is_empty() {
+            Ok(())
+        } else {
+            rule("folder", "must be empty if the backup target is another host")
+        };
+    }
+    if destination.remote_target().is_some() {
+        return Ok(());
+    }
+    let dir = Path::new(&destination.folder);
+    if !dir.is_absolute()
+        || destination.folder.len() > 1_000
+        || destination.folder.chars().any(char::is_control)
+    {
+        return rule("folder", "must be an absolute directory path, such as /mnt/nas");
+    }
+    Ok(())
+}
