@@ -46,8 +46,20 @@ impl AgentHost {
     /// Starts an agent in an existing namespace with custom options. The Tiny Linux image and the
     /// command-line arguments are always overridden.
     pub fn with_options(netns: TestHost, options: AgentOptions) -> Self {
+        let with_tiny_image = true;
+        Self::start(
+            netns,
+            AgentOptions {
+                with_tiny_image,
+                ..options
+            },
+        )
+    }
+
+    /// Like [`Self::with_options`], but without the Tiny Linux image unless `options` asks for it, which saves
+    /// seconds.
+    pub fn start(netns: TestHost, options: AgentOptions) -> Self {
         let options = AgentOptions {
-            with_tiny_image: true,
             arguments: ["--network", "pool"].map(str::to_owned).to_vec(),
             ..options
         };

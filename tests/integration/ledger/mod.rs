@@ -51,24 +51,30 @@ pub struct LedgerPool {
 
 impl LedgerPool {
     pub async fn start() -> Self {
-        Self::start_with(None).await
+        Self::start_with(None, false).await
     }
 
     /// Starts a pool in which [`Fault::DiskFull`] can be injected on [`REPLICA`].
     pub async fn start_with_fillable_replica() -> Self {
-        Self::start_with(Some(FillableDisk::mount())).await
+        Self::start_with(Some(FillableDisk::mount()), false).await
     }
 
-    async fn start_with(replica_disk: Option<FillableDisk>) -> Self {
+    /// Starts a pool whose [`OWNER`] has the Tiny Linux image.
+    pub async fn start_with_tiny_linux() -> Self {
+        Self::start_with(None, true).await
+    }
+
+    async fn start_with(replica_disk: Option<FillableDisk>, has_tiny_linux: bool) -> Self {
         let start_host = |host| {
             let netns = TestHost::new().expect("host namespace is created");
             report::add_report_port(&netns);
             let disk = replica_disk.as_ref().filter(|_| host == REPLICA);
             let options = AgentOptions {
                 state_dir: disk.map(FillableDisk::state_dir),
+                with_tiny_image: has_tiny_linux && host == OWNER,
                 ..AgentOptions::default()
             };
-            AgentHost::with_options(netns, options)
+            AgentHost::start(netns, options)
         };
         let (hosts, switch) = form_ha_pool(std::array::from_fn(start_host)).await;
         let mut host_ids = [Uuid::nil(); 3];
@@ -150,11 +156,20 @@ impl LedgerPool {
         let mut last = None;
         let wait = wait_until_async(description, BOOT_TIMEOUT, async || {
             last = self.instance(host, id).await;
+            let failed = last
+                .as_ref()
+                .filter(|instance| instance.state == RunState::Failed);
+            let failure = failed.and_then(|instance| instance.failure.as_ref());
+            assert!(
+                failure.is_none(),
+                "{}\nthe instance failed on host {host}: {failure:?}",
+                self.logs()
+            );
             last.clone().filter(&condition)
         });
         let outcome = wait.await;
         outcome.unwrap_or_else(|err| {
-            let last = serde_json::json!(last.map(|last| (last.state, last.copy, last.moving, last.failure)));
+            let last = serde_json::json!(last.map(|last| (last.state, last.copy, last.moving)));
             panic!("{}\n{err}; last seen on host {host}: {last}", self.logs())
         })
     }

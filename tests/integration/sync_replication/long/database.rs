@@ -47,7 +47,7 @@ async fn wait_for_commits(pool: &LedgerPool, host: usize, id: Uuid, count: usize
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_committed_row_survives_a_power_loss_under_load() {
-    let (mut pool, id) = (LedgerPool::start().await, Uuid::now_v7());
+    let (mut pool, id) = (LedgerPool::start_with_tiny_linux().await, Uuid::now_v7());
     let owner = &pool.hosts[OWNER];
     let mut spec = InstanceSpec::new("shop", "tiny-linux", 1, Mib(128));
     spec.disks = vec![DiskSpec::new(Mib(64))];
