@@ -22,6 +22,9 @@ use crate::hypervisor::GuestDisk;
 use crate::storage::disks::{DiskFile, LayerFormat};
 use crate::storage::volume::DiskBackend;
 
+/// Driver of a filter that passes all requests through: `blkdebug` without rules. A `throttle` filter without
+/// limits would too, but QEMU 7.2 crashes when one is added over a node that is in an I/O thread.
+pub const FILTER_DRIVER: &str = "blkdebug";
 const BACKING_SUFFIX: &str = ".backing";
 
 /// Returns a disk's nodes from bottom to top and, if the disk has a limit, its throttle group. The active layer
@@ -138,7 +141,7 @@ pub fn layer_name(disk: &str, number: u32) -> String {
     format!("{disk}.{number}")
 }
 
-/// Returns the node name of the throttle filter that synchronous replication adds to a disk without a limit.
+/// Returns the node name of the pass-through filter that synchronous replication adds to a disk without a limit.
 pub fn filter_name(disk: &str) -> String {
     format!("filter-{disk}")
 }
@@ -203,7 +206,7 @@ pub fn root_node<'a>(nodes: &'a [BlockNode], disk: &str) -> Option<&'a BlockNode
     let filter = filter_name(disk);
     let throttle = nodes
         .iter()
-        .find(|node| node.driver == "throttle" && (node.name == disk || node.name == filter));
+        .find(|node| (node.driver == "throttle" && node.name == disk) || node.name == filter);
     throttle.or_else(|| active_layer(nodes, disk).map(|(node, _)| node))
 }
 

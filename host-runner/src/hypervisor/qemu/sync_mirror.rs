@@ -1,12 +1,12 @@
 //! QEMU's side of synchronous replication: a write-blocking mirror job for each disk.
 //!
 //! ```text
-//! device --> mirror job --> throttle filter --> active layer
+//! device --> mirror job --> filter --> active layer
 //!                  `--> NBD client --> the agent
 //! ```
 //!
-//! The job runs on a filter because QEMU refuses to snapshot the mirrored node itself. A disk without a limit
-//! gets a filter without limits, and keeps it until the guest exits.
+//! The job runs on a filter because QEMU refuses to snapshot the mirrored node itself. A disk that has no
+//! throttle filter gets one that does nothing, and keeps it until the guest exits.
 
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::block_nodes::{active_layer, filter_name, root_node};
+use super::block_nodes::{FILTER_DRIVER, active_layer, filter_name, root_node};
 use super::migration::{PhaseProgress, command_error, connect, percent};
 use super::mirror_start::PauseMarker;
 use super::qmp::{DISK_COMMAND_TIMEOUT, QemuRunState, Qmp};
@@ -120,13 +120,9 @@ impl MirrorJobs {
         if root.name != layer.name {
             return Ok(Some(root.name.clone()));
         }
-        let group = json!({ "qom-type": "throttle-group", "id": filter });
-        if let Err(error) = self.qmp.execute(OPERATION, "object-add", group).await {
-            tracing::debug!(%error, "cannot add a throttle group; an earlier attempt may have added it");
-        }
         let node = json!({
-            "driver": "throttle", "node-name": filter, "throttle-group": filter,
-            "discard": "unmap", "detect-zeroes": "unmap", "file": layer.name,
+            "driver": FILTER_DRIVER, "node-name": filter, "discard": "unmap", "detect-zeroes": "unmap",
+            "image": layer.name,
         });
         let attach = json!({ "path": device, "property": "drive", "value": filter });
         let inserted = self.qmp.with_timeout(DISK_COMMAND_TIMEOUT, async |qmp| {

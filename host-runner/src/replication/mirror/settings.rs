@@ -88,7 +88,9 @@ impl ReplicationManager {
         let peer_storages = client.snapshot(&context).await?.usage.storages;
         let files = &self.instances.files;
         let is_shared = |name: &String| {
-            (peer_storages.iter()).any(|storage| files.shared_pool_name(storage.id).as_ref() == Some(name))
+            files.storages().is_ceph(name)
+                || (peer_storages.iter())
+                    .any(|storage| files.shared_pool_name(storage.id).as_ref() == Some(name))
         };
         if spec
             .disks

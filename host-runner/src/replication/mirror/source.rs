@@ -145,7 +145,7 @@ impl MirrorSession<'_> {
         match outcome {
             Err(ReplicationError::MirrorBroken(GateFault::GuestClosed)) => {}
             Err(error) if !is_expected => {
-                tracing::warn!(instance = %self.id, %error, "synchronous replica is stale; the guest continues without it");
+                tracing::warn!(instance = %self.id, error = %error.to_api(), "synchronous replica is stale; the guest continues without it");
                 self.manager.record_failure(self.id, &error).await;
             }
             _ => tracing::info!(instance = %self.id, "mirror ended"),
