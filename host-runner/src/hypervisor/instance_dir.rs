@@ -204,6 +204,7 @@ impl InstanceFiles {
             // No longer than `instances`, for which the length of socket paths is checked.
             runtime: self.runtime.with_file_name("sandbox"),
             storages: Arc::default(),
+            rbd_usage: Arc::default(),
         }
     }
 

@@ -110,7 +110,9 @@ pub async fn freeze_disks(
     let disks = context.files.volumes(record.id, &record.spec.disks);
     let disks = disks.map_err(|error| error.to_api())?;
     let marker = switch_marker_path(&context.files, record.id);
-    take_snapshot(disks, Some(guest), &marker, None).await.map(drop)
+    take_snapshot(disks, Some(guest), &marker, None, true)
+        .await
+        .map(drop)
 }
 
 /// Removes the switch marker before a launch, because a new guest opens the current top layers.
