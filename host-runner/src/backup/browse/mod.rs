@@ -331,7 +331,12 @@ fn task_key(session: Uuid) -> TaskKey {
 
 /// Sends a result, and returns whether the appliance is still usable.
 fn respond<T>(reply: Reply<T>, result: Result<T, BrowseError>) -> bool {
-    let is_usable = !matches!(result, Err(BrowseError::Appliance { .. }));
+    let is_usable = if let Err(BrowseError::Appliance { reason }) = &result {
+        tracing::warn!(reason, "closing a backup whose appliance has failed");
+        false
+    } else {
+        true
+    };
     // The client may have disconnected.
     let _sent = reply.send(result);
     is_usable

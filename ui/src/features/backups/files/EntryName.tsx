@@ -1,4 +1,5 @@
 import { Icon, type IconName } from '../../../primitives/Icon';
+import { tooltipProps } from '../../../primitives/Tooltip';
 import styles from './BackupFiles.module.css';
 
 interface EntryNameProps {
@@ -16,14 +17,14 @@ export function EntryName({ icon, name, note, onOpen, disabledReason }: EntryNam
     <span className={styles.name}>
       <Icon name={icon} />
       {onOpen ? (
-        <button type="button" title={disabledReason ?? name} aria-disabled={disabledReason !== undefined} onClick={onOpen}>
+        <button type="button" {...(disabledReason === undefined ? { 'data-tip': name } : tooltipProps(disabledReason))} aria-disabled={disabledReason !== undefined} onClick={onOpen}>
           {name}
         </button>
       ) : (
-        <span title={name}>{name}</span>
+        <span data-tip={name}>{name}</span>
       )}
       {note !== undefined && (
-        <span className={styles.note} title={note}>
+        <span className={styles.note} data-tip={note}>
           {note}
         </span>
       )}
