@@ -50,13 +50,15 @@ pub async fn mount_all(shell: &mut Guestfish) -> Result<Vec<BackupVolume>, Brows
         if is_container {
             continue;
         }
+        // The label of NTFS cannot be read while it is mounted.
+        let label = property(shell, "vfs-label", device).await?;
         let obstacle = match obstacle(&file_system) {
             None => mount(shell, device, &file_system, &mount_point(volumes.len())).await?,
             obstacle => obstacle,
         };
         volumes.push(BackupVolume {
             name: device.trim_start_matches("/dev/").to_owned(),
-            label: property(shell, "vfs-label", device).await?,
+            label,
             file_system,
             size_bytes,
             obstacle,
