@@ -200,15 +200,16 @@ impl BackupManager {
         is_requested_again: bool,
     ) {
         let id = backup.record.id;
+        // First, so that the status never shows a finished run beside a copy that seems to have it already.
+        if result.is_ok() {
+            self.offsite.note_backup(backup.run.map(|run| run.job));
+        }
         if let Some(run) = backup.run {
             let outcome = result
                 .map(|completed| completed.added)
                 .map_err(BackupError::to_api);
             self.run_store
                 .update(|history| history.finish(run, id, outcome, now()));
-        }
-        if result.is_ok() {
-            self.offsite.note_backup(backup.run.map(|run| run.job));
         }
         if let Err(error) = result {
             tracing::warn!(instance = %id, error = error as &dyn std::error::Error, "backup failed");

@@ -391,14 +391,17 @@ mod long {
         site.create_job(&primary.add_to(site.agent()).await).await;
         let copy = offsite.add_to(site.agent()).await;
         site.copy_to(&copy, None).await;
+        let mut sizes = Vec::new();
         for _ in 0..2 {
             assert_eq!(site.run_job().await, None);
+            site.wait_until_copied().await;
+            sizes.push(stored_bytes(offsite.dir.path()));
         }
-        site.wait_until_copied().await;
         assert_eq!(site.list(&copy).await.len(), 2);
+        let data_bytes = site.host.data.len() as u64;
         assert!(
-            stored_bytes(offsite.dir.path()) < 2 * site.host.data.len() as u64,
-            "the data is stored once"
+            sizes[0] > data_bytes && sizes[1] - sizes[0] < data_bytes / 2,
+            "{sizes:?}"
         );
         site.host.assert_restores_data().await;
         let path = format!("/v1/backup-targets/{}", offsite.id);
