@@ -427,7 +427,7 @@ mod long {
 
     async fn attach(fixture: &Fixture, request: &api::AttachCeph) {
         let body = serde_json::to_string(request).unwrap();
-        let attached = fixture.agent.call(Method::POST, "/v1/storages/ceph", body).await;
+        let attached = fixture.agent.call(Method::POST, "/v1/ceph-storages", body).await;
         assert!(attached.status.is_success(), "{attached:?}");
     }
 

@@ -19,7 +19,7 @@ mod long {
         let ceph = CephCluster::start().unwrap();
         let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
         let request = serde_json::to_string(&ceph.attach_request()).unwrap();
-        let attached = agent.call(Method::POST, "/v1/storages/ceph", request).await;
+        let attached = agent.call(Method::POST, "/v1/ceph-storages", request).await;
         attached.expect::<Storage>(StatusCode::CREATED);
         (ceph, agent)
     }
