@@ -159,7 +159,13 @@ async fn nfs_export_is_mounted_again_when_a_late_server_returns() {
         (fixture.mount_points() == 0).then_some(())
     })
     .await;
-    assert!(fixture.server_file("export/millpond/storage.json").exists());
+
+    let request = |server: &str| json!({"protocol": "nfs", "server": server, "share": "/srv/vms"});
+    let again: Storage = fixture.mount(&request("nas")).await.expect(StatusCode::OK);
+    assert_eq!((again.id, again.path), (storage.id, storage.path));
+    let duplicate = fixture.mount(&request("mirror")).await;
+    duplicate.expect_error(StatusCode::UNPROCESSABLE_ENTITY, ErrorCode::StorageUnfit);
+    assert_eq!(fixture.mount_points(), 1);
 }
 
 #[tokio::test]

@@ -69,7 +69,7 @@ export function backupStorageCandidates(host: Pick<PoolHost, 'usage'>): readonly
 /**
  * Storage directories that at least two other hosts share and this host does not use, each with a host that has it at
  * that path. They must be network shares, so this host may have mounted them too. A storage pool on a single host may
- * be a local disk, and a share that an agent mounts has another path on each host.
+ * be a local disk, and a share that agents mount is absent from a host that has not added it.
  */
 export function suggestSharedDirectories(host: PoolHost, hosts: Iterable<PoolHost>): ReadonlyMap<string, PoolHost> {
   const ownIds = new Set(listStoragePools(host).map(({ id }) => id));

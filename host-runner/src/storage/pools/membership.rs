@@ -88,11 +88,20 @@ impl StoragePools {
     pub async fn mount_share(&self, request: MountShare) -> Result<String, StorageError> {
         let (share, credentials) = Share::from_request(&request)?;
         share::install_client(&share).await?;
-        // Always a new mount, so that the settings are verified even if the share is already mounted.
-        let mount_point = MountPoint::unique();
-        let added = self
-            .add_share_at(&mount_point, share, credentials, request.name)
+        let secret = credentials.as_ref().map(Credentials::expose);
+        // A separate mount verifies the settings even if the share is already mounted, and reveals which
+        // storage pool it holds.
+        let trial = MountPoint::temporary();
+        let directory = self
+            .prepare_share(&trial, &share, secret, request.name.clone())
             .await;
+        release_or_log(RemovedStorage(Some(trial))).await;
+        let directory = directory?;
+        let mount_point = MountPoint::for_storage(&directory.name, directory.id);
+        let mut candidate = Candidate::from_directory(directory, request.name);
+        mount_point.path().clone_into(&mut candidate.config.path);
+        (candidate.config.share, candidate.secret) = (Some(share.clone()), secret);
+        let added = self.add_share(&mount_point, &share, candidate).await;
         if self
             .find_config(|config| config.path == mount_point.path())
             .is_none()
@@ -102,48 +111,52 @@ impl StoragePools {
         added
     }
 
-    async fn add_share_at(
+    async fn prepare_share(
         &self,
         mount_point: &MountPoint,
-        share: Share,
-        credentials: Option<Credentials>,
+        share: &Share,
+        secret: Option<&str>,
         name: Option<String>,
-    ) -> Result<String, StorageError> {
-        let secret = credentials.as_ref().map(Credentials::expose);
-        let staged = self.secrets.stage(secret.unwrap_or_default())?;
-        let (target, to_mount) = (mount_point.clone(), share.clone());
-        spawn_blocking_thread(move || target.ensure_mounted(&to_mount, staged.path())).await??;
-        let wanted = name.clone().unwrap_or_else(|| share.default_name().to_owned());
-        let directory = self.prepare(mount_point.path(), wanted).await;
-        let directory = directory.map_err(|unfit| StorageError::Unsuitable {
+    ) -> Result<PreparedStorage, StorageError> {
+        self.mount(mount_point, share, secret).await?;
+        let name = name.unwrap_or_else(|| share.default_name().to_owned());
+        let directory = self.prepare(mount_point.path(), name).await;
+        directory.map_err(|unfit| StorageError::Unsuitable {
             path: share.source().into(),
-            unfit: if share.protocol == ShareProtocol::Nfs {
-                unfit.on_nfs()
-            } else {
-                unfit.on_smb()
+            unfit: match share.protocol {
+                ShareProtocol::Nfs => unfit.on_nfs(),
+                ShareProtocol::Smb => unfit.on_smb(),
             },
-        })?;
-        let mut candidate = Candidate {
-            secret,
-            ..Candidate::from_directory(directory, name)
-        };
-        let (id, source) = (candidate.config.id, Some(share.source()));
-        let is_same =
-            |config: &StorageConfig| config.id == id && config.share.as_ref().map(Share::source) == source;
-        let known = self.find_config(is_same);
-        if let Some(known) = &known {
-            candidate.config.path.clone_from(&known.path);
+        })
+    }
+
+    async fn add_share(
+        &self,
+        mount_point: &MountPoint,
+        share: &Share,
+        candidate: Candidate<'_>,
+    ) -> Result<String, StorageError> {
+        check_not_duplicate(&self.entries(), &candidate.config, Instant::now())?;
+        let known = self.find_config(|config| config.id == candidate.config.id);
+        if known.is_none_or(|known| known.location() != candidate.config.location()) {
+            // The share's previous location may still be mounted there.
+            RemovedStorage(Some(mount_point.clone())).release().await?;
         }
-        candidate.config.share = Some(share.clone());
-        if let Some(known) = known {
-            // Registering marks the storage pool as available, so it must be mounted at its own path by then.
-            let staged = self.secrets.stage(secret.unwrap_or_default())?;
-            spawn_blocking_thread(move || MountPoint::at(&known.path).ensure_mounted(&share, staged.path()))
-                .await??;
-        }
+        self.mount(mount_point, share, candidate.secret).await?;
         let (name, replaced) = self.register(candidate)?;
         release_or_log(replaced).await;
         Ok(name)
+    }
+
+    async fn mount(
+        &self,
+        mount_point: &MountPoint,
+        share: &Share,
+        secret: Option<&str>,
+    ) -> Result<(), StorageError> {
+        let staged = self.secrets.stage(secret.unwrap_or_default())?;
+        let (mount_point, share) = (mount_point.clone(), share.clone());
+        Ok(spawn_blocking_thread(move || mount_point.ensure_mounted(&share, staged.path())).await??)
     }
 
     /// Adds an RBD pool and returns its name. For a pool that is already attached, this replaces the monitors,
@@ -264,17 +277,9 @@ impl StoragePools {
             measurement,
         } = candidate;
         let (now, mut entries) = (Instant::now(), self.entries());
+        check_not_duplicate(&entries, &config, now)?;
         let index = entries.iter().position(|entry| entry.config.id == config.id);
         if let Some(existing) = index.and_then(|index| entries.get(index)) {
-            // If the old path is unavailable, this is the same pool at a new mount point.
-            if config.ceph.is_none() && existing.config.path != config.path && existing.problem(now).is_none()
-            {
-                let unfit = UnsuitableDirectory::duplicate_of(&existing.config.location());
-                return Err(StorageError::Unsuitable {
-                    path: config.location(),
-                    unfit,
-                });
-            }
             config.name.clone_from(&existing.config.name);
         } else if entries.len() >= STORAGES_MAX {
             return Err(StorageError::TooMany);
@@ -308,6 +313,27 @@ impl StoragePools {
             .filter(|old| old.path != path)
             .and_then(|old| old.mount_point());
         Ok((name, RemovedStorage(old_mount)))
+    }
+}
+
+/// Refuses a directory or share whose storage pool is available at another location. If that location is
+/// unavailable, the storage pool has moved.
+fn check_not_duplicate(
+    entries: &[StorageEntry],
+    config: &StorageConfig,
+    now: Instant,
+) -> Result<(), StorageError> {
+    let original = entries.iter().find(|entry| {
+        entry.config.id == config.id
+            && entry.config.location() != config.location()
+            && entry.problem(now).is_none()
+    });
+    match original {
+        Some(original) if config.ceph.is_none() => Err(StorageError::Unsuitable {
+            path: config.location(),
+            unfit: UnsuitableDirectory::duplicate_of(&original.config.location()),
+        }),
+        _ => Ok(()),
     }
 }
 

@@ -66,17 +66,27 @@ pub struct MountPoint(PathBuf);
 
 impl MountPoint {
     /// Chooses an unused mount point.
-    pub fn unique() -> Self {
+    pub fn temporary() -> Self {
+        Self::named(&format!(".check-{}", Uuid::now_v7()))
+    }
+
+    /// Returns the mount point for the storage pool with this marker. It is the same on every host, so that a
+    /// backup job can name a folder in it.
+    pub fn for_storage(name: &str, id: Uuid) -> Self {
+        Self::named(&format!("{name}-{:08x}", id.as_u128() & u128::from(u32::MAX)))
+    }
+
+    fn named(directory: &str) -> Self {
         let root = Path::new(MOUNT_ROOT);
         // The kernel lists mounts by their canonical path, and /mnt may be a symbolic link.
         let parent = root.parent().and_then(|parent| parent.canonicalize().ok());
         let root = parent
             .zip(root.file_name())
             .map_or(root.to_owned(), |(parent, name)| parent.join(name));
-        Self(root.join(Uuid::now_v7().to_string()))
+        Self(root.join(directory))
     }
 
-    /// Returns the mount point at a path that [`unique`](Self::unique) chose earlier.
+    /// Returns the mount point at a path that [`for_storage`](Self::for_storage) chose earlier.
     pub fn at(path: &Path) -> Self {
         Self(path.to_owned())
     }
