@@ -2,6 +2,7 @@
 
 import type { HostInfo, Instance, InstanceMigration, PoolHost } from '../api/generated/contract';
 import type { I18n } from '../i18n/useI18n';
+import { findMissingCephStorage } from './cephDisks';
 import { hasPassthrough } from './hardware';
 import { totalDiskMib } from './limits';
 import { describeMissingClusterNetwork } from './clusterNetwork';
@@ -25,6 +26,11 @@ export function listDestinations(pool: Pick<Pool, 'hosts'>, source: PoolHost): r
   return [...pool.hosts.values()].filter(
     (host) => host.id !== source.id && host.link.state === 'connected' && host.host?.links !== undefined,
   );
+}
+
+/** Those of the destinations that can reach the instance's disks on Ceph. */
+export function listDestinationsFor(pool: Pick<Pool, 'hosts'>, source: PoolHost, instance: Pick<Instance, 'spec'>): readonly PoolHost[] {
+  return listDestinations(pool, source).filter((host) => findMissingCephStorage(instance, source, host) === undefined);
 }
 
 /** An instance to replicate, with the ids of its source and destination hosts. */
@@ -88,11 +94,14 @@ export function placeReplicas(
     const located = findInstance(pool, id);
     if (!located) continue;
     const { host, instance } = located;
-    const candidates = listDestinations(pool, host);
+    const candidates = listDestinationsFor(pool, host, instance);
     const replicaHost = instance.copy && findHostByAgentId(pool, instance.copy.machine);
     const destination = candidates.find((candidate) => candidate.id === (requestedHostId ?? replicaHost?.id)) ?? (requestedHostId === undefined ? allocator.best(instance, host.id, candidates) : undefined);
     const reason = replicationDisabledReason(pool, host, instance) ?? (isSynchronous && destination ? synchronousDisabledReason(instance, host, destination) : undefined);
+    const requested = requestedHostId === undefined ? undefined : pool.hosts.get(requestedHostId);
+    const storage = requested && findMissingCephStorage(instance, host, requested);
     if (reason) skipped.push({ instance, reason });
+    else if (storage !== undefined) skipped.push({ instance, reason: { key: 'migration.no_ceph', values: { storage } } });
     else if (!destination) skipped.push({ instance, reason: { key: 'replication.bulk.same_host' } });
     else {
       placements.push({ instance, from: host.id, to: destination.id });
@@ -129,7 +138,10 @@ export function migrationDisabledReason(pool: Pick<Pool, 'hosts'>, host: PoolHos
   if (isMigrating(migration)) return { key: 'migration.blocked.migrating' };
   if (state === 'creating' || state === 'deleting') return { key: `blocked.${state}` };
   if (spec.hardware?.devices?.some(({ address }) => address !== undefined)) return { key: 'migration.blocked.device' };
-  return listDestinations(pool, host).length === 0 ? describeMissingClusterNetwork(pool.hosts.values(), host) : undefined;
+  const [peer] = listDestinations(pool, host);
+  if (!peer) return describeMissingClusterNetwork(pool.hosts.values(), host);
+  const storage = findMissingCephStorage({ spec }, host, peer);
+  return storage !== undefined && listDestinationsFor(pool, host, { spec }).length === 0 ? { key: 'migration.blocked.ceph', values: { storage } } : undefined;
 }
 
 /**

@@ -1,9 +1,11 @@
 import { useEffect, useState } from 'react';
 
-import type { PoolHost } from '../../api/generated/contract';
+import type { Instance, PoolHost } from '../../api/generated/contract';
+import { findMissingCephStorage, listCephStorages } from '../../domain/cephDisks';
 import { formatDuration, formatList } from '../../domain/format';
-import { estimateDowntimeMs, migrationRestartReason, migrationDisabledReason, listDestinations } from '../../domain/migration';
+import { estimateDowntimeMs, migrationRestartReason, migrationDisabledReason, listDestinationsFor } from '../../domain/migration';
 import { createHostNamer, formatNameWithNote } from '../../domain/displayNames';
+import type { Message } from '../../domain/message';
 import { findInstance } from '../../domain/pool';
 import { endpointsOnHost } from '../../domain/endpoints';
 import { findSharedStorage } from '../../domain/storagePools';
@@ -31,10 +33,11 @@ export function MigrationDialog({ id, to }: { id: string; to: string | undefined
   if (!found) return null;
   const { host, instance } = found;
   const namer = createHostNamer(i18n);
-  const candidates = listDestinations(pool, host);
+  const candidates = listDestinationsFor(pool, host, instance);
   const target = candidates.find((candidate) => candidate.id === selectedId) ?? (selectedId === undefined ? candidates[0] : undefined);
   const blocker = migrationDisabledReason(pool, host, instance);
-  const disabledReason = blocker ? i18n.format(blocker) : target ? undefined : i18n.t(invalidTargetKey(host, pool.hosts.get(selectedId ?? '')));
+  const problem = blocker ?? (target ? undefined : describeInvalidTarget(instance, host, pool.hosts.get(selectedId ?? '')));
+  const disabledReason = problem && i18n.format(problem);
   const restartCause = migrationRestartReason(instance, host, target ?? host);
   const expectedPauseMs = estimateDowntimeMs(instance);
   const subtitle = !instance.wanted_running
@@ -44,7 +47,8 @@ export function MigrationDialog({ id, to }: { id: string; to: string | undefined
       : expectedPauseMs === undefined
         ? i18n.t(instance.engine?.accelerated === false ? 'migration.line.live.emulated' : 'migration.line.live')
         : i18n.t('migration.line.pauses', { time: formatDuration(expectedPauseMs, i18n.locale) });
-  const storages = [...new Set(instance.spec.disks.flatMap(({ storage }) => storage ?? []))];
+  const cephStorages = listCephStorages(instance, host).map(({ name }) => name);
+  const storages = [...new Set(instance.spec.disks.flatMap(({ storage }) => storage ?? []))].filter((name) => !cephStorages.includes(name));
   const addressList = target ? formatList(endpointsOnHost(pool, instance, target, i18n), i18n.locale) : '';
   const migrate = async (targetId: string) => {
     close();
@@ -84,6 +88,7 @@ export function MigrationDialog({ id, to }: { id: string; to: string | undefined
       {target && storages.length > 0 && findSharedStorage(instance, host, target) === undefined && (
         <p>{i18n.t('migration.storage', { storage: formatList(storages, i18n.locale), host: namer.within(target) })}</p>
       )}
+      {target && cephStorages.length > 0 && <p>{i18n.t('migration.storage.ceph', { storage: formatList(cephStorages, i18n.locale) })}</p>}
       {addressList !== '' && <p>{i18n.join(i18n.t('migration.reached', { addresses: addressList }), i18n.t('virtual_ip.tip'))}</p>}
       {target && session.supports('backups') && <BackupWarning key={target.id} id={id} group={instance.spec.placement?.group ?? undefined} from={host.id} to={target} />}
       {restartCause && <Notice tone="warn">{i18n.format(restartCause)}</Notice>}
@@ -95,10 +100,12 @@ export function MigrationDialog({ id, to }: { id: string; to: string | undefined
   );
 }
 
-/** Returns the message key that explains why the requested host is not a valid target. */
-function invalidTargetKey(source: PoolHost, requested: PoolHost | undefined) {
-  if (requested?.id === source.id) return 'migration.same_host';
-  return requested?.link.state === 'connected' ? 'migration.no_cluster_network' : 'migration.unreachable';
+/** Explains why the requested host is not a valid target. */
+function describeInvalidTarget(instance: Instance, source: PoolHost, requested: PoolHost | undefined): Message {
+  if (requested?.id === source.id) return { key: 'migration.same_host' };
+  if (requested?.link.state !== 'connected') return { key: 'migration.unreachable' };
+  const storage = findMissingCephStorage(instance, source, requested);
+  return storage === undefined ? { key: 'migration.no_cluster_network' } : { key: 'migration.no_ceph', values: { storage } };
 }
 
 /** Warns if the target host would not back up the instance, because its backups would otherwise stop unnoticed. */

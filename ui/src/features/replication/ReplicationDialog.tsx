@@ -1,8 +1,9 @@
 import { useState } from 'react';
 
 import { ReplicationSettingsFields } from '../../components/ReplicationSettingsFields';
-import { DEFAULT_REPLICATION_INTERVAL_MINUTES, findHostByAgentId, migrationDisabledReason, listDestinations } from '../../domain/migration';
+import { DEFAULT_REPLICATION_INTERVAL_MINUTES, findHostByAgentId, migrationDisabledReason, listDestinationsFor } from '../../domain/migration';
 import { checkHaAvailability } from '../../domain/highAvailability';
+import { replicationSummaryKey } from '../../domain/cephDisks';
 import { formatList } from '../../domain/format';
 import { createHostNamer } from '../../domain/displayNames';
 import { findInstance } from '../../domain/pool';
@@ -37,7 +38,7 @@ export function ReplicationDialog({ id }: { id: string }) {
   if (!found) return null;
   const { host, instance } = found;
   const namer = createHostNamer(i18n);
-  const candidates = listDestinations(pool, host);
+  const candidates = listDestinationsFor(pool, host, instance);
   const target = candidates.find((candidate) => candidate.id === selectedId) ?? candidates[0];
   const addresses = target ? endpointsOnHost(pool, instance, target, i18n) : [];
   const blocker = migrationDisabledReason(pool, host, instance);
@@ -61,7 +62,7 @@ export function ReplicationDialog({ id }: { id: string }) {
   return (
     <FormDialog
       title={i18n.t('replication.ask', { name })}
-      subtitle={i18n.t(isSynchronous ? 'sync.line' : 'replication.line')}
+      subtitle={i18n.t(isSynchronous ? 'sync.line' : replicationSummaryKey(instance, host))}
       closeLabel={i18n.t('dialog.close')}
       cancelLabel={i18n.t('dialog.cancel')}
       submit={{ label: i18n.t('replication.yes'), disabledReason: submitDisabledReason }}

@@ -17,6 +17,8 @@ export const replication = {
   'replication.enable': 'Enable replication…',
   'replication.ask': 'Enable replication for {{name}}?',
   'replication.line': 'If its host fails, the instance can restart from the replica on the target host. It loses any data not written to disk by the last replication.',
+  'replication.line.ceph': 'If its host fails, the instance can restart on the target host from its disks in Ceph, and loses no writes on any schedule. The replica holds only its settings.',
+  'replication.line.ceph.mixed': 'If its host fails, the instance can restart on the target host. Its disks in Ceph lose no writes; its other disks lose the writes since the last replication.',
   'replication.bulk.reached': 'After a failover, LAN clients reach an instance at the target host’s address.',
   'replication.reached': 'After a failover, LAN clients reach the instance at {{addresses}}.',
   'replication.yes': 'Enable replication',

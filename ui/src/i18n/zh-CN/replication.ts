@@ -20,6 +20,8 @@ export const replication: InWords<typeof english> = {
   'replication.enable': '启用复制…',
   'replication.ask': '为 {{name}} 启用复制？',
   'replication.line': '所在主机故障时，实例可从目标主机上的副本重启。上次复制时尚未写入磁盘的数据将丢失。',
+  'replication.line.ceph': '主机故障时，实例可在目标主机上从其 Ceph 磁盘重新启动，无论采用何种计划都不会丢失写入。副本仅保存实例的设置。',
+  'replication.line.ceph.mixed': '主机故障时，实例可在目标主机上重新启动。Ceph 中的磁盘不会丢失写入；其他磁盘会丢失上次复制之后的写入。',
   'replication.bulk.reached': '故障转移后，局域网客户端通过目标主机的地址访问实例。',
   'replication.reached': '故障转移后，局域网客户端通过 {{addresses}} 访问该实例。',
   'replication.yes': '启用复制',
