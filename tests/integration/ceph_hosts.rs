@@ -8,6 +8,7 @@ mod long {
         MigrateInstance, MigrationPhase, PromoteReplica, RestoreRequest, RunState, StopInstance,
         TakeSnapshot,
     };
+    use millpond::contract::DataLoss;
     use rustix::process::Signal;
     use support::{CephCluster, CephOptions, ExecTarget, TestHost, wait_until_async};
     use uuid::Uuid;
@@ -15,7 +16,9 @@ mod long {
     use crate::agent_host::{AgentHost, BOOT_TIMEOUT, read_marker, write_marker};
     use crate::backups::{daily_backup_config, find_instance_id, restore_and_wait, wait_for_backup};
     use crate::cluster_setup::{form_cluster, wait_for_peers};
-    use crate::failover::{protect_instance, set_link_state, start_ha_pool, wait_for_instance};
+    use crate::failover::{
+        predict_recovery, protect_instance, set_link_state, start_ha_pool, wait_for_instance, wall_clock,
+    };
     use crate::guest_console::run_in_guest;
     use crate::migration::{migrate, replicate};
 
@@ -316,6 +319,8 @@ mod long {
         resized.expect("disk is resized");
         take_snapshot(&atlas, id).await;
         write_marker(&atlas, id, "last").await;
+        let predicted = predict_recovery([&atlas, &borea, &cygnus], id, wall_clock()).await;
+        assert_eq!(predicted.data_loss, DataLoss::Nothing);
 
         set_link_state(&atlas, "down");
         atlas.netns.cut_power().expect("host powers off");

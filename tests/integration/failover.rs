@@ -136,7 +136,7 @@ async fn wait_for_failover(host: &AgentHost, id: Uuid, failed_at: Instant) -> In
 
 /// Returns the recovery report's prediction for an instance if its host, the first of `hosts`, fails at
 /// `failed_at`.
-async fn predict_recovery(hosts: [&AgentHost; 3], id: Uuid, failed_at: Timestamp) -> InstanceRecovery {
+pub async fn predict_recovery(hosts: [&AgentHost; 3], id: Uuid, failed_at: Timestamp) -> InstanceRecovery {
     let mut observed = Vec::new();
     for host in hosts {
         let snapshot = host.client.snapshot(&host.context).await;
@@ -151,7 +151,7 @@ async fn predict_recovery(hosts: [&AgentHost; 3], id: Uuid, failed_at: Timestamp
     prediction.expect("the report lists the instance")
 }
 
-fn wall_clock() -> Timestamp {
+pub fn wall_clock() -> Timestamp {
     Timestamp(
         std::time::SystemTime::now()
             .try_into()
