@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use api::{ApiError, BootProgress};
+use api::{ApiError, BootProgress, ErrorCode};
 use tokio::io::AsyncReadExt as _;
 use tokio::time::Instant;
 
 use crate::backup::BackupError;
 use crate::hypervisor::console::scanner::ConsoleScanner;
-use crate::hypervisor::{Guest, GuestStatus, HypervisorError, LOG_BYTES_MAX};
+use crate::hypervisor::{Guest, GuestStatus, LOG_BYTES_MAX};
 
 const STATUS_INTERVAL: Duration = Duration::from_millis(250);
 const ESCAPE: char = '\x1b';
@@ -77,11 +77,11 @@ impl BootWatcher {
     /// Returns when the guest reported readiness or started its guest agent, if it has.
     async fn poll_guest(&mut self) -> Result<Option<Instant>, ApiError> {
         let status = self.guest.status().await;
-        let panic = self
-            .scanner
-            .has_panicked()
-            .then_some(HypervisorError::GuestPanicked);
-        if let Some(fault) = panic.or_else(|| self.guest.fault()) {
+        if self.scanner.has_panicked() {
+            let message = "the restored guest did not come up: its kernel panicked; see its console output";
+            return Err(ApiError::new(ErrorCode::GuestPanicked, message));
+        }
+        if let Some(fault) = self.guest.fault() {
             return Err(fault.to_api());
         }
         let how = match status {
