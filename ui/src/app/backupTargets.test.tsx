@@ -19,7 +19,7 @@ const SAVE_VAULT: BackupAction = { kind: 'save_target', id: 'vault', target: { s
 const SAVE_JOB: BackupAction = {
   kind: 'save_job',
   id: 'nightly',
-  spec: { name: 'Nightly', schedule: { start: '02:00', time_zone: 'UTC', every_hours: 24, weekdays: [] }, retention: RETENTION, target: { folder: '/mnt/nas' }, is_paused: false },
+  spec: { name: 'Nightly', schedule: { start: '02:00', time_zone: 'UTC', every_hours: 24, days: [] }, retention: RETENTION, target: { folder: '/mnt/nas' }, is_paused: false },
 };
 const COPY_TO_VAULT: BackupAction = { kind: 'set_offsite_copy', job: 'nightly', copy: { target: { folder: 'target:vault' }, retention: RETENTION } };
 
