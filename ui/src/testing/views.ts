@@ -328,8 +328,10 @@ export const VIEWS: Readonly<Record<string, View>> = {
     scene: 'office',
     open: async ({ session }) => {
       await showBackupJob(session);
-      const [first] = listPoolJobs(session.backups.store.getState().reports);
-      if (first) await showDialog(session, { kind: 'restore_test_schedule', job: first.job });
+      const { backups } = await session.platform.call('machine_backups', { machine: session.pool.getState().pool.order[0] ?? '', action: { kind: 'look' } });
+      const job = backups?.jobs?.[0]?.job;
+      if (!job) throw new Error('the scene has no backup job');
+      await showDialog(session, { kind: 'restore_test_schedule', job });
     },
   },
   'host backup settings': { scene: 'classroom', open: ({ session }) => showBackupForm(session, 'backup_settings', 1) },

@@ -12,8 +12,8 @@ export function hasRestoreTestProblem({ restore_test: tests }: InstanceBackup): 
 /** An instance whose last test failed, or whose tests are overdue. */
 export function RestoreTestProblem({ record: { instance, name, restore_test: tests } }: { record: InstanceBackup }) {
   const i18n = useI18n();
+  const cause = tests?.last?.problem ?? tests?.postponed;
   const hasFailed = isFailure(tests?.last?.outcome);
-  const cause = hasFailed ? tests?.last?.problem : tests?.postponed;
   const link = <Link to={{ page: 'instance', id: instance, tab: 'backups' }}>{i18n.t('restore_tests.open')}</Link>;
   return (
     <Item icon="error" tone="no" title={i18n.t(hasFailed ? 'problem.restore_test_failed' : 'restore_tests.overdue.of', { name })} trailing={link}>
