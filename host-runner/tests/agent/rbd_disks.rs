@@ -20,7 +20,7 @@ mod long {
         let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
         let request = serde_json::to_string(&ceph.attach_request()).unwrap();
         let attached = agent.call(Method::POST, "/v1/ceph-storages", request).await;
-        attached.expect::<Storage>(StatusCode::CREATED);
+        attached.expect::<Storage>(StatusCode::OK);
         (ceph, agent)
     }
 
