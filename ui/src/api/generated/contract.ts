@@ -156,6 +156,40 @@ message: string,
 details: { [key in string]: DetailValue }, };
 
 /**
+ * Body of `POST /v1/ceph-storages`. `monitors`, `user` and `key` take precedence over what `config` and
+ * `keyring` contain.
+ */
+export type AttachCeph = { 
+/**
+ * Name of the storage pool. Defaults to the name of the RBD pool.
+ */
+name?: string, 
+/**
+ * Monitor addresses, in any notation that Ceph's `mon_host` accepts.
+ */
+monitors: Array<string>, 
+/**
+ * Name of an existing RBD pool.
+ */
+pool: string, 
+/**
+ * The cephx user, with or without `client.`. Optional if `keyring` has only one client.
+ */
+user?: string, 
+/**
+ * The user's key, as `ceph auth get-key` prints it.
+ */
+key?: string, 
+/**
+ * Contents of a `ceph.conf`. Only the monitors and the cluster ID are used.
+ */
+config?: string, 
+/**
+ * Contents of a keyring.
+ */
+keyring?: string, };
+
+/**
  * An operation recorded in the audit log.
  */
 export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "storage_key_replace" | "host_change" | "door_open" | "door_close" | "host_power" | "host_link" | "host_unlink" | "notifications_set" | "notifications_test" | "notifications_read" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
@@ -1255,7 +1289,7 @@ machine: string, } } | { "name": "port_open", "args": { instance: string, guest:
 /**
  * Path on this computer.
  */
-path: string, } } | { "name": "file_send_cancel", "args": { id: string, } } | { "name": "deleted_list", "args": Record<symbol, never> } | { "name": "instance_change", "args": { machine: string, instance: string, change: InstanceUpdate, } } | { "name": "hardware_set", "args": { machine: string, instance: string, config: HardwareConfig, } } | { "name": "hardware_discard", "args": { machine: string, instance: string, } } | { "name": "image_download", "args": { machine: string, 
+path: string, } } | { "name": "file_send_cancel", "args": { id: string, } } | { "name": "deleted_list", "args": Record<symbol, never> } | { "name": "instance_change", "args": { machine: string, instance: string, change: InstanceUpdate, } } | { "name": "hardware_set", "args": { machine: string, instance: string, config: HardwareConfig, } } | { "name": "hardware_discard", "args": { machine: string, instance: string, } } | { "name": "disk_move", "args": { machine: string, instance: string, request: MoveDisk, } } | { "name": "image_download", "args": { machine: string, 
 /**
  * Name of the image on the host.
  */
@@ -1314,7 +1348,7 @@ export type CommandResults = { window_open: InitialState, pool_get: PoolSnapshot
 /**
  * `null` after a delete.
  */
-instance_act: Instance | null, instance_change: Instance, hardware_set: Instance, hardware_discard: Instance, image_download: ImageDownload, image_send: null, image_download_cancel: null, image_remove: null, own_login_get: DefaultLogin, 
+instance_act: Instance | null, instance_change: Instance, hardware_set: Instance, hardware_discard: Instance, disk_move: Instance, image_download: ImageDownload, image_send: null, image_download_cancel: null, image_remove: null, own_login_get: DefaultLogin, 
 /**
  * `null` if the image defines its own users, or before the instance's first start.
  */
@@ -3682,6 +3716,41 @@ export type MigrationReason = "even" | "overload" | "emptied" | "room" | "rule" 
 export type Mobility = "live" | "cold" | "fixed" | "unknown";
 
 /**
+ * Body of `POST /v1/share-storages`.
+ */
+export type MountShare = { 
+/**
+ * Name of the storage pool. Defaults to the last component of `share`. A storage pool that another host
+ * already uses keeps its name.
+ */
+name?: string, 
+/**
+ * Protocol of the share.
+ */
+protocol: ShareProtocol, 
+/**
+ * Host name or IP address of the file server.
+ */
+server: string, 
+/**
+ * The NFS export, such as `/srv/vms`, or the SMB share, such as `vms`.
+ */
+share: string, 
+/**
+ * Protocol version: `3`, `4`, `4.0`, `4.1` or `4.2` for NFS; `2.1`, `3`, `3.0` or `3.1.1` for SMB.
+ * Negotiated by default.
+ */
+version?: string, 
+/**
+ * SMB user, optionally as `DOMAIN\user`. Without one, the share is mounted as a guest.
+ */
+user?: string, 
+/**
+ * Password of the SMB user.
+ */
+password?: string, };
+
+/**
  * Migration of one instance to another host.
  */
 export type Move = { 
@@ -3713,6 +3782,24 @@ reason: MoveReason,
  * Estimated duration in seconds: the instance's memory divided by the slower host's bandwidth.
  */
 duration_s: number, };
+
+/**
+ * Body of `POST /v1/instances/{id}/disk-move`.
+ */
+export type MoveDisk = { 
+/**
+ * Zero-based position of the disk in the instance's spec.
+ */
+disk: number, 
+/**
+ * Name of the target storage pool. Defaults to the host's default storage pool.
+ */
+storage?: string, 
+/**
+ * Whether the instance's snapshots may be deleted if they cannot be moved, which is the case for a move to
+ * or from Ceph. Other moves keep them regardless.
+ */
+delete_snapshots?: boolean, };
 
 /**
  * The reason for a migration.
@@ -5180,6 +5267,15 @@ export type RemoteTargetTest = {
 failure?: RemoteTargetFailure, };
 
 /**
+ * Body of `PUT /v1/storages/{name}/key`.
+ */
+export type ReplaceCephKey = { 
+/**
+ * The new key of the storage pool's cephx user, or a keyring that contains it.
+ */
+key: string, };
+
+/**
  * Host and age of a complete replica.
  */
 export type ReplicaLocation = { 
@@ -6067,6 +6163,11 @@ path: string,
 host_key?: string, };
 
 /**
+ * Protocol of a network share.
+ */
+export type ShareProtocol = "nfs" | "smb";
+
+/**
  * A folder that the host's administrator has made available to guests.
  */
 export type SharedFolder = { 
@@ -6534,7 +6635,7 @@ path: string,
 /**
  * Defaults to the name of the directory.
  */
-name?: string | null, } | { "kind": "remove", name: string, };
+name?: string | null, } | { "kind": "mount_share", request: MountShare, } | { "kind": "attach_ceph", request: AttachCeph, } | { "kind": "replace_ceph_key", name: string, request: ReplaceCephKey, } | { "kind": "remove", name: string, };
 
 /**
  * Type of a storage pool.
