@@ -13,8 +13,7 @@ use crate::agent_host::AgentHost;
 use crate::ledger::DISK_SIZE;
 use crate::qmp::Qmp;
 
-/// A port that the firewall leaves open between hosts, and that test hosts do not use.
-const NBD_PORT: &str = "22";
+const NBD_PORT: &str = "10809";
 
 /// A mirror of an instance's first disk that no agent knows of.
 pub struct QemuMirror {
@@ -56,6 +55,10 @@ impl QemuMirror {
             "block-export-add",
             &json!({"type": "nbd", "id": "disk", "node-name": "disk", "writable": true, "writethrough": true}),
         )?;
+
+        // The agent's firewall admits only its own ports and etcd's. The connection outlives this rule.
+        let rule = format!("insert rule inet millpond input tcp dport {NBD_PORT} accept");
+        run(to.netns.command("nft").arg(rule))?;
 
         // The agent uses this second QMP socket only during a migration.
         let mut source = Qmp::connect(

@@ -68,7 +68,8 @@ impl SharedCeph {
         let request = self.cluster.attach_request();
         for host in &pool.hosts {
             let [ceph, gateway] = [&self.link, &host.netns].map(|netns| netns.local_address().to_string());
-            host.exec("ip", &["route", "add", &ceph, "via", &gateway]);
+            let mut ip = host.netns.command("ip");
+            support::run(ip.args(["route", "add", &ceph, "via", &gateway])).expect("route is added");
             let attached = host.client.attach_ceph(&host.context, &request).await;
             attached.expect("Ceph is attached");
         }
