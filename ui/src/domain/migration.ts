@@ -133,9 +133,10 @@ export function isMigrating(migration: InstanceMigration | undefined): migration
 }
 
 /** Returns why an instance cannot migrate to any host, or undefined if it can. */
-export function migrationDisabledReason(pool: Pick<Pool, 'hosts'>, host: PoolHost, { spec, state, moving: migration }: Instance): Message | undefined {
+export function migrationDisabledReason(pool: Pick<Pool, 'hosts'>, host: PoolHost, { spec, state, moving: migration, disk_move: diskMove }: Instance): Message | undefined {
   if (host.link.state !== 'connected') return { key: 'blocked.link' };
   if (isMigrating(migration)) return { key: 'migration.blocked.migrating' };
+  if (diskMove) return { key: 'disk_move.in_progress' };
   if (state === 'creating' || state === 'deleting') return { key: `blocked.${state}` };
   if (spec.hardware?.devices?.some(({ address }) => address !== undefined)) return { key: 'migration.blocked.device' };
   const [peer] = listDestinations(pool, host);

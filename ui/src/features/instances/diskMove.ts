@@ -2,6 +2,7 @@
 
 import type { Instance, Mib, PoolHost } from '../../api/generated/contract';
 import type { Message } from '../../domain/message';
+import { isMigrating } from '../../domain/migration';
 import { snapshotActionsDisabledReason } from '../../domain/snapshots';
 import { listStoragePools } from '../../domain/storagePools';
 
@@ -23,7 +24,7 @@ export function listDiskLocations(host: PoolHost): readonly DiskLocation[] {
 /** Why none of the instance's disks can be moved now. */
 export function diskMoveDisabledReason(host: PoolHost, instance: Instance): Message | undefined {
   if (listStoragePools(host).length === 0) return { key: 'disk_move.no_storage' };
-  if (instance.moving && instance.moving.step !== 'failed') return { key: 'migration.blocked.migrating' };
+  if (isMigrating(instance.moving)) return { key: 'migration.blocked.migrating' };
   return snapshotActionsDisabledReason(instance, host.link);
 }
 

@@ -7,7 +7,7 @@ export const diskMove = {
   'disk_move.target': 'Target storage',
   'disk_move.option': '{{storage}} ({{free, mib}} free)',
   'disk_move.option.lost': '{{storage}} (unavailable)',
-  'disk_move.hint': 'The disk ({{size, mib}}) is now on: {{storage}}. It is removed there once the copy is complete.',
+  'disk_move.hint': 'Current storage: {{storage}}. The disk’s {{size, mib}} there are released once the copy is complete.',
   'disk_move.keeps_snapshots': 'Its snapshots move with it.',
   'disk_move.postpones': 'Snapshots, backups and replication of this instance wait until the move has ended.',
   'disk_move.consent_one': 'Delete the instance’s snapshot',
