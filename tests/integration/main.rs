@@ -27,6 +27,7 @@ mod dependencies;
 mod desktop_app;
 mod desktop_user;
 mod disaster_recovery;
+mod disk_moves;
 mod failover;
 mod firewalls;
 mod foreign_vms;
