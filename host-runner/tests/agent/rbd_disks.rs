@@ -1,6 +1,8 @@
 //! Instances with disks on a real Ceph cluster.
 
 mod long {
+    use std::time::Duration;
+
     use ::support::CephCluster;
     use api::{
         CloneInstance, CreateInstance, DiskSpec, ErrorCode, HypervisorKind, HypervisorRequest, Instance, Mib,
@@ -8,6 +10,7 @@ mod long {
     };
     use hyper::{Method, StatusCode};
     use serde_json::json;
+    use tokio::time::timeout;
     use uuid::Uuid;
 
     use crate::console::Console;
@@ -37,8 +40,21 @@ mod long {
         body
     }
 
+    /// Runs a command in a ready guest, whether or not root is logged in and whatever the scrollback holds.
     async fn run(agent: &TestAgent, id: Uuid, command: &str) -> String {
-        Console::open_shell(agent, id).await.run(command).await
+        let (mut console, marker) = (Console::open(agent, id).await, Uuid::now_v7());
+        let answer = format!("shell-{marker}");
+        eventually("the shell responds", BOOT_TIMEOUT, async || {
+            // `login` may discard the second line.
+            console
+                .send_input(&format!("root\necho shell''-{marker}\n"))
+                .await;
+            timeout(Duration::from_secs(3), console.read_until(&answer))
+                .await
+                .ok()
+        })
+        .await;
+        console.run(command).await
     }
 
     /// Writes `word` to a file on the first disk and to the start of the second.
