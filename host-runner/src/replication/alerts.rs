@@ -14,6 +14,8 @@ use crate::state::db::{InstanceRecord, ReplicationJob};
 const FAILURE_GRACE: Duration = Duration::from_secs(15);
 /// How long a replication may be overdue before an alert, in milliseconds.
 const LATENESS_GRACE_MS: i64 = 45_000;
+/// How long a synchronous replica may make no progress without an error, as when a resize waits for a restart.
+const SYNC_STALL_GRACE: Duration = Duration::from_secs(45);
 /// How long a host may lack quorum before an alert. Longer than etcd's startup or a leader election.
 pub const QUORUM_GRACE: Duration = Duration::from_secs(30);
 
@@ -46,12 +48,14 @@ pub fn find_problems(records: &[InstanceRecord], context: &AlertContext<'_>) -> 
         let status = context.statuses.get(&record.id);
         let failure = status.and_then(|status| status.failure.as_ref());
         let keeps_failing = failure.is_some_and(|failure| instant - failure.since >= FAILURE_GRACE);
+        let stalled_since = status.and_then(|status| status.stalled_since);
+        let is_stalled = stalled_since.is_some_and(|since| instant.duration_since(since) >= SYNC_STALL_GRACE);
         if let Some(problem) = job.problem.as_ref().filter(|_| keeps_failing) {
             let entry = failing
                 .entry(host)
                 .or_insert((problem.message.clone(), Vec::new()));
             entry.1.push(name());
-        } else if is_late(record, job, now) {
+        } else if is_stalled || is_late(record, job, now) {
             late.entry(host).or_default().push(name());
         }
         let cannot_start =
@@ -147,6 +151,24 @@ mod tests {
         records[0].runtime.sent_percent = Some(40);
         assert_eq!(problems_at(350, &records, None), [late(&["web"])]);
         assert_eq!(problems_at(601, &records, None), [late(&["db", "web"])]);
+    }
+
+    #[test]
+    fn synchronous_replica_without_progress_is_late() {
+        let (records, since) = ([replicated("db", true)], Instant::now());
+        let mut status = ReplicationStatus::default();
+        status.stalled_since = Some(since);
+        let statuses = BTreeMap::from([(records[0].id, status)]);
+        let count_after = |seconds| {
+            let context = AlertContext {
+                statuses: &statuses,
+                pool_obstacle: None,
+                host_name: &|_| "kvm-02".to_owned(),
+                now: (second(0), since + Duration::from_secs(seconds)),
+            };
+            find_problems(&records, &context).len()
+        };
+        assert_eq!([44, 45].map(count_after), [0, 1]);
     }
 
     #[test]

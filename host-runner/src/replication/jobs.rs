@@ -40,6 +40,8 @@ pub struct ReplicationStatus {
     sent_metadata: Option<MetadataVersion>,
     /// The current run of failed attempts.
     pub failure: Option<FailureStreak>,
+    /// Since when a running instance's synchronous replica has neither been in sync nor received data.
+    pub stalled_since: Option<Instant>,
     /// Why HA could not start the replica, as last reported by its host.
     pub ha_obstacle: Option<String>,
 }

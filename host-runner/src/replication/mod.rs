@@ -316,10 +316,7 @@ impl ReplicationManager {
         loop {
             self.wait_until_retired(id).await;
             let lock = self.replicas.lock_replica(id).await;
-            let stored = self
-                .replicas
-                .get(id)
-                .filter(ReplicaMetadata::holds_data);
+            let stored = self.replicas.get(id).filter(ReplicaMetadata::holds_data);
             let stored_version = stored.as_ref().and_then(ReplicaMetadata::data_version);
             let verdict = evaluate_offer(&version, stored_version.as_ref(), self.claims.latest(id));
             if let OfferVerdict::StaleOwner(claim) = verdict {
@@ -471,6 +468,12 @@ impl ReplicationManager {
         let replicated: BTreeSet<Uuid> = replicated.map(|record| record.id).collect();
         let mut statuses = self.statuses();
         statuses.retain(|id, _| replicated.contains(id));
+        for record in records.iter().filter(|record| replicated.contains(&record.id)) {
+            let since = &mut statuses.entry(record.id).or_default().stalled_since;
+            *since = record
+                .is_sync_stalled()
+                .then(|| since.unwrap_or_else(Instant::now));
+        }
         let context = AlertContext {
             statuses: &statuses,
             pool_obstacle,

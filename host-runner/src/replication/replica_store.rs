@@ -162,6 +162,18 @@ impl ReplicaStore {
         Some(metadata)
     }
 
+    /// Checks that a mirror may keep writing to a replica. It must leave space for this host's own guests.
+    pub fn check_mirror_space(&self, id: Uuid, metadata: &ReplicaMetadata) -> Result<(), ReplicationError> {
+        let layout = ReplicaLayout::create(&self.files, id, &metadata.storages)?;
+        for index in 0..metadata.offer.sealed.len() {
+            let (needed, free) = (TRANSFER_SPACE_RESERVE, free_space(layout.disk_dir(index))?);
+            if free < needed {
+                return Err(ReplicationError::InsufficientSpace { needed, free });
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the point in time of a replica's newest data: its mirror's last write, or else its checkpoint.
     pub fn data_time(&self, id: Uuid, metadata: &ReplicaMetadata) -> Timestamp {
         let last_write = || {

@@ -160,15 +160,18 @@ impl ReplicationManager {
     /// Records that a mirror has caught up. Until then its top layers have writes out of order. Idempotent.
     ///
     /// # Errors
-    /// Fails if this host no longer has the mirror.
+    /// Fails if this host no longer has the mirror, or is running out of space. The owner then ends it.
     pub async fn complete_mirror(&self, id: Uuid, mirror: Uuid) -> Result<(), ReplicationError> {
         let _lock = self.replicas.lock_replica(id).await;
         let mut metadata = self.mirrored_replica(id, mirror)?;
-        if let Some(stored) = metadata.mirror.as_mut().filter(|stored| !stored.is_complete) {
-            stored.is_complete = true;
-            let store = self.replicas.clone();
-            spawn_blocking_thread(move || store.save(id, &metadata)).await??;
-        }
-        Ok(())
+        let store = self.replicas.clone();
+        let complete = move || {
+            if let Some(stored) = metadata.mirror.as_mut().filter(|stored| !stored.is_complete) {
+                stored.is_complete = true;
+                store.save(id, &metadata)?;
+            }
+            store.check_mirror_space(id, &metadata)
+        };
+        spawn_blocking_thread(complete).await?
     }
 }

@@ -257,6 +257,7 @@ impl MirrorSession<'_> {
             }
             sleep(POLL_INTERVAL).await;
         }
+        self.update(|record| record.runtime.sent_percent = None).await;
         self.complete_on_replica().await?;
         while let Err(error) = self.record_in_sync().await {
             tracing::debug!(instance = %self.id, %error, "cannot record the replica as in sync yet");
@@ -266,7 +267,7 @@ impl MirrorSession<'_> {
         self.manager.statuses().entry(self.id).or_default().failure = None;
         let activate = |record: &mut InstanceRecord| {
             if record.runtime.mirror_phase == MirrorPhase::Copying {
-                (record.runtime.mirror_phase, record.runtime.sent_percent) = (MirrorPhase::InSync, None);
+                record.runtime.mirror_phase = MirrorPhase::InSync;
             }
         };
         self.update(activate).await;
@@ -305,7 +306,7 @@ impl MirrorSession<'_> {
         Ok(client.complete_mirror(&context, self.id, self.mirror.id).await?)
     }
 
-    /// Detects what the gates cannot: a job that has failed by itself, or a replica that was deleted.
+    /// Detects what the gates cannot: a job that has failed by itself, or a replica that was deleted or is short of space.
     async fn verify(&self, job_count: usize) -> Result<(), ReplicationError> {
         // A migration occupies the QMP socket, and turns the replica into an incoming instance.
         let is_migrating = async || {

@@ -49,6 +49,12 @@ impl InstanceRecord {
         self.intent.mirror.is_some() && self.needs_exclusive_disks()
     }
 
+    /// Returns whether a running instance's synchronous replica is neither in sync nor receiving data.
+    pub fn is_sync_stalled(&self) -> bool {
+        self.sync_state().is_some_and(|state| state != SyncState::InSync)
+            && self.runtime.sent_percent.is_none()
+    }
+
     /// Returns the state of a running instance's synchronous replica.
     pub(super) fn sync_state(&self) -> Option<SyncState> {
         let job = self.intent.replication.as_ref()?;
