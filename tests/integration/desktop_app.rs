@@ -312,40 +312,44 @@ async fn added_hosts_form_one_pool_that_a_second_desktop_joins() {
     }
 }
 
-#[tokio::test]
-async fn backup_target_and_its_key_reach_a_host_that_is_added_outside_the_cluster_network() {
-    let desktop = SshClientHome::new().expect("desktop home is created");
-    let key =
-        SshKey::generate(&desktop.ssh_path("id_ed25519"), KeyKind::Ed25519, "").expect("key is generated");
-    let folder = api::SftpFolder {
-        host: "127.0.0.1".to_owned(),
-        port: 1,
-        user: "backup".to_owned(),
-        path: "/srv".to_owned(),
-        host_key: Some(key.public.trim().to_owned()),
-    };
-    let (local_agent, remote) = (start_local_agent(), start_remote_host(key));
-    let user = DesktopUser::start(local_agent.socket(), desktop.ssh_options()).await;
-    let (local, id) = (user.local_host().await, Uuid::now_v7());
-    let target = Box::new(api::SetRemoteTarget {
-        spec: api::RemoteTargetSpec {
-            name: "NAS".to_owned(),
-            s3: None,
-            sftp: Some(folder),
-        },
-        secret_access_key: None,
-    });
-    run_backup_action(&user, &local, BackupAction::SaveTarget { id, target }).await;
+mod long {
+    use super::*;
 
-    let atlas = add_and_accept(&user, &remote).await;
-    wait_for_backup_status(&user, &atlas, "the target has arrived", |status| {
-        (status.remote_targets.iter().flatten()).any(|target| target.id == id)
-    })
-    .await;
-    let key_on = async |host: &PoolHost| {
-        let result = run_backup_action(&user, host, BackupAction::GetTargetKey { id }).await;
-        result.target_key.expect("key is returned")
-    };
-    assert_eq!(key_on(&atlas).await, key_on(&local).await);
-    user.app.shut_down().await;
+    #[tokio::test]
+    async fn backup_target_and_its_key_reach_a_host_that_is_added_outside_the_cluster_network() {
+        let desktop = SshClientHome::new().expect("desktop home is created");
+        let key = SshKey::generate(&desktop.ssh_path("id_ed25519"), KeyKind::Ed25519, "")
+            .expect("key is generated");
+        let folder = api::SftpFolder {
+            host: "127.0.0.1".to_owned(),
+            port: 1,
+            user: "backup".to_owned(),
+            path: "/srv".to_owned(),
+            host_key: Some(key.public.trim().to_owned()),
+        };
+        let (local_agent, remote) = (start_local_agent(), start_remote_host(key));
+        let user = DesktopUser::start(local_agent.socket(), desktop.ssh_options()).await;
+        let (local, id) = (user.local_host().await, Uuid::now_v7());
+        let target = Box::new(api::SetRemoteTarget {
+            spec: api::RemoteTargetSpec {
+                name: "NAS".to_owned(),
+                s3: None,
+                sftp: Some(folder),
+            },
+            secret_access_key: None,
+        });
+        run_backup_action(&user, &local, BackupAction::SaveTarget { id, target }).await;
+
+        let atlas = add_and_accept(&user, &remote).await;
+        wait_for_backup_status(&user, &atlas, "the target has arrived", |status| {
+            (status.remote_targets.iter().flatten()).any(|target| target.id == id)
+        })
+        .await;
+        let key_on = async |host: &PoolHost| {
+            let result = run_backup_action(&user, host, BackupAction::GetTargetKey { id }).await;
+            result.target_key.expect("key is returned")
+        };
+        assert_eq!(key_on(&atlas).await, key_on(&local).await);
+        user.app.shut_down().await;
+    }
 }
