@@ -111,6 +111,7 @@ impl LedgerPool {
     pub async fn create_synchronous_ledger(&self, name: &str, disk_count: usize) -> Ledger {
         let ledger = self.create_ledger(name, disk_count, None).await;
         self.protect(ledger.id, REPLICATION_SYNCHRONOUS).await;
+        self.wait_for_writes(OWNER, ledger).await;
         ledger
     }
 
@@ -272,13 +273,19 @@ impl LedgerPool {
         let next_number = || match report.last_line()? {
             Line::Acknowledged(record) => Some(record.number + 1),
             Line::ListingEnds { next_number } => Some(next_number),
+            Line::DiskFailed => panic!("{}\nthe guest got an I/O error", self.logs()),
             _ => None,
         };
-        let first = next_number().expect("the guest is ready");
+        let mut number = next_number().expect("the guest is ready");
+        let end = number + BURST_RECORDS;
         let _console = self.press(host, ledger, b"b").await;
         let started = Instant::now();
-        let is_done = async || (next_number()? >= first + BURST_RECORDS).then(|| started.elapsed());
-        self.wait("the guest has written the burst", is_done).await
+        // On a busy disk a burst can take minutes, so the timeout applies to each step.
+        while number < end {
+            let has_progressed = async || next_number().filter(|next| *next > number);
+            number = self.wait("the guest continues its burst", has_progressed).await;
+        }
+        started.elapsed()
     }
 }
 
