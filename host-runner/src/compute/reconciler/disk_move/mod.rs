@@ -38,6 +38,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const SWITCH_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum time between passes while the cleanup waits for a storage pool.
 const STALLED_POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// Time that a storage pool may be unavailable before the move fails. Each one is until the agent has probed it.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Number of failures after which the leftover copy stays until the instance is deleted.
 const CLEANUP_ATTEMPTS_MAX: u32 = 60;
 
@@ -98,6 +100,8 @@ pub struct DiskMover {
     paused_at: Option<Instant>,
     /// Number of layers that were frozen in order to be copied.
     rounds: u32,
+    /// Since when the steps have failed because a storage pool is unavailable.
+    outage_since: Option<Instant>,
     cleanup_failures: u32,
     reported_phase: Option<DiskMovePhase>,
     /// Maximum time until the next pass, while there is a move.
@@ -185,9 +189,16 @@ impl MovePass<'_> {
             DiskMovePhase::Resuming | DiskMovePhase::Aborting => self.release().await,
             DiskMovePhase::CleaningUp => self.clean_up().await,
         };
+        let is_outage =
+            matches!(&result, Err(StepError::Fatal(error)) if error.code == ErrorCode::StorageLost);
+        let since = self.state.outage_since.unwrap_or_else(Instant::now);
+        self.state.outage_since = is_outage.then_some(since);
+        let may_recover = is_outage && since.elapsed() < OUTAGE_TIMEOUT;
         match result {
             Ok(progress) => progress,
-            Err(StepError::Fatal(error)) if self.disk_move.is_cancellable() => self.abort(error).await,
+            Err(StepError::Fatal(error)) if self.disk_move.is_cancellable() && !may_recover => {
+                self.abort(error).await
+            }
             Err(StepError::Fatal(error) | StepError::Transient(error)) => self.wait_because(error),
         }
     }
