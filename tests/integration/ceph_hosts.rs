@@ -204,7 +204,10 @@ mod long {
     /// Has the guest at `address` write its boot ID to its second disk. Returns `dd`'s exit status and the ID.
     async fn write_boot_id(host: &AgentHost, address: Ipv4Addr) -> (String, String) {
         let response = wait_until_async("the guest has tried to write", BOOT_TIMEOUT, async || {
-            let page = host.http_get(&format!("{address}/cgi-bin/write"));
+            let page = host.exec(
+                "curl",
+                &["-s", "-m", "30", &format!("http://{address}/cgi-bin/write")],
+            );
             let (status, boot_id) = page.trim().strip_prefix("exit=")?.split_once(' ')?;
             Some((status.to_owned(), boot_id.to_owned()))
         });
