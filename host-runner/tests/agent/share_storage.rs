@@ -179,7 +179,7 @@ async fn smb_credentials_are_verified_and_stay_private() {
             fixture.server_file("failure"),
             "mount error(13): Permission denied",
         )
-        .unwrap()
+        .unwrap();
     };
     reject_logins();
     let error = fixture
