@@ -151,7 +151,7 @@ impl RbdImage {
         if status.success() {
             return Ok(());
         }
-        let error = CephError::from_exit(&format!("{operation} {}", self.name), status, &last_line);
+        let error = CephError::from_exit(format!("{operation} {}", self.name), status, &last_line);
         Err(self.command_error(operation, &error))
     }
 

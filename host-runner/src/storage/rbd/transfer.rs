@@ -101,7 +101,7 @@ fn upload(
     io::Seek::rewind(&mut log)
         .and_then(|()| log.read_to_end(&mut stderr))
         .map_err(io_error)?;
-    let error = CephError::from_exit(&format!("upload {}", image.name), status, &stderr);
+    let error = CephError::from_exit(format!("upload {}", image.name), status, &stderr);
     Err(image.error("upload", io::Error::other(error.to_api())))
 }
 
