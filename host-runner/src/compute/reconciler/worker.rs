@@ -205,28 +205,8 @@ impl InstanceWorker {
             decision = ReconcileDecision::start_blocked();
         } else if decision.step != ReconcileStep::Launch {
             self.context.boot_order.withdraw(self.id);
-        } else if obstacle.is_some() {
-            self.start_blocker = obstacle;
-            decision = ReconcileDecision::start_blocked();
-        } else if let Some(obstacle) = self.context.permits.start_blocker(&record) {
-            self.start_blocker = Some(obstacle);
-            decision = ReconcileDecision::start_blocked();
-        } else if record.intent.mirror.is_some() || record.is_switching_disk() {
-            // HA could otherwise fail over to a replica that lacks the new guest's writes, and a disk move could
-            // discard them.
-            decision = ReconcileDecision::start_blocked();
-        } else if record.needs_ownership_check(&self.context.boot_id) {
-            let blocker = record.runtime.start_blocker.as_deref().cloned();
-            self.start_blocker = Some(blocker.unwrap_or_else(ownership_check_pending));
-            decision = ReconcileDecision::start_blocked();
-        } else if let Some(wait) = self.context.boot_order.remaining_wait(self.id) {
-            decision = ReconcileDecision {
-                requeue_after: wait,
-                ..ReconcileDecision::start_blocked()
-            };
-        } else if let Err(error) = self.context.start_checks.admit(&record).await {
-            self.start_blocker = Some(error.to_api());
-            decision = ReconcileDecision::start_blocked();
+        } else if let Some(wait) = self.postpone_launch(&record, obstacle).await {
+            decision = wait;
         }
         // Release first, so that a device is free by the time that its instance is reported as stopped.
         if observed.guest == ObservedGuest::Absent && decision.step != ReconcileStep::Launch {
@@ -271,6 +251,31 @@ impl InstanceWorker {
                 PassOutcome::Requeue(RETRY_DELAY)
             }
         }
+    }
+
+    /// Returns how to wait if the guest must not be launched yet, and records the reason for the user. `obstacle`
+    /// is a problem with its disks.
+    async fn postpone_launch(
+        &mut self,
+        record: &InstanceRecord,
+        obstacle: Option<ApiError>,
+    ) -> Option<ReconcileDecision> {
+        let mut wait = ReconcileDecision::start_blocked();
+        if let Some(obstacle) = obstacle.or_else(|| self.context.permits.start_blocker(record)) {
+            self.start_blocker = Some(obstacle);
+        } else if record.intent.mirror.is_some() || record.is_switching_disk() {
+            // HA could otherwise fail over to a replica that lacks the new guest's writes, and a disk move could
+            // discard them.
+        } else if record.needs_ownership_check(&self.context.boot_id) {
+            let blocker = record.runtime.start_blocker.as_deref().cloned();
+            self.start_blocker = Some(blocker.unwrap_or_else(ownership_check_pending));
+        } else if let Some(remaining) = self.context.boot_order.remaining_wait(self.id) {
+            wait.requeue_after = remaining;
+        } else {
+            let refusal = self.context.start_checks.admit(record).await.err()?;
+            self.start_blocker = Some(refusal.to_api());
+        }
+        Some(wait)
     }
 
     /// Secures the disks on Ceph. An incoming guest that could not be fenced must not be handed over.
