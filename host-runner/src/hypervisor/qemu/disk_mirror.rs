@@ -118,7 +118,7 @@ impl Qmp {
             }
             Some(_) => {
                 self.execute(OPERATION, "job-dismiss", json!({ "id": job_id(index) }))
-                    .await?
+                    .await?;
             }
             None => {}
         }

@@ -163,7 +163,7 @@ impl DiskCopies {
             }
             (CopyKind::Everything, Some(image), Some(copy)) => copy.import_volume(&image, on_progress)?,
             (CopyKind::Everything, None, Some(copy)) => {
-                copy.import_chain(&self.disk_on(from)?.chain()?, on_progress)?
+                copy.import_chain(&self.disk_on(from)?.chain()?, on_progress)?;
             }
         }
         if target.size()? == size {
