@@ -21,7 +21,11 @@ pub struct GuestListener {
 impl GuestListener {
     /// Listens for the process `pid` on a new address.
     pub fn bind(pid: u32) -> Result<Self, HypervisorError> {
-        let name = format!("millpond-guest-{}", Uuid::now_v7());
+        Self::bind_to(format!("millpond-guest-{}", Uuid::now_v7()), pid)
+    }
+
+    /// Listens for the process `pid` on the address `name`.
+    pub fn bind_to(name: String, pid: u32) -> Result<Self, HypervisorError> {
         let bind = || {
             let listener = StdListener::bind_addr(&SocketAddr::from_abstract_name(&name)?)?;
             listener.set_nonblocking(true)?;

@@ -172,7 +172,8 @@ async fn held_writes_are_not_acknowledged() {
 }
 
 async fn agent_restarts_keep_every_write(signal: Signal) {
-    let (mut pool, ledger) = start_in_sync().await;
+    let mut pool = LedgerPool::start().await;
+    let ledger = pool.create_synchronous_ledger("ledger", 2).await;
     for host in [REPLICA, OWNER] {
         let netns = &pool.hosts[host].netns;
         assert_eq!(netns.signal_processes(AGENT_CMDLINE, signal), 1);

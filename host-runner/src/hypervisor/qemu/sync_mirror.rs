@@ -226,17 +226,27 @@ impl MirrorJobs {
             }
             sleep(CANCEL_POLL_INTERVAL).await;
         }
-        for disk in (0..disk_count).map(|index| device_name("disk", index)) {
+        for index in 0..disk_count {
+            let disk = device_name("disk", index);
             // QEMU refuses to delete a filter that the device uses. One that it does not use would be mistaken
             // for the disk's root node.
             let (target, filter) = (format!("{TARGET_PREFIX}{disk}"), filter_name(&disk));
             self.qmp.delete_nodes([target.as_str(), filter.as_str()]).await;
-            let listener = json!({ "fdname": format!("{JOB_PREFIX}{disk}") });
-            match self.qmp.execute(OPERATION, "closefd", listener).await {
-                Ok(()) | Err(HypervisorError::CommandFailed { .. }) => {}
-                Err(error) => return Err(error),
-            }
+            self.close_listener(index).await?;
         }
         Ok(())
+    }
+
+    /// Makes QEMU close its descriptor of a disk's listener, if it has one, which frees the address.
+    pub async fn close_listener(&mut self, index: usize) -> Result<(), HypervisorError> {
+        let listener = json!({ "fdname": format!("{JOB_PREFIX}{}", device_name("disk", index)) });
+        match self
+            .qmp
+            .execute("close a mirror's socket", "closefd", listener)
+            .await
+        {
+            Err(HypervisorError::CommandFailed { .. }) => Ok(()),
+            result => result,
+        }
     }
 }

@@ -136,6 +136,21 @@ pub async fn run(
     }
 }
 
+/// Runs a gate that is released from the start, for a guest that reconnects after its agent has exited.
+pub async fn run_released(mut guest: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
+    guest.write_all(nbd::GREETING).await?;
+    let _client_flags = guest.read_u32().await?;
+    read_go_option(&mut guest).await?;
+    let (from_guest, to_guest) = split(guest);
+    fail_requests(
+        from_guest,
+        to_guest,
+        nbd::accept_any_export(),
+        Requests::default(),
+    )
+    .await
+}
+
 /// Relays the handshake, but declines every extension, so that all replies have the simple form.
 async fn relay_handshake(
     guest: &mut (impl AsyncRead + AsyncWrite + Unpin),
@@ -145,15 +160,8 @@ async fn relay_handshake(
     replica.read_exact(&mut greeting).await?;
     guest.write_all(&greeting).await?;
     replica.write_u32(guest.read_u32().await?).await?;
-    loop {
-        let (option, message) = read_handshake_message(guest, nbd::OPTION_HEADER_BYTES).await?;
-        if option == nbd::OPT_GO {
-            replica.write_all(&message).await?;
-            replica.flush().await?;
-            break;
-        }
-        guest.write_all(&nbd::unsupported_option(option)).await?;
-    }
+    replica.write_all(&read_go_option(guest).await?).await?;
+    replica.flush().await?;
     loop {
         let (kind, message) = read_handshake_message(replica, nbd::OPTION_REPLY_HEADER_BYTES).await?;
         guest.write_all(&message).await?;
@@ -163,6 +171,17 @@ async fn relay_handshake(
         if kind == nbd::REP_ACK {
             return Ok(());
         }
+    }
+}
+
+/// Declines the guest's options until it asks for the export, and returns that message.
+async fn read_go_option(guest: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<Vec<u8>> {
+    loop {
+        let (option, message) = read_handshake_message(guest, nbd::OPTION_HEADER_BYTES).await?;
+        if option == nbd::OPT_GO {
+            return Ok(message);
+        }
+        guest.write_all(&nbd::unsupported_option(option)).await?;
     }
 }
 
@@ -372,6 +391,21 @@ mod tests {
             control.release();
         };
         assert_eq!(tokio::join!(write, release).0, Some(reply(1, EIO)));
+    }
+
+    #[tokio::test]
+    async fn released_gate_completes_qemus_handshake_and_fails_its_writes() {
+        let dir = tempfile::tempdir().unwrap();
+        let listener = tokio::net::UnixListener::bind(dir.path().join("gate")).unwrap();
+        let address = format!("nbd+unix:///?socket={}", dir.path().join("gate").display());
+        let mut qemu = tokio::process::Command::new("qemu-io");
+        let output = qemu.args(["-f", "raw", "-c", "write 0 1M", &address]).output();
+        let (_, output) = tokio::join!(
+            async { run_released(listener.accept().await.unwrap().0).await },
+            output
+        );
+        let message = String::from_utf8(output.unwrap().stdout).unwrap();
+        assert_eq!(message.trim(), "write failed: Input/output error");
     }
 
     #[tokio::test(start_paused = true)]

@@ -7,6 +7,8 @@ use std::io;
 
 use bytes::{Buf as _, BufMut as _};
 
+/// A server's greeting, with the flag for the fixed newstyle handshake.
+pub const GREETING: &[u8; GREETING_BYTES] = b"NBDMAGICIHAVEOPT\0\x01";
 pub const GREETING_BYTES: usize = 18;
 pub const OPTION_HEADER_BYTES: usize = 16;
 pub const OPTION_REPLY_HEADER_BYTES: usize = 20;
@@ -15,6 +17,7 @@ const REQUEST_BYTES: usize = 28;
 
 pub const OPT_GO: u32 = 7;
 pub const REP_ACK: u32 = 1;
+const REP_INFO: u32 = 3;
 pub const REP_ERROR_BIT: u32 = 1 << 31;
 const REP_ERR_UNSUP: u32 = REP_ERROR_BIT | 1;
 const OPTION_REPLY_MAGIC: u64 = 0x0003_e889_0455_65a9;
@@ -42,11 +45,28 @@ pub fn protocol_error(problem: &'static str) -> io::Error {
 
 /// Returns the reply that declines a handshake option.
 pub fn unsupported_option(option: u32) -> Vec<u8> {
+    option_reply(option, REP_ERR_UNSUP, 0)
+}
+
+/// Returns the replies that accept `NBD_OPT_GO` with a writable export, larger than any disk.
+pub fn accept_any_export() -> Vec<u8> {
+    /// `HAS_FLAGS`, `SEND_FLUSH`, `SEND_FUA`, `SEND_TRIM` and `SEND_WRITE_ZEROES`.
+    const FLAGS: u16 = 0b110_1101;
+    const INFO_EXPORT: u16 = 0;
+    let mut replies = option_reply(OPT_GO, REP_INFO, 12);
+    replies.put_u16(INFO_EXPORT);
+    replies.put_u64(1 << 50);
+    replies.put_u16(FLAGS);
+    replies.extend(option_reply(OPT_GO, REP_ACK, 0));
+    replies
+}
+
+fn option_reply(option: u32, kind: u32, length: u32) -> Vec<u8> {
     let mut reply = Vec::with_capacity(OPTION_REPLY_HEADER_BYTES);
     reply.put_u64(OPTION_REPLY_MAGIC);
     reply.put_u32(option);
-    reply.put_u32(REP_ERR_UNSUP);
-    reply.put_u32(0);
+    reply.put_u32(kind);
+    reply.put_u32(length);
     reply
 }
 

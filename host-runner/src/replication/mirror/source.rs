@@ -150,7 +150,7 @@ impl MirrorSession<'_> {
             }
             _ => tracing::info!(instance = %self.id, "mirror ended"),
         }
-        self.remove_jobs().await;
+        self.remove_jobs(gates).await;
         let finish = |record: &mut InstanceRecord| {
             record.intent.mirror = None;
             if record.active_migration().is_none() {
@@ -221,7 +221,7 @@ impl MirrorSession<'_> {
             let replica = client
                 .open_mirror_stream(&context, self.id, self.mirror.id, index)
                 .await?;
-            let (listener, control) = (Arc::new(GuestListener::bind(jobs.pid)?), self.control.clone());
+            let (listener, control) = (Arc::new(self.listen(index, jobs.pid)?), self.control.clone());
             let gate_listener = Arc::clone(&listener);
             gates.push(AbortOnDropHandle::new(tokio::spawn(async move {
                 if let Some(guest) = gate_listener.accept().await {
@@ -353,25 +353,50 @@ impl MirrorSession<'_> {
         }
     }
 
-    /// Removes the jobs from QEMU, retrying for as long as the guest runs.
-    async fn remove_jobs(&self) {
+    fn listen(&self, index: usize, pid: u32) -> Result<GuestListener, HypervisorError> {
+        GuestListener::bind_to(format!("millpond-mirror-{}-{index}", self.mirror.id), pid)
+    }
+
+    /// Removes the jobs from QEMU, retrying for as long as the guest runs. The `gates` must be released.
+    async fn remove_jobs(&self, mut gates: Vec<AbortOnDropHandle<()>>) {
         let files = &self.manager.instances.files;
+        // Without gates, the mirror may be an earlier agent's.
+        let (is_inherited, mut replaced) = (gates.is_empty(), 0);
         while let Some(record) = self.record().await.filter(|_| files.may_be_running(self.id)) {
             let disk_count = record.spec.disks.len();
-            match async {
-                MirrorJobs::connect(files, self.id)
-                    .await?
-                    .remove(disk_count)
-                    .await
-            }
-            .await
-            {
-                Ok(()) => return,
-                Err(error) => {
-                    tracing::debug!(instance = %self.id, %error, "cannot remove the mirror jobs yet");
+            let removed = async {
+                let mut jobs = MirrorJobs::connect(files, self.id).await?;
+                while is_inherited && replaced < disk_count {
+                    gates.extend(self.replace_gate(&mut jobs, replaced).await?);
+                    replaced += 1;
                 }
-            }
+                jobs.remove(disk_count).await
+            };
+            let Err(error) = removed.await else { return };
+            tracing::debug!(instance = %self.id, %error, "cannot remove the mirror jobs yet");
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Puts a released gate in the place of one that exited with an earlier agent.
+    ///
+    /// Cancelling a job releases only its own disk. Newer QEMU releases then wait for the requests of all disks
+    /// before they accept the next command.
+    async fn replace_gate(
+        &self,
+        jobs: &mut MirrorJobs,
+        index: usize,
+    ) -> Result<Option<AbortOnDropHandle<()>>, HypervisorError> {
+        jobs.close_listener(index).await?;
+        let Ok(listener) = self.listen(index, jobs.pid) else {
+            return Ok(None);
+        };
+        Ok(Some(AbortOnDropHandle::new(tokio::spawn(async move {
+            while let Some(guest) = listener.accept().await {
+                if let Err(error) = gate::run_released(guest).await {
+                    tracing::debug!(%error, "mirror connection closed with an error");
+                }
+            }
+        }))))
     }
 }
