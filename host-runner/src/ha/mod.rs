@@ -722,7 +722,10 @@ fn build_entry(
     // Only the mirror's own task sets this. It is kept for as long as it describes that mirror.
     let mirror = (record.intent.mirror).filter(|mirror| mirror.host == replica.machine);
     let in_sync = entry.and_then(|entry| entry.value.in_sync);
-    let in_sync = in_sync.filter(|id| mirror.is_some_and(|mirror| mirror.id == *id));
+    // Until a failover is settled, it also keeps the instance from returning to the failed host.
+    let is_settled =
+        entry.is_none_or(|entry| entry.value.failed_host.is_none() || entry.value.owner != owner);
+    let in_sync = in_sync.filter(|id| !is_settled || mirror.is_some_and(|mirror| mirror.id == *id));
     HaInstance {
         name: record.spec.name.clone(),
         owner,

@@ -55,6 +55,14 @@ impl ReplicationManager {
         }
     }
 
+    /// Deletes a replica at a user's request. Ending its mirror makes the owner record it as stale at once.
+    pub async fn delete_replica(&self, id: Uuid) -> Result<(), ReplicationError> {
+        self.abort_incoming(id).await?;
+        let lock = self.replicas.lock_replica(id).await;
+        self.exports.stop(id).await?;
+        self.replicas.remove_locked(id, lock).await
+    }
+
     /// Handles the owner's notice that this host's replica, complete or partial, is no longer needed.
     ///
     /// # Errors

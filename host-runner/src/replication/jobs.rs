@@ -302,7 +302,9 @@ impl ReplicationManager {
             let mut survey = self.survey(&record.claim(self.host_id())).await;
             let reachable: Vec<Uuid> = survey.reports.keys().copied().collect();
             for other in reachable {
-                if self.check_reaches_ceph(record, other).await.is_err() {
+                if self.check_reaches_ceph(record, other).await.is_err()
+                    || !self.can_mirror_to(record, other).await
+                {
                     survey.reports.remove(&other);
                 }
             }

@@ -148,6 +148,13 @@ impl ReplicationManager {
         for host in self.hosts_without_ceph(&metadata.offer, &reachable).await {
             survey.reports.remove(&host);
         }
+        if let Some(record) = record_from_replica(&metadata, start) {
+            for host in &reachable {
+                if !self.can_mirror_to(&record, *host).await {
+                    survey.reports.remove(host);
+                }
+            }
+        }
         let instance =
             Box::pin(self.promote(id, start, &Takeover::Manual { survey, force }, owner_stopped)).await?;
         if let Some(record) = self.instances.registry.get(id).await {

@@ -20,7 +20,7 @@ use uuid::Uuid;
 use super::ceph_disks::{offered_ceph_disks, set_offered_ceph_disks};
 use super::replica_layout::{PARTIAL_FILE_MARKER, ReplicaLayout};
 use super::replica_metadata::MEMORY_SIDECAR;
-use super::replica_metadata::ReplicaMetadata;
+use super::replica_metadata::{ReplicaMetadata, StoredMirror};
 use super::shared_storage::{find_owner_dir, offered_shared_disks, set_offered_shared_disks};
 use super::{LocalFiles, ReplicationError};
 use crate::hypervisor::instance_dir::{
@@ -261,7 +261,9 @@ impl ReplicaStore {
         // A mirror is at least as new as any checkpoint that was taken while it ran.
         let mirror = self.get(id).and_then(|current| current.mirror);
         let offered = metadata.offered_mirror().filter(|_| !metadata.is_backup);
-        metadata.mirror = mirror.filter(|mirror| Some(mirror.id) == offered);
+        // The offer of its own base names no mirror, and may arrive again after a timeout.
+        let is_base = |mirror: &StoredMirror| !metadata.is_backup && mirror.layers == metadata.offer.sealed;
+        metadata.mirror = mirror.filter(|mirror| Some(mirror.id) == offered || is_base(mirror));
         layout.reset_top_layers(&metadata)?;
         self.save(id, &metadata)?;
         if metadata.mirror.is_none() {

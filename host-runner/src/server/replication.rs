@@ -165,10 +165,10 @@ pub async fn promote(
     responses((status = 204, description = "The replica is deleted"))
 )]
 pub async fn remove(State(api): State<ApiState>, PathId(id): PathId) -> Result<StatusCode, ErrorResponse> {
-    run_detached(&api, |replication| async move {
-        replication.abort_incoming(id).await?;
-        replication.replicas.remove(id).await
-    })
+    run_detached(
+        &api,
+        |replication| async move { replication.delete_replica(id).await },
+    )
     .await?;
     Ok(StatusCode::NO_CONTENT)
 }

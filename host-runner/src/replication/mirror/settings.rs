@@ -1,7 +1,8 @@
 //! Checks that an instance can be replicated synchronously to a host.
 
 use api::client::RequestContext;
-use api::{ErrorCode, HypervisorKind, HypervisorRequest, InstanceSpec};
+use api::{ClusterConfig, ErrorCode, HypervisorKind, HypervisorRequest, InstanceSpec};
+use futures::future::join_all;
 use uuid::Uuid;
 
 use crate::compute::error::InstanceError;
@@ -46,7 +47,31 @@ impl ReplicationManager {
             return Err(unsupported("the pool has no HA", "enable HA first"));
         }
         check_hypervisor(&record)?;
-        unless_unreachable(self.check_mirror_host(id, &record.spec, host)).await
+        unless_unreachable(self.check_mirror_host(id, &record.spec, host)).await?;
+        // Any host may decide a failover, and an older one would lose the record of the replica being in sync.
+        let pool = self.host_info.cluster_config();
+        let members = pool.iter().flat_map(ClusterConfig::active_members);
+        let others = members
+            .map(|member| member.machine)
+            .filter(|other| ![host, self.host_id()].contains(other));
+        let checks: Vec<_> = others
+            .map(|other| unless_unreachable(self.check_mirror_agent(id, other)))
+            .collect();
+        let mut results = join_all(checks).await.into_iter();
+        results.try_for_each(|result| match result {
+            // Only the replica's host needs the NBD server.
+            Err(ReplicationError::Refused(_)) => Ok(()),
+            result => result,
+        })
+    }
+
+    /// Returns whether `host` is a suitable replica host as far as synchronous replication, if any, is concerned.
+    pub(in crate::replication) async fn can_mirror_to(&self, record: &InstanceRecord, host: Uuid) -> bool {
+        if !record.is_synchronous() {
+            return true;
+        }
+        let check = self.check_mirror_host(record.id, &record.spec, host);
+        matches!(tokio::time::timeout(PEER_TIMEOUT, check).await, Ok(Ok(())))
     }
 
     /// Checks that a migration to `host` would not end the instance's synchronous replication, if it has any.
