@@ -12,7 +12,9 @@ use serde_json::json;
 use uuid::Uuid;
 
 use crate::console::Console;
-use crate::support::{AgentOptions, ApiResponse, DEFAULT_TIMEOUT, TestAgent, eventually, tiny_request};
+use crate::support::{
+    AgentOptions, ApiResponse, BOOT_TIMEOUT, DEFAULT_TIMEOUT, TestAgent, eventually, tiny_request,
+};
 
 /// Boots a guest with a persistent disk and logs in.
 pub async fn boot_with_disk(agent: &TestAgent, name: &str) -> (Uuid, Console) {
@@ -69,7 +71,7 @@ pub async fn roll_back(agent: &TestAgent, id: Uuid, snapshot: &DiskSnapshot) {
     let response = call_snapshot_api(agent, Method::POST, id, snapshot.id, "/revert", "").await;
     response.expect::<Instance>(StatusCode::ACCEPTED);
     if before.is_some() {
-        eventually("the guest has restarted", DEFAULT_TIMEOUT, async || {
+        eventually("the guest has restarted", BOOT_TIMEOUT, async || {
             let started_at = agent.instance(id).await.started_at;
             (started_at.is_some() && started_at != before).then_some(())
         })
