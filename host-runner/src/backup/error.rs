@@ -104,6 +104,11 @@ pub enum BackupError {
     },
     #[error("cannot copy the backups to the repository that they are in; choose another off-site target")]
     OffsiteIsPrimary,
+    #[error(
+        "that target has the off-site copies of job {job}; first extend the job's retention, which would \
+         apply to those copies, and disable its off-site copy"
+    )]
+    PrimaryIsOffsite { job: String },
     #[error("cannot copy this host's backups to this host; choose another off-site target")]
     OffsiteIsThisHost,
     #[error(

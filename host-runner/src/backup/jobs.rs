@@ -62,6 +62,14 @@ impl BackupManager {
         let mut jobs = self.jobs();
         let is_known_target = jobs.jobs.iter().any(|job| job.spec.target == request.spec.target);
         let changed = with_jobs(job_rules::edit(&jobs, id, request, now())?);
+        // The job's retention would prune the copies, which may be kept for much longer.
+        let is_own_copy = |job: &&BackupJob| {
+            (self.targets.offsite_copy(job.id)).is_some_and(|copy| copy.target == job.spec.target)
+        };
+        if let Some(job) = changed.jobs.iter().find(is_own_copy) {
+            let job = job.spec.name.clone();
+            return Err(BackupError::PrimaryIsOffsite { job });
+        }
         // An outage of a known target must not prevent pausing or editing its jobs.
         if !is_known_target {
             jobs.merge(changed.clone());

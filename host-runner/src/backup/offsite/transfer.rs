@@ -163,6 +163,10 @@ impl BackupManager {
                 reason: findings.reason(),
             });
         }
+        if self.restore_lock.try_lock().is_err() {
+            // A restore has started during the check.
+            return Ok(());
+        }
         let policies = BTreeMap::from([(RetentionOwner::Job(job), copy.retention)]);
         repository.apply_retention(&policies).await?;
         self.offsite.states.update(job, |state| state.pruned_at = now());

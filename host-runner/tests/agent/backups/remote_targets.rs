@@ -514,6 +514,16 @@ mod long {
             "{refused:?}"
         );
         site.copy_to(copy, None).await;
+        let jobs: Value = site.agent().get("/v1/backup-jobs").await;
+        let mut onto_copy = json!({"recovery_key": site.key.public, "spec": jobs["jobs"][0]["spec"]});
+        onto_copy["spec"]["target"]["folder"] = json!(copy);
+        let path = format!("/v1/backup-jobs/{}", site.job);
+        let response = site.agent().call(Method::PUT, &path, onto_copy.to_string()).await;
+        let refusal = format!("{response:?}");
+        assert!(
+            refusal.contains("has the off-site copies of job Nightly"),
+            "{refusal}"
+        );
         // Each new start time is a missed run, which is caught up.
         for (count, hours) in [(1, 4), (2, 3)] {
             let mut jobs: Value = site.agent().get("/v1/backup-jobs").await;
