@@ -55,6 +55,16 @@ fn remove_or_log(dir: &Path) {
 }
 
 impl BackupManager {
+    /// Checks that `needed` can be written to a scratch directory without touching the host's reserve.
+    pub(super) fn check_scratch_space(&self, needed: Mib) -> Result<(), BackupError> {
+        let usable = fs_usage(&self.state_dir)
+            .map(|usage| StorageCandidate::new(None, usage.total, usage.available).usable);
+        match usable {
+            Ok(free) if needed > free => Err(BackupError::InsufficientScratchSpace { needed, free }),
+            _ => Ok(()),
+        }
+    }
+
     /// Unpacks a backup into a new scratch directory. Dropping the future cancels it and removes the directory.
     ///
     /// Waits for a running restore or unpacking, so that each finds the space that it has checked for.
@@ -67,13 +77,7 @@ impl BackupManager {
         progress: &Arc<RestoreProgress>,
     ) -> Result<UnpackedBackup, BackupError> {
         let _restore_guard = self.restore_lock.lock().await;
-        if let Ok(usage) = fs_usage(&self.state_dir) {
-            let needed: Mib = contents.offer.files.iter().map(|file| file.size_mib).sum();
-            let free = StorageCandidate::new(None, usage.total, usage.available).usable;
-            if needed > free {
-                return Err(BackupError::InsufficientScratchSpace { needed, free });
-            }
-        }
+        self.check_scratch_space(contents.offer.files.iter().map(|file| file.size_mib).sum())?;
         let dir = ScratchDir(self.state_dir.join(SCRATCH_DIR).join(Uuid::now_v7().to_string()));
         create_private_dir(&dir.0)?;
         contents.unpack(&dir.0, &dir.0, progress).await?;

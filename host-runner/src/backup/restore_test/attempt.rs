@@ -215,13 +215,16 @@ impl BackupManager {
         Err(TestError::Postponed(ApiError::of_refusal(&refusal, message)))
     }
 
-    /// Returns once instances need the guest's memory. The guest has no allocation, so the host never refuses a start
+    /// Returns once instances need the guest's memory, or its writes fill the disk. The guest has no allocation, so the host never refuses a start
     /// or a failover for that memory; the test gives way instead.
     async fn wait_until_displaced(&self, spec: &InstanceSpec) -> TestError {
         loop {
             tokio::time::sleep(ADMISSION_INTERVAL).await;
             if let Err(error) = self.admit_test(spec, Mib::ZERO).await {
                 return error;
+            }
+            if let Err(error) = self.check_scratch_space(Mib(1)) {
+                return TestError::Postponed(error.to_api());
             }
         }
     }
