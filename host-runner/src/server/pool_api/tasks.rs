@@ -105,7 +105,11 @@ impl PoolApi {
 fn hide_backup_error(task: &mut Task) {
     if matches!(
         task.kind,
-        TaskKind::Backup | TaskKind::OffsiteCopy | TaskKind::Restore | TaskKind::RestoreTest
+        TaskKind::Backup
+            | TaskKind::BackupBrowse
+            | TaskKind::OffsiteCopy
+            | TaskKind::Restore
+            | TaskKind::RestoreTest
     ) && let Some(error) = &mut task.error
     {
         let message = "a token that is restricted to groups cannot see the cause; ask an administrator";
