@@ -651,6 +651,7 @@ impl InstanceManager {
         let state = record.status.state;
         if record.intent.wanted_running
             || record.may_be_running()
+            || record.intent.rollback_to.is_some()
             || !matches!(state, RunState::Stopped | RunState::Failed)
         {
             return Err(InstanceError::WrongState {

@@ -154,6 +154,12 @@ pub trait Volume: Debug + Send + Sync {
     /// Deletes a snapshot. Its clones are unaffected. Idempotent.
     fn delete_snapshot(&self, layer: &str, retained: &BTreeSet<String>) -> Result<(), FileError>;
 
+    /// Commits the volume to a rollback, which another host that takes it over then completes. Call this for all
+    /// of an instance's disks before rolling any of them back.
+    fn prepare_rollback(&self, _layer: &str) -> Result<(), FileError> {
+        Ok(())
+    }
+
     /// Replaces the contents with those of a snapshot, and keeps the size. No guest may have the volume open.
     fn roll_back(&self, layer: &str, retained: &BTreeSet<String>) -> Result<(), FileError>;
 

@@ -171,11 +171,12 @@ mod long {
         agent.sigkill();
         agent.launch().await;
         wait_until_pool_is_empty(&ceph).await;
+        agent.sigterm().await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn disk_becomes_an_image_and_an_export_and_unfit_instances_are_refused() {
-        let (ceph, agent) = start().await;
+        let (ceph, mut agent) = start().await;
         let mut pinned = request("pinned", vec![on_ceph(8)]);
         pinned.spec.engine = HypervisorRequest::Microvm;
         let refusal: api::ApiError = agent
@@ -249,5 +250,6 @@ mod long {
             purge(&agent, deleted).await;
         }
         wait_until_pool_is_empty(&ceph).await;
+        agent.sigterm().await;
     }
 }

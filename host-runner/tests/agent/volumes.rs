@@ -238,11 +238,8 @@ mod long {
         assert_eq!((read(&new, None), read(&new, Some(&layer))), (vec![5], vec![0]));
 
         // A rollback that its host did not finish is completed before the next start.
-        let pending = serde_json::json!({ "snapshot": layer, "size": bytes(2) }).to_string();
-        new.image()
-            .unwrap()
-            .set_metadata("millpond.rollback", &pending)
-            .unwrap();
+        new.grow(bytes(2)).unwrap();
+        new.prepare_rollback(&layer).unwrap();
         assert!(new.may_be_rolled_back_to(&layer));
         new.prepare_for_guest().unwrap();
         assert!(!new.may_be_rolled_back_to(&layer));

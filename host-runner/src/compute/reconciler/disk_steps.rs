@@ -257,14 +257,17 @@ async fn roll_back_disks(
         let firmware = snapshot.map(|snapshot| FirmwareState::read_snapshot(&dir, snapshot));
         let firmware = firmware.transpose()?.unwrap_or_default();
         let per_disk = disks.iter().zip(&frozen).zip(&sizes);
+        let mut preparations = per_disk.clone();
+        let prepared = preparations.try_for_each(|((disk, frozen), _)| disk.prepare_rollback(frozen));
         let mut is_any_done = false;
         let mut results = per_disk.clone().map(|((disk, frozen), size)| {
             disk.roll_back(frozen, &retained)?;
             is_any_done = true;
             disk.grow(*size)
         });
-        let first_error = results
-            .find_map(Result::err)
+        let first_error = prepared
+            .err()
+            .or_else(|| results.find_map(Result::err))
             .or_else(|| firmware.write(&dir).err());
         let is_any_rolled_back = || {
             is_any_done || (per_disk.clone()).any(|((disk, frozen), _)| disk.may_be_rolled_back_to(frozen))

@@ -286,15 +286,19 @@ impl Volume for RbdVolume {
         self.consistent_image()?.remove_snapshot(layer)
     }
 
-    fn roll_back(&self, layer: &str, _retained: &BTreeSet<String>) -> Result<(), FileError> {
+    fn prepare_rollback(&self, layer: &str) -> Result<(), FileError> {
         let (image, _) = self.find_snapshot(layer)?;
         let interrupted = PendingRollback::read(&image)?;
         let rollback = PendingRollback {
             snapshot: layer.to_owned(),
             size: interrupted.map_or_else(|| image.size(), |rollback| Ok(rollback.size))?,
         };
-        image.set_metadata(ROLLBACK_KEY, &serde_json::json!(rollback).to_string())?;
-        rollback.complete(&image)
+        image.set_metadata(ROLLBACK_KEY, &serde_json::json!(rollback).to_string())
+    }
+
+    fn roll_back(&self, layer: &str, _retained: &BTreeSet<String>) -> Result<(), FileError> {
+        self.prepare_rollback(layer)?;
+        self.consistent_image().map(drop)
     }
 
     fn may_be_rolled_back_to(&self, layer: &str) -> bool {
