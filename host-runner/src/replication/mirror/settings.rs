@@ -47,7 +47,7 @@ impl ReplicationManager {
             return Err(unsupported("the pool has no HA", "enable HA first"));
         }
         check_hypervisor(&record)?;
-        unless_unreachable(self.check_mirror_host(id, &record.spec, host)).await?;
+        let target = unless_unreachable(self.check_mirror_host(id, &record.spec, host));
         // Any host may decide a failover, and an older one would lose the record of the replica being in sync.
         let pool = self.host_info.cluster_config();
         let members = pool.iter().flat_map(ClusterConfig::active_members);
@@ -57,8 +57,10 @@ impl ReplicationManager {
         let checks: Vec<_> = others
             .map(|other| unless_unreachable(self.check_mirror_agent(id, other)))
             .collect();
-        let mut results = join_all(checks).await.into_iter();
-        results.try_for_each(|result| match result {
+        // All at once, so that unreachable hosts do not add up to the client's deadline.
+        let (target, others) = tokio::join!(target, join_all(checks));
+        target?;
+        others.into_iter().try_for_each(|result| match result {
             // Only the replica's host needs the NBD server.
             Err(ReplicationError::Refused(_)) => Ok(()),
             result => result,
