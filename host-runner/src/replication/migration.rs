@@ -210,11 +210,10 @@ impl ReplicationManager {
         let (mut keeps_ha, mut replicated_at) = (migration.keeps_ha, migration.replicated_at);
         let next = match migration.step {
             MigrationPhase::Copying => {
-                if record.runtime.is_unreachable {
-                    let (state, action) = (record.status.state, "move");
-                    return Err(
-                        ReplicationError::from(InstanceError::GuestUnreachable { state, action }).into(),
-                    );
+                check_reachable(record)?;
+                if has_pending_snapshot(record) {
+                    tokio::time::sleep(SHUTDOWN_POLL_INTERVAL).await;
+                    return Ok(());
                 }
                 if record.may_be_running() {
                     replicated_at = Some(self.precopy(record, destination).await?);
@@ -252,7 +251,14 @@ impl ReplicationManager {
             MigrationPhase::HandingOver => return self.finish_migration(id, migration).await,
             MigrationPhase::Failed | MigrationPhase::Unknown => return Err(MigrationExit::Finished),
         };
+        let offered_snapshots = user_snapshots(record);
         let enter_next_phase = |record: &mut InstanceRecord| {
+            let is_offer_outdated =
+                user_snapshots(record) != offered_snapshots || has_pending_snapshot(record);
+            if next == MigrationPhase::Carrying && is_offer_outdated {
+                // The destination would not learn of the change, because it need not affect any layer file.
+                return;
+            }
             let wanted_running = record.intent.wanted_running;
             let Some(current) = record
                 .intent
@@ -318,6 +324,29 @@ impl ReplicationManager {
         tokio::time::sleep(RETRY_INTERVAL).await;
         Ok(())
     }
+}
+
+/// Checks that the agent can still control the guest.
+fn check_reachable(record: &InstanceRecord) -> Result<(), ReplicationError> {
+    if record.runtime.is_unreachable {
+        let (state, action) = (record.status.state, "move");
+        return Err(InstanceError::GuestUnreachable { state, action }.into());
+    }
+    Ok(())
+}
+
+fn has_pending_snapshot(record: &InstanceRecord) -> bool {
+    let mut snapshots = record.snapshots.iter();
+    snapshots.any(|snapshot| !snapshot.is_internal && snapshot.is_pending())
+}
+
+/// Returns the IDs of the snapshots that users can roll back to.
+fn user_snapshots(record: &InstanceRecord) -> Vec<Uuid> {
+    let snapshots = record
+        .snapshots
+        .iter()
+        .filter(|snapshot| snapshot.is_user_snapshot());
+    snapshots.map(|snapshot| snapshot.info.id).collect()
 }
 
 /// Clears the reason a migration was waiting. A failed migration keeps its error.
