@@ -597,11 +597,18 @@ impl ReplicationManager {
         let supersede = |record: &mut InstanceRecord| {
             record.intent.superseded_by = Some(host);
             record.intent.wanted_running = false;
-            record.intent.stop = if record.runtime.is_unreachable {
-                StopInstance::force()
-            } else {
-                StopInstance::graceful()
-            };
+            // A graceful stop would resume a guest that was paused for the handover, with outdated caches.
+            let shares_images = !self
+                .instances
+                .files
+                .rbd_volumes(id, &record.spec.disks)
+                .is_empty();
+            record.intent.stop =
+                if record.runtime.is_unreachable || (record.is_in_handover() && shares_images) {
+                    StopInstance::force()
+                } else {
+                    StopInstance::graceful()
+                };
             (record.intent.replication, record.intent.migration) = (None, None);
             record.intent.ha_protected = false;
             release_internal_snapshots(record, |_| false);

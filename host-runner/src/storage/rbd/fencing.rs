@@ -216,6 +216,10 @@ impl RbdVolume {
             return access.evict(&image, spared, ban);
         }
         self.check_owner(&image, &access)?;
+        if is_open && access.failover_epoch > epoch {
+            // That failover went no further, since the owner's guest runs again.
+            return image.remove_metadata(FAILOVER_KEY);
+        }
         if is_open {
             return Ok(());
         }
