@@ -73,10 +73,12 @@ test('a student completes the first lesson by keyboard, offline, and finds the p
   const progress = await readFile(await download.path());
   expect(JSON.parse(progress.toString())).toMatchObject({ name: '王小明', lessons: [{ id: 'one-host', predictions: [0], failed_tries: 1 }] });
 
+  // Playwright starts intercepting file choosers asynchronously, so a key press right after this call could open the real one.
+  const opensChooser = page.waitForEvent('filechooser');
   await tabTo(page.getByRole('tab', { name: 'Course' }));
   for (let step = 0; step < 2; step += 1) await keyboard.press('ArrowRight');
-  await tabTo(button('Add progress files…'));
-  const [chooser] = await Promise.all([page.waitForEvent('filechooser'), keyboard.press('Enter')]);
+  await activate(button('Add progress files…'));
+  const chooser = await opensChooser;
   await chooser.setFiles({ name: 'wang.json', mimeType: 'application/json', buffer: progress });
   await expect(page.getByRole('row', { name: /王小明/ }).getByRole('img', { name: `${TITLE}: Completed` })).toBeVisible();
 
