@@ -62,5 +62,7 @@ export default defineConfig(({ mode }) => ({
     css: false,
     // By default Vitest leaves one core idle, which is half of a two-core computer.
     maxWorkers: '100%',
+    // The report marks a test that passes only on its retry.
+    retry: process.env.CI ? 1 : 0,
   },
 }));
