@@ -137,12 +137,17 @@ test-long: practice ## Run the tests that `make test` omits (about an hour): lar
 check: ## Check formatting, lints and types without running tests
 	echo '== formatting'
 	$(CARGO) fmt --all --check
-	echo '== lints'
-	$(CARGO) clippy $(TESTED) --all-targets -- -D warnings
-	echo '== UI: types and lints'
-	npm --prefix ui run --silent typecheck
-	npm --prefix ui run --silent lint
-	npm --prefix tests/e2e run --silent typecheck
+	echo '== lints, and types of the UI'
+	# Clippy checks the workspace's crates mostly one after the other, which leaves a core for the UI's checks.
+	{
+		npm --prefix ui run --silent typecheck
+		npm --prefix ui run --silent lint
+		npm --prefix tests/e2e run --silent typecheck
+	} &
+	status=0
+	$(CARGO) clippy $(TESTED) --all-targets -- -D warnings || status=$$?
+	wait $$!
+	exit $$status
 
 chaos: ## Fail the hosts of a real pool in turn and check that an instance never runs twice or loses a write: make chaos [SEEDS=10] [FROM=1] [JOBS=3]
 	tests/setup.sh test-long
