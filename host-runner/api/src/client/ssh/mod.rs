@@ -8,6 +8,7 @@
 //! ssh-agent. In this module, "the agent" is host-runner; OpenSSH's authentication agent is always called
 //! ssh-agent.
 
+mod address;
 mod auth;
 mod channel;
 mod command;
@@ -38,6 +39,7 @@ mod signers;
 mod small_secret;
 mod user_keys;
 
+pub use address::{SshAddress, SshAddressError};
 pub use channel::TerminalSize;
 pub(super) use channel::WrappedSshError;
 pub use command::{CommandOutcome, CommandProgress};
