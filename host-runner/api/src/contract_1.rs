@@ -522,6 +522,8 @@ fn downgrade_error_code(code: ErrorCode) -> ErrorCode {
         | ErrorCode::MayRunElsewhere
         | ErrorCode::CephFailed
         | ErrorCode::MountFailed
+        | ErrorCode::UpdateFailed
+        | ErrorCode::UpsFailed
         | ErrorCode::BackupFailed
         | ErrorCode::ImportFailed
         | ErrorCode::QuotaExceeded

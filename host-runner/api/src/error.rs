@@ -122,6 +122,12 @@ pub enum ErrorCode {
     NotificationFailed,
     /// The host cannot perform the power action.
     PowerFailed,
+    /// A rolling update cannot start or continue. Details: `why` and, as applicable, `host`, `instances` (names)
+    /// and `reason`.
+    UpdateFailed,
+    /// The UPS cannot be read, or would shut the host down at once. Details: `why` (`unreachable`, `unknown_ups`,
+    /// `access_denied`, `no_data`, `protocol` or `critical`).
+    UpsFailed,
     /// The host cannot join the cluster network. Details: `remedy`, and `why` set to `no_wireguard` if
     /// WireGuard is available neither in the kernel nor in user space.
     LinkFailed,
@@ -189,6 +195,8 @@ impl ErrorCode {
             | Self::MountFailed
             | Self::DiskMoveFailed
             | Self::PowerFailed
+            | Self::UpdateFailed
+            | Self::UpsFailed
             | Self::LinkFailed
             | Self::NoNetwork
             | Self::CopyFailed

@@ -55,6 +55,8 @@ pub mod ssh;
 mod storage_pools;
 mod tasks;
 mod tokens;
+mod updates;
+mod ups;
 mod users;
 mod vm_export;
 mod vm_import;

@@ -124,6 +124,14 @@ pub enum AuditAction {
     DoorClose,
     /// Suspend, reboot or power off the host.
     HostPower,
+    /// Start a rolling update.
+    RollingUpdateStart,
+    /// Upgrade the host's packages or agent, or reboot it, for a rolling update.
+    HostUpdate,
+    /// Set the UPS that the host monitors.
+    UpsSet,
+    /// Disable UPS monitoring.
+    UpsDisable,
     /// Join the cluster network.
     HostLink,
     /// Leave the cluster network.

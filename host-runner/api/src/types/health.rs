@@ -72,6 +72,21 @@ pub enum Problem {
     ClockUnset,
     /// The host needs a reboot: a newer kernel is installed, or the operating system requests one.
     RestartPending,
+    /// The host's UPS is on battery.
+    UpsOnBattery {
+        /// Name of the UPS.
+        ups: String,
+    },
+    /// The host's UPS cannot be read, so a power failure would go unnoticed.
+    UpsUnreachable {
+        /// Name of the UPS.
+        ups: String,
+    },
+    /// The host is shutting down because its UPS is about to cut the power.
+    UpsShutdown {
+        /// Name of the UPS.
+        ups: String,
+    },
     /// An instance has failed.
     InstanceFailed {
         /// Instance ID.
@@ -205,6 +220,9 @@ impl Problem {
             | Self::DiskFilling { folder: name, .. }
             | Self::FilesystemDamaged { device: name }
             | Self::MachineSilent { machine: name }
+            | Self::UpsOnBattery { ups: name }
+            | Self::UpsUnreachable { ups: name }
+            | Self::UpsShutdown { ups: name }
             | Self::ReplicationFailing { host: name, .. }
             | Self::ReplicationLate { host: name, .. }
             | Self::StorageLost { storage: name } => name.clone(),

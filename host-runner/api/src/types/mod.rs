@@ -38,6 +38,8 @@ mod storage;
 mod task;
 mod timestamp;
 mod token;
+mod update;
+mod ups;
 mod user;
 mod vm_export;
 mod vm_import;
@@ -156,6 +158,11 @@ pub use token::{
     CreateToken, CreatedToken, ON_BEHALF_HEADER, PoolEvent, PoolEventBody, PoolToken, PooledHost,
     PooledInstance, TOKEN_GROUPS_MAX, TOKENS_MAX, TokenRight,
 };
+pub use update::{
+    AgentPackageFormat, HostUpdatePreview, HostUpdateProgress, HostUpdateStatus, RollingUpdate,
+    RollingUpdateOptions, StartUpdateOperation, UpdateAction, UpdateOperation, UpdatePreview, UpdateStep,
+};
+pub use ups::{NUT_PORT, SetUps, UpsSettings, UpsState, UpsStatus};
 pub use user::{
     HostCharges, POOL_API_PREFIX, Quota, QuotaCharge, QuotaUsage, RemovedUser, SavedUser, SecretDigest,
     SetUsers, USER_NAME_CHARS_MAX, USER_TEXT_CHARS_MAX, USERS_MAX, User, UserRecord, UserRole, UserSet,

@@ -49,6 +49,8 @@ pub enum TaskKind {
     Snapshot,
     /// Execute a plan.
     Plan,
+    /// Update hosts one at a time.
+    RollingUpdate,
     /// Import a VM from another hypervisor or from files.
     VmImport,
     /// Export an instance to files.
@@ -125,6 +127,8 @@ pub enum TaskStepKind {
     CopyMemory,
     /// Boot a guest and wait until it is ready.
     Boot,
+    /// Update one host of a rolling update.
+    UpdateHost,
     /// Shut the guest down and copy the remaining disk data.
     ShutDown,
     /// Transfer ownership to the destination host.
@@ -141,7 +145,7 @@ pub enum TaskStepKind {
 pub struct TaskStep {
     /// The work that the step does.
     pub kind: TaskStepKind,
-    /// Name of the instance, for a step of a plan.
+    /// Name of the instance, for a step of a plan, or of the host, for a step of a rolling update.
     pub subject: Option<String>,
     /// State of the step.
     pub state: TaskState,

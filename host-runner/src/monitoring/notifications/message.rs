@@ -128,6 +128,9 @@ fn summary(problem: &Problem) -> String {
         Problem::MemoryPressure { .. } => "memory pressure is high".to_owned(),
         Problem::ClockUnset => "the clock is not synchronized".to_owned(),
         Problem::RestartPending => "a reboot is required".to_owned(),
+        Problem::UpsOnBattery { ups } => format!("UPS {} is on battery", sanitize(ups)),
+        Problem::UpsUnreachable { ups } => format!("UPS {} cannot be read", sanitize(ups)),
+        Problem::UpsShutdown { ups } => format!("UPS {} is about to cut the power", sanitize(ups)),
         Problem::InstanceFailed { name, .. } => format!("{} has failed", sanitize(name)),
         Problem::BackupsLate { .. } => "backups are overdue".to_owned(),
         Problem::BackupsStay { .. } => "old backups cannot be pruned".to_owned(),
@@ -184,6 +187,11 @@ fn describe_problem(problem: &Problem) -> String {
         }
         Problem::ClockUnset => "Enable time synchronization: timedatectl set-ntp true.".to_owned(),
         Problem::RestartPending => "Reboot the host to apply an installed update.".to_owned(),
+        Problem::UpsOnBattery { .. } => "The host shuts down when the battery is low.".to_owned(),
+        Problem::UpsUnreachable { .. } => "A power failure would go unnoticed. Check the NUT server.".to_owned(),
+        Problem::UpsShutdown { .. } => {
+            "The host is shutting down. Its instances start again when it boots.".to_owned()
+        }
         Problem::InstanceFailed { .. } => "See the desktop app for the cause.".to_owned(),
         Problem::BackupsLate { folder, instances } => {
             format!(
