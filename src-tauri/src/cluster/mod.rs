@@ -11,3 +11,5 @@ pub(crate) mod pool_sync;
 pub(crate) mod power;
 pub(crate) mod tasks;
 pub(crate) mod tokens;
+pub(crate) mod updates;
+pub(crate) mod ups;

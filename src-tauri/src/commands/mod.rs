@@ -22,6 +22,7 @@ use crate::cluster::plans;
 use crate::cluster::power;
 use crate::cluster::tasks;
 use crate::cluster::tokens;
+use crate::cluster::{updates, ups};
 use crate::contract::{Command, CommandError, CommandRequest, HostAddress, Settings, UninstallRequest};
 use crate::error::AppError;
 use crate::hosts::discovery;
@@ -227,6 +228,11 @@ async fn run(app: &Arc<App>, context: &RequestContext, command: Command) -> Resu
         Command::UserKeyAuthorize { host } => to_json(hosts::authorize_key(app.hosts(), host).await?),
         Command::HostPowerSet { host, action } => to_json(power::perform(app, context, host, action).await?),
         Command::HostWake { host } => to_json(power::wake(app, host).await?),
+        Command::RollingUpdatePreview { host, options } => to_json(updates::preview(app, context, host, &options).await?),
+        Command::RollingUpdateStart { host, id, options } => to_json(updates::start(app, context, host, id, &options).await?),
+        Command::RollingUpdateGet { host } => to_json(updates::latest(app, context, host).await?),
+        Command::UpsGet { host } => to_json(ups::status(app, context, host).await?),
+        Command::UpsSet { host, ups: request } => to_json(ups::set(app, context, host, request).await?),
         Command::ClusterNetworkJoin { hosts } => {
             to_json(mesh::join_cluster_network(app, context, &hosts).await)
         }
@@ -567,6 +573,11 @@ fn wire_name(command: &Command) -> &'static str {
         Command::HostSuggest {} => "machine_suggest",
         Command::HostPowerSet { .. } => "machine_switch",
         Command::HostWake { .. } => "machine_wake",
+        Command::RollingUpdatePreview { .. } => "rolling_update_preview",
+        Command::RollingUpdateStart { .. } => "rolling_update_start",
+        Command::RollingUpdateGet { .. } => "rolling_update_get",
+        Command::UpsGet { .. } => "ups_get",
+        Command::UpsSet { .. } => "ups_set",
         Command::ClusterNetworkJoin { .. } => "machines_link",
         Command::ServiceSet { .. } => "service_set",
         Command::ServiceScale { .. } => "service_scale",
@@ -681,6 +692,8 @@ impl CommandTarget {
             | Command::HostSiteSet { host, .. }
             | Command::HostPowerSet { host, .. }
             | Command::HostWake { host }
+            | Command::RollingUpdateStart { host, .. }
+            | Command::UpsSet { host, .. }
             | Command::ClusterNetworkLeave { host }
             | Command::PlanControl { host, .. }
             | Command::TaskControl { host, .. }
@@ -740,6 +753,9 @@ impl CommandTarget {
             Command::MetricsCharts { host, .. }
             | Command::HostAudit { host, .. }
             | Command::UserKeyAuthorize { host }
+            | Command::RollingUpdatePreview { host, .. }
+            | Command::RollingUpdateGet { host }
+            | Command::UpsGet { host }
             | Command::HostBackups { host, .. }
             | Command::BackupsFind { host, .. }
             | Command::ExportStart { host, .. }

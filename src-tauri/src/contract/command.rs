@@ -515,6 +515,35 @@ pub enum Command {
         host: Uuid,
         action: PowerAction,
     },
+    /// Returns what a rolling update that `host` coordinates would do. The options name hosts by their agents' IDs.
+    RollingUpdatePreview {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        options: api::RollingUpdateOptions,
+    },
+    /// Starts a rolling update that `host` coordinates. [`TaskControl`](Self::TaskControl) cancels and retries it.
+    RollingUpdateStart {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        id: Uuid,
+        options: api::RollingUpdateOptions,
+    },
+    /// Returns the latest rolling update that `host` has coordinated.
+    RollingUpdateGet {
+        #[serde(rename = "machine")]
+        host: Uuid,
+    },
+    /// Returns the settings and the latest reading of a host's UPS.
+    UpsGet {
+        #[serde(rename = "machine")]
+        host: Uuid,
+    },
+    /// Makes a host monitor a UPS, or none.
+    UpsSet {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        ups: Option<api::SetUps>,
+    },
     /// Wakes a suspended or powered-off host with Wake-on-LAN. The host must be on this computer's network.
     #[serde(rename = "machine_wake")]
     HostWake {
@@ -1042,6 +1071,11 @@ pub struct CommandResults {
     import_request_get: Option<api::StartImport>,
     machine_switch: (),
     machine_wake: (),
+    rolling_update_preview: api::UpdatePreview,
+    rolling_update_start: api::RollingUpdate,
+    rolling_update_get: Option<api::RollingUpdate>,
+    ups_get: api::UpsStatus,
+    ups_set: (),
     machines_link: Vec<HostOutcome>,
     machine_unlink: (),
     service_set: (),
