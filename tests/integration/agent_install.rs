@@ -61,8 +61,8 @@ fn rust_files(dir: &str) -> Vec<String> {
 /// inputs.
 fn inputs() -> TestInputs {
     let scripts =
-        ["install.sh", "leave.sh", "probe.sh"].map(|name| format!("src-tauri/src/hosts/provisioning/{name}"));
-    let packaged = ["postinst", "prerm", "postrm"].map(|name| format!("host-runner/packages/agent/{name}"));
+        ["leave.sh", "probe.sh"].map(|name| format!("src-tauri/src/hosts/provisioning/{name}"));
+    let packaged = ["install.sh", "postinst", "prerm", "postrm"].map(|name| format!("host-runner/packages/agent/{name}"));
     TestInputs::default()
         .programs(AGENT_BINARIES)
         .files([file!()])
@@ -271,7 +271,7 @@ async fn failed_upgrade_rolls_back_and_removal_leaves_the_host_clean() {
         package.expect("package is built"),
     )
     .expect("package file is written");
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../src-tauri/src/hosts/provisioning/install.sh");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../host-runner/packages/agent/install.sh");
     std::fs::copy(script, broken_dir.path().join("script")).expect("install script is copied");
     let dir = broken_dir.path().display();
     let output = fixture.exec(&format!(

@@ -26,6 +26,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 13] = [
             "database",
             "http-client",
             "input",
+            "packages",
             "planner",
             "practice",
             "microvm-api",

@@ -13,6 +13,10 @@ pub const AGENT_PACKAGE: &str = "millpond-agent";
 /// the active one.
 pub const INSTALL_DIR: &str = "/opt/millpond";
 
+/// The script that installs either format on a host, restarts the agent, and rolls back if the new one does not
+/// respond. Its header documents the arguments.
+pub const INSTALL_SCRIPT: &str = include_str!("../agent/install.sh");
+
 const LICENSE: &str = include_str!("../../../LICENSE");
 /// File with the third-party licences, installed next to the binaries.
 pub(crate) const NOTICES: &str = "third-party.txt";
@@ -88,6 +92,16 @@ impl AgentBinaries {
             notices: std::fs::read(dir.join(NOTICES)).unwrap_or_default(),
             libc,
         })
+    }
+
+    /// Takes the third-party licences from `dir`, if it has them. An installed agent keeps them apart from its
+    /// binaries.
+    #[must_use]
+    pub fn with_notices_from(self, dir: &Path) -> Self {
+        Self {
+            notices: std::fs::read(dir.join(NOTICES)).unwrap_or(self.notices),
+            ..self
+        }
     }
 
     /// Returns the minimum glibc version that the binaries need.

@@ -2,6 +2,7 @@
 //! `git ls-remote` does.
 
 use catalogue::Downloader;
+use packages::parse_version;
 
 use crate::contract::ReleaseInfo;
 use crate::error::AppError;
@@ -49,16 +50,6 @@ fn newest_release(refs: &str) -> Option<String> {
     let versions =
         releases.filter_map(|name| Some((parse_version(name).filter(|numbers| numbers.len() == 3)?, name)));
     versions.max().map(|(_, name)| name.to_owned())
-}
-
-/// Returns whether `version` precedes `than`. An unparsable version precedes every valid one.
-pub(crate) fn is_older(version: &str, than: &str) -> bool {
-    parse_version(version) < parse_version(than)
-}
-
-fn parse_version(version: &str) -> Option<Vec<u32>> {
-    let release = version.split(['-', '+']).next()?;
-    release.split('.').map(|part| part.parse().ok()).collect()
 }
 
 #[cfg(test)]

@@ -7,14 +7,13 @@ use std::time::Duration;
 
 use api::client::ssh::{CommandProgress, SshSession, shell_quote};
 use bytes::Bytes;
+use packages::INSTALL_SCRIPT;
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
 use super::{ProbedHost, ProvisionError, allocatable_memory_mib, interrupted, run_command};
 use crate::contract::{InstallMethod, InstallPlan, InstallPrivileges, InstallStep};
 
-/// The script that runs on the host.
-const INSTALL_SCRIPT: &str = include_str!("install.sh");
 /// How long the script may run without producing output. It may be unpacking packages or waiting for another
 /// installation to finish.
 pub(super) const SCRIPT_IDLE_TIMEOUT: Duration = Duration::from_secs(660);

@@ -1,10 +1,9 @@
 //! Chooses how to install the agent on a host, as a pure function of the probe results.
 
-use packages::{INSTALL_DIR, LibcVersion};
+use packages::{INSTALL_DIR, LibcVersion, is_older};
 
 use super::probe::ProbeFacts;
 use crate::contract::{InstallMethod, InstallPlan, InstallPrivileges};
-use crate::hosts::releases::is_older;
 
 /// Disk space needed for the agent and a first instance.
 const DISK_MIN_MIB: u32 = 300;

@@ -6,7 +6,7 @@
 #   METHOD   package: install the Debian package FILE · folder: unpack the archive FILE into /opt/millpond
 #            home: unpack it for this user only · start: start the installed agent
 #   LOGIN    the user who is granted access to the agent
-#   MEMORY   allocatable memory for instances, in MiB; 0 selects the agent's default
+#   MEMORY   allocatable memory for instances, in MiB; 0 selects the agent's default, and - keeps the setting
 #   PACKAGE  system packages needed to run guests
 #
 # Reports progress on lines that start with "millpond".
@@ -202,9 +202,11 @@ go_back() {
 tell 'step agent'
 [ "$way" = start ] || keep
 others=/etc/systemd/system/host-runner.service.d/offer.conf
-if [ "$way" != home ] && [ "$offer" -eq 0 ]; then
+if [ "$way" = home ] || [ "$offer" = - ]; then
+  :
+elif [ "$offer" -eq 0 ]; then
   rm -f "$others"
-elif [ "$way" != home ]; then
+else
   mkdir -p "$(dirname "$others")" &&
     printf '# Excludes the memory of other VMs on this host.\n[Service]\nEnvironment=HOST_RUNNER_OFFER_MEMORY_MIB=%s\n' "$offer" \
       >"$others" || fail write
