@@ -232,6 +232,10 @@ impl Contract1Response for crate::MetricsHistory {
     fn to_contract_1(_answer: &mut Value) {}
 }
 
+impl Contract1Response for crate::MetricsListenerStatus {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
 impl Contract1Response for NotificationTarget {
     fn to_contract_1(_answer: &mut Value) {}
 }

@@ -46,6 +46,7 @@ mod mirror;
 mod ownership;
 mod plans;
 mod pool;
+mod prometheus;
 mod replication;
 mod restore_tests;
 mod retry;

@@ -142,6 +142,10 @@ pub enum AuditAction {
     NotificationsTest,
     /// Read the full notification target.
     NotificationsRead,
+    /// Enable the metrics listener, or change its address.
+    MetricsListenerEnable,
+    /// Disable the metrics listener.
+    MetricsListenerDisable,
     /// Enable HA.
     FailoverBegin,
     /// Disable HA.

@@ -29,6 +29,7 @@ mod ownership;
 mod placement;
 mod plan;
 mod pool;
+mod prometheus;
 mod replication;
 mod restore_test;
 pub mod schedule;
@@ -122,6 +123,9 @@ pub use pool::{
     ClusterConfig, ClusterStoreConfig, HOST_NUMBER_MAX, HostSuspension, JoinPool, MEMBER_ADDRESSES_MAX,
     POOL_MEMBERS_MAX, POOL_TEXT_CHARS_MAX, PeerConfig, PoolAutomation, PoolMember, PoolMembership,
     STORE_HOSTS_MAX, STORE_HOSTS_MIN, SetPoolAutomation, VirtualIpStatus,
+};
+pub use prometheus::{
+    EnableMetricsListener, METRICS_PORT_DEFAULT, MetricsListenerStatus, prometheus_scrape_config,
 };
 pub use replication::{
     InstanceMigration, InstancePresence, InstanceReplication, MigrateInstance, MigrationChannel,

@@ -58,6 +58,8 @@ export const audit = {
   'audit.host_unlink': 'removed this host from the cluster network',
   'audit.host_power': 'suspended, rebooted or shut down this host',
   'audit.notifications_set': 'changed the notification target',
+  'audit.metrics_listener_enable': 'enabled the metrics listener',
+  'audit.metrics_listener_disable': 'disabled the metrics listener',
   'audit.notifications_test': 'sent a test notification',
   'audit.notifications_read': 'viewed the notification target',
   'audit.failover_begin': 'enabled HA',
