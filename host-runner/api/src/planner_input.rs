@@ -10,8 +10,8 @@ use std::net::IpAddr;
 
 use planner::ImageAvailability;
 use planner::inventory::{
-    self, Activity, Affinity, AffinityKind, AffinityTarget, DiskRequirement, HostState, Mobility,
-    PORTABLE_TAG, ReportedCapacity, Requirements, ReservedResources, Storage, UsageSeries,
+    self, Activity, Affinity, AffinityKind, AffinityTarget, DiskRequirement, HostFeature, HostState,
+    Mobility, PORTABLE_TAG, ReportedCapacity, Requirements, ReservedResources, Storage, UsageSeries,
 };
 use uuid::Uuid;
 
@@ -94,7 +94,7 @@ pub fn reachable_host(
             .collect(),
         fetches: catalogue.to_vec(),
         tags: tags(host),
-        features: (host.hardware.as_deref()).map_or_else(Vec::new, hardware::provided_features),
+        features: provided_features(host),
         devices: (host.hardware.as_deref()).map_or_else(Vec::new, hardware::provided_devices),
         engines: host
             .engines
@@ -217,11 +217,28 @@ fn supports_live_migration(instance: &Instance) -> bool {
     hypervisor == Some(HypervisorKind::Qemu) && !has_clipboard
 }
 
-/// Returns whether a connected NIC is on a LAN or an isolated network, which user-mode networking cannot
-/// provide.
+fn provided_features(host: &HostInfo) -> Vec<HostFeature> {
+    let mut features = (host.hardware.as_deref()).map_or_else(Vec::new, hardware::provided_features);
+    if host.supports_firewall {
+        features.extend([HostFeature::Firewall, HostFeature::UdpForwards]);
+    }
+    features
+}
+
+fn required_features(spec: &InstanceSpec) -> Vec<HostFeature> {
+    let mut features = hardware::required_features(spec);
+    features.extend((!spec.firewall().is_default()).then_some(HostFeature::Firewall));
+    features.extend((!spec.udp_ports().is_empty()).then_some(HostFeature::UdpForwards));
+    features
+}
+
+/// Returns whether a connected NIC has firewall rules, or is on a LAN or an isolated network. User-mode
+/// networking provides none of these.
 fn needs_tap_networking(spec: &InstanceSpec) -> bool {
-    (spec.nic_attachments().enumerate())
-        .any(|(index, network)| network != NicAttachment::Pool && !spec.hardware().nic(index).disconnected)
+    let is_filtered = spec.firewall().is_active();
+    (spec.nic_attachments().enumerate()).any(|(index, network)| {
+        (is_filtered || network != NicAttachment::Pool) && !spec.hardware().nic(index).disconnected
+    })
 }
 
 /// Converts a spec to placement requirements. `host_ids` maps agent IDs to inventory host IDs.
@@ -251,7 +268,7 @@ pub fn needs_of(spec: &InstanceSpec, host_ids: &BTreeMap<Uuid, Uuid>) -> Require
     Requirements {
         disks: disks.collect(),
         image: spec.image().map(str::to_owned),
-        features: hardware::required_features(spec),
+        features: required_features(spec),
         devices: spec.hardware().devices.iter().map(device_requirement).collect(),
         engine: spec.hypervisor_needed().kind(),
         group: placement.group.clone(),

@@ -213,6 +213,7 @@ pub(crate) mod tests {
             boot_ms: None,
             guest_status: None,
             first_boot: None,
+            udp_ports: Vec::new(),
             power_cut_after_ms: None,
             ended,
         }
@@ -385,6 +386,7 @@ pub(crate) mod tests {
             addresses: Vec::new(),
             health: None,
             wakes_on: Vec::new(),
+            supports_firewall: true,
             hardware: None,
             privileged: false,
             portable: false,

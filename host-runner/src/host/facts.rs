@@ -103,6 +103,7 @@ impl HostProbe {
             addresses: local_addresses().into_iter().map(|local| local.address).collect(),
             wakes_on: wake_on_lan_macs(),
             hardware: Some(Box::new(hardware)),
+            supports_firewall: true,
             capabilities,
             agent_version: env!("CARGO_PKG_VERSION").to_owned(),
             api_version: API_VERSION.to_owned(),

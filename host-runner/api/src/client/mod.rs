@@ -38,6 +38,7 @@ pub(crate) mod error;
 mod error_text;
 mod events;
 mod failover;
+mod firewall;
 mod hardware;
 mod host_admin;
 mod http;

@@ -28,6 +28,10 @@ pub enum AuditAction {
     ScreenOpen,
     /// Read a console password.
     ConsoleLogin,
+    /// Change the firewall rules of an instance or a group.
+    FirewallSet,
+    /// Merge another host's version of a group's firewall rules.
+    FirewallMerge,
     /// Take a snapshot.
     SnapshotTake,
     /// Delete a snapshot.

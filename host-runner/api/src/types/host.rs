@@ -192,6 +192,12 @@ pub struct HostInfo {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub hardware: Option<Box<HardwareSupport>>,
+    /// Whether the agent supports a spec's `firewall` and `udp_ports`, and the rules of groups. Enforcing rules
+    /// also requires pool networking.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    #[schema(required = false)]
+    pub supports_firewall: bool,
     /// Results of all `host-runner doctor` checks.
     pub capabilities: Vec<Capability>,
     /// Agent version, such as `0.1.0`.

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::forward_compat::value_or_unknown;
 use super::{
-    DiskSnapshot, FailoverRecord, Hardware, HardwareConfig, HypervisorKind, InstanceMigration,
+    DiskSnapshot, FailoverRecord, Firewall, Hardware, HardwareConfig, HypervisorKind, InstanceMigration,
     InstanceReplication, Mib, Placement, SnapshotScheduleStatus, Timestamp,
 };
 use crate::ErrorCode;
@@ -45,7 +45,7 @@ impl HypervisorRequest {
     }
 }
 
-/// A requested TCP port forward from the host to the guest.
+/// A requested port forward from the host to the guest.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema, TS)]
 #[schema(as = PortRequest)]
 pub struct PortForwardSpec {
@@ -202,6 +202,15 @@ pub struct InstanceSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub hardware: Option<Box<Hardware>>,
+    /// UDP port forwards. Each guest port may appear only once. An update without this field keeps the current
+    /// ones; `[]` removes them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub udp_ports: Option<Vec<PortForwardSpec>>,
+    /// Firewall rules. An update without this field keeps the current ones; `{}` removes them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub firewall: Option<Box<Firewall>>,
 }
 
 /// Maximum length of an instance's note, in characters.
@@ -288,6 +297,8 @@ struct RawInstanceSpec {
     first_boot: Option<CloudInitSettings>,
     note: Option<String>,
     hardware: Option<Box<Hardware>>,
+    udp_ports: Option<Vec<PortForwardSpec>>,
+    firewall: Option<Box<Firewall>>,
     disk_mib: Option<Mib>,
     disk_limit: Option<DiskLimit>,
     network_limit: Option<NetworkLimit>,
@@ -335,6 +346,8 @@ impl TryFrom<RawInstanceSpec> for InstanceSpec {
             first_boot: raw.first_boot,
             note: raw.note,
             hardware: raw.hardware,
+            udp_ports: raw.udp_ports,
+            firewall: raw.firewall,
         })
     }
 }
@@ -376,12 +389,24 @@ impl InstanceSpec {
             first_boot: None,
             note: None,
             hardware: None,
+            udp_ports: None,
+            firewall: None,
         }
     }
 
     /// Returns the image's name, or `None` if the instance has no image.
     pub fn image(&self) -> Option<&str> {
         Some(self.image.as_str()).filter(|name| !name.is_empty())
+    }
+
+    /// Returns the UDP port forwards.
+    pub fn udp_ports(&self) -> &[PortForwardSpec] {
+        self.udp_ports.as_deref().unwrap_or_default()
+    }
+
+    /// Returns the TCP and the UDP port forwards for editing.
+    pub fn all_ports_mut(&mut self) -> impl Iterator<Item = &mut PortForwardSpec> {
+        self.ports.iter_mut().chain(self.udp_ports.iter_mut().flatten())
     }
 
     /// Returns the total size of all disks.
@@ -573,7 +598,7 @@ pub struct HypervisorChoice {
     pub reason: String,
 }
 
-/// An active TCP port forward from the host to the guest.
+/// An active port forward from the host to the guest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 #[schema(as = PublishedPort)]
 pub struct PortForward {
@@ -631,8 +656,13 @@ pub struct Instance {
     pub failure: Option<Failure>,
     /// The selected hypervisor. Absent before the first start.
     pub engine: Option<HypervisorChoice>,
-    /// Active port forwards. Empty if the instance is not running.
+    /// Active TCP port forwards. Empty if the instance is not running.
     pub ports: Vec<PortForward>,
+    /// Active UDP port forwards. They have no port on the virtual IP.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[ts(as = "Option<Vec<PortForward>>", optional)]
+    #[schema(required = false)]
+    pub udp_ports: Vec<PortForward>,
     /// IPv4 address on the pool network, assigned from the first start until deletion. Absent if the host
     /// assigns no addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]

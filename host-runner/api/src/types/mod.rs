@@ -15,6 +15,7 @@ mod disk_move;
 mod disk_snapshot;
 mod download;
 mod event;
+mod firewall;
 mod forward_compat;
 mod ha;
 mod hardware;
@@ -83,6 +84,12 @@ pub use download::{
     CHUNK_BYTES_MAX, CatalogueImage, DownloadImage, DownloadStep, ImageDownload, UploadChunk,
 };
 pub use event::{Event, EventBody, EventCursor, HostSnapshot};
+pub use firewall::{
+    FIREWALL_COMMENT_CHARS_MAX, FIREWALL_GROUPS_MAX, FIREWALL_PORT_RANGES_MAX, FIREWALL_RULES_MAX, Firewall,
+    FirewallAction, FirewallDirection, FirewallHits, FirewallInterface, FirewallProtocol, FirewallRule,
+    FirewallState, FirewallStatus, FirewallSyntaxError, GroupFirewall, IpNetwork, SavedGroupFirewall,
+    SetFirewall,
+};
 pub use ha::{EnableHa, FailoverRecord, HaObstacle, HaState, HaStatus};
 pub use hardware::{
     BootDevice, BootDeviceKind, CdDrive, ClockBase, CpuTopology, DiskBus, DiskHardware, Firmware, GuestOs,

@@ -12,6 +12,10 @@ use utoipa::ToSchema;
 pub enum HostFeature {
     /// An agent that supports the hardware section of an instance spec.
     HardwareSettings,
+    /// An agent that supports firewall rules.
+    Firewall,
+    /// An agent that supports UDP port forwards.
+    UdpForwards,
     /// UEFI firmware.
     Uefi,
     /// UEFI firmware with Secure Boot.
@@ -35,7 +39,9 @@ impl HostFeature {
     /// Returns a clause that says why a host lacks the feature, or how to add it.
     pub(crate) fn remedy(&self) -> &'static str {
         match self {
-            Self::HardwareSettings => "which the host's agent does not support: update the agent",
+            Self::HardwareSettings | Self::Firewall | Self::UdpForwards => {
+                "which the host's agent does not support: update the agent"
+            }
             Self::Uefi | Self::SecureBoot => "which the host lacks: install ovmf",
             Self::Tpm => "which the host cannot emulate: install swtpm",
             Self::CpuModel { .. } => "which the host does not support",
@@ -48,6 +54,8 @@ impl fmt::Display for HostFeature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::HardwareSettings => f.write_str("hardware settings"),
+            Self::Firewall => f.write_str("firewall rules"),
+            Self::UdpForwards => f.write_str("UDP port forwards"),
             Self::Uefi => f.write_str("UEFI firmware"),
             Self::SecureBoot => f.write_str("Secure Boot firmware"),
             Self::Tpm => f.write_str("a TPM"),

@@ -315,6 +315,7 @@ async fn record_launch(
         boot_id: context.boot_id.clone(),
         hypervisor: choice.clone(),
         ports: Vec::new(),
+        udp_ports: Vec::new(),
         // Keep the previous address reserved even if this launch does not use it.
         address: address.map(|address| address.ipv4).or(previous_address),
         ipv6: address.and_then(|address| address.ipv6),

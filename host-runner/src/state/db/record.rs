@@ -357,6 +357,9 @@ pub struct LaunchRecord {
     pub hypervisor: HypervisorChoice,
     /// The port forwards.
     pub ports: Vec<PortForward>,
+    /// The UDP port forwards, with their host ports.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub udp_ports: Vec<PortForward>,
     /// Address on the pool's network, if one was ever assigned. It stays reserved until the instance is
     /// deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -825,6 +828,7 @@ impl InstanceRecord {
             failure: self.status.failure.clone(),
             engine: self.launch.as_ref().map(|launch| launch.hypervisor.clone()),
             ports: launch.map(|launch| launch.ports.clone()).unwrap_or_default(),
+            udp_ports: launch.map(|launch| launch.udp_ports.clone()).unwrap_or_default(),
             address: on_network.and_then(|launch| launch.address),
             ipv6: on_network.and_then(|launch| launch.ipv6),
             lan_address: self.runtime.lan_address.filter(|_| running),

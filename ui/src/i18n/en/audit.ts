@@ -73,6 +73,8 @@ export const audit = {
   'audit.user_remove.named': 'removed the user {{subject}}',
   'audit.user_secret': 'replaced a user’s access key',
   'audit.user_secret.named': 'replaced the access key of {{subject}}',
+  'audit.firewall_set': 'changed the firewall rules of {{subject}}',
+  'audit.firewall_merge': 'synchronized the firewall rules of a group',
   'audit.users_merge': 'synchronized the users',
   'audit.service_set': 'created or updated a service',
   'audit.service_set.named': 'created or updated the service {{subject}}',

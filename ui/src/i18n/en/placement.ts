@@ -39,6 +39,8 @@ export const placement = {
   'refusal.too_many_vcpus_promised': 'needs {{needed}} vCPUs, {{host}} has {{left}} of {{limit}} left',
   'refusal.too_busy': '{{host}} would reach {{expected}}% CPU, the limit is {{limit}}%',
   'refusal.feature.hardware_settings': 'has hardware settings, which the agent on {{host}} does not support: update the agent',
+  'refusal.feature.firewall': 'has firewall rules, which the agent on {{host}} does not support: update the agent',
+  'refusal.feature.udp_forwards': 'has UDP port forwards, which the agent on {{host}} does not support: update the agent',
   'refusal.feature.uefi': 'needs UEFI firmware: install ovmf on {{host}}',
   'refusal.feature.secure_boot': 'needs Secure Boot firmware: install ovmf on {{host}}',
   'refusal.feature.tpm': 'needs a TPM: install swtpm on {{host}}',

@@ -76,6 +76,8 @@ export const audit: InWords<typeof english> = {
   'audit.user_remove.named': '移除了用户 {{subject}}',
   'audit.user_secret': '更换了用户的访问密钥',
   'audit.user_secret.named': '更换了 {{subject}} 的访问密钥',
+  'audit.firewall_set': '更改了 {{subject}} 的防火墙规则',
+  'audit.firewall_merge': '同步了分组的防火墙规则',
   'audit.users_merge': '同步了用户',
   'audit.service_set': '创建或更新了服务',
   'audit.service_set.named': '创建或更新了服务 {{subject}}',

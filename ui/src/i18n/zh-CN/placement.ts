@@ -40,6 +40,8 @@ export const placement: InWords<typeof english> = {
   'refusal.too_many_vcpus_promised': '需要 {{needed}} 个 vCPU，{{host}} 的 {{limit}} 个中仅剩 {{left}} 个',
   'refusal.too_busy': '{{host}} 的 CPU 使用率将达到 {{expected}}%，上限为 {{limit}}%',
   'refusal.feature.hardware_settings': '包含硬件设置，但 {{host}} 上的代理不支持，请更新代理',
+  'refusal.feature.firewall': '包含防火墙规则，但 {{host}} 上的代理不支持，请更新代理',
+  'refusal.feature.udp_forwards': '包含 UDP 端口转发，但 {{host}} 上的代理不支持，请更新代理',
   'refusal.feature.uefi': '需要 UEFI 固件，请在 {{host}} 上安装 ovmf',
   'refusal.feature.secure_boot': '需要安全启动固件，请在 {{host}} 上安装 ovmf',
   'refusal.feature.tpm': '需要 TPM，请在 {{host}} 上安装 swtpm',
