@@ -4,7 +4,7 @@
 //! new ones contain security fixes. [`newest()`] resolves a rule to a dated build and its digest,
 //! [`Downloader::download`] downloads it with support for resuming, and [`Digest::verify`] verifies it.
 //!
-//! [`stacks`] has the built-in stack templates.
+//! [`stacks`] has the built-in stack templates, and [`kubeconfig`] the credentials of the Kubernetes stack.
 
 mod built_in;
 mod checksum_file;
@@ -14,6 +14,7 @@ mod downloader;
 mod entry;
 mod error;
 mod fedora;
+pub mod kubeconfig;
 mod mirrors;
 mod newest;
 pub mod stacks;

@@ -41,6 +41,7 @@ pub fn service_status(
             after: role.after.clone(),
             waits_for: Vec::new(),
             has_secrets: !role.secrets.is_empty(),
+            has_kubeconfig: role.secrets.contains_key(catalogue::kubeconfig::CA_SECRET),
         }),
         is_http: service.spec.is_http(),
         has_certificate: service.spec.certificate.is_some(),

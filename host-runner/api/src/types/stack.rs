@@ -84,7 +84,7 @@ pub struct RoleTemplate {
     #[ts(optional)]
     pub primary_path: Option<String>,
     /// Names of passwords to generate when the stack is created. They are passed to the members of this role
-    /// and of the roles that depend on it.
+    /// and, unless the name starts with `unshared-`, of the roles that depend on it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[ts(as = "Option<Vec<String>>", optional)]
     #[schema(required = false)]
@@ -127,6 +127,11 @@ pub struct RoleState {
     pub waits_for: Vec<String>,
     /// Whether the role has generated passwords.
     pub has_secrets: bool,
+    /// Whether the role is a Kubernetes control plane, for which a kubeconfig can be made from its secrets.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    #[schema(required = false)]
+    pub has_kubeconfig: bool,
 }
 
 /// Body of `PUT /v1/stacks/{name}`.

@@ -7,6 +7,8 @@ use api::{InstanceSpec, Role, Service, ServiceState};
 
 /// First line of every role's script.
 pub const SHEBANG: &str = "#!/bin/sh\n";
+/// Name prefix of the secrets that dependent roles do not receive.
+const UNSHARED_PREFIX: &str = "unshared-";
 
 /// Returns a service's role if the service belongs to `stack` and is not deleted.
 pub fn role_in_stack<'a>(service: &'a Service, stack: &str) -> Option<&'a Role> {
@@ -74,7 +76,9 @@ pub fn inject_environment(member: &mut InstanceSpec, service: &Service, services
         }
         export(&format!("{}_port", role.name), &spec.member_port.to_string());
         for (name, secret) in &role.secrets {
-            export(&format!("{}_{name}", role.name), secret);
+            if role.name == own_role.name || !name.starts_with(UNSHARED_PREFIX) {
+                export(&format!("{}_{name}", role.name), secret);
+            }
         }
     }
     *user_data = preamble + script;
@@ -126,6 +130,21 @@ mod tests {
         );
         let is_of_later_role = |line: &String| line.starts_with("DB_");
         assert!(!exported_variables(&all[0], &all).iter().any(is_of_later_role));
+    }
+
+    #[test]
+    fn unshared_secret_reaches_only_its_own_role() {
+        let all = stack_services("shop", &built_in_template("kubernetes"));
+        let secrets_of = |service| {
+            let mut variables = exported_variables(service, &all);
+            variables.retain(|line| line.ends_with("='secret'"));
+            variables
+        };
+        assert_eq!(
+            secrets_of(&all[0]),
+            ["CONTROL_JOIN='secret'", "CONTROL_UNSHARED_KUBERNETES_CA='secret'"]
+        );
+        assert_eq!(secrets_of(&all[1]), ["CONTROL_JOIN='secret'"]);
     }
 
     #[test]
