@@ -119,6 +119,8 @@ pub enum AppError {
     /// An export, or a download from a backup, failed on the host or in the local folder.
     #[error("{0}")]
     Export(ApiError),
+    #[error(transparent)]
+    Kubeconfig(#[from] catalogue::kubeconfig::KubeconfigError),
     #[error("cannot draw the chart")]
     Chart(#[from] ChartError),
     /// The inventory built from the pool view failed validation, so the planner cannot run.
@@ -233,6 +235,7 @@ impl AppError {
             Self::Provisioning(error) => error.to_api(),
             Self::Agent { err, .. } => err.to_api(),
             Self::Export(error) => error.clone(),
+            Self::Kubeconfig(error) => error.to_api(),
             Self::OutOfRange {
                 field,
                 value,

@@ -275,6 +275,9 @@ async fn run(app: &Arc<App>, context: &RequestContext, command: Command) -> Resu
         Command::StackPlan { host, template } => to_json(stacks::plan(app, context, host, template).await?),
         Command::StackStart { host, template } => to_json(stacks::start(app, context, host, template).await?),
         Command::StackSecrets { host, stack } => to_json(stacks::secrets(app, context, host, &stack).await?),
+        Command::StackKubeconfig { host, stack, server } => {
+            to_json(stacks::kubeconfig(app, context, host, &stack, &server).await?)
+        }
         Command::StackDelete { host, stack } => to_json(stacks::delete(app, context, host, &stack).await?),
         Command::IngressEnable { host } => to_json(ingress::enable(app, context, host).await?),
         Command::IngressPortsSet { gateway, ports } => {
@@ -591,6 +594,7 @@ fn wire_name(command: &Command) -> &'static str {
         Command::StackPlan { .. } => "stack_plan",
         Command::StackStart { .. } => "stack_start",
         Command::StackSecrets { .. } => "stack_secrets",
+        Command::StackKubeconfig { .. } => "stack_kubeconfig",
         Command::StackDelete { .. } => "stack_end",
         Command::IngressEnable { .. } => "door_open",
         Command::IngressPortsSet { .. } => "door_ports_set",
@@ -783,6 +787,7 @@ impl CommandTarget {
             | Command::StackTemplates {}
             | Command::StackPlan { .. }
             | Command::StackSecrets { .. }
+            | Command::StackKubeconfig { .. }
             | Command::TemplateRead { .. }
             | Command::PlacementPreview { .. }
             | Command::PlacementReserve { .. }

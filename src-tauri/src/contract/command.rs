@@ -637,6 +637,14 @@ pub enum Command {
         host: Uuid,
         template: StackTemplate,
     },
+    /// Returns a kubeconfig with a new administrator certificate for a Kubernetes stack.
+    StackKubeconfig {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        stack: String,
+        /// Address at which the user's computer reaches the pool's load balancer.
+        server: String,
+    },
     /// Returns the roles of a stack, including their passwords.
     StackSecrets {
         #[serde(rename = "machine")]
@@ -1090,6 +1098,7 @@ pub struct CommandResults {
     stack_plan: StackPlan,
     stack_start: StackPlan,
     stack_secrets: Vec<Role>,
+    stack_kubeconfig: String,
     stack_end: (),
     door_open: (),
     door_ports_set: (),

@@ -7,6 +7,7 @@ use api::{CloudInitSettings, ErrorCode, Role, SetStack, StackPlan, StackTemplate
 use uuid::Uuid;
 
 use crate::app::App;
+use crate::clock;
 use crate::contract::DefaultLogin;
 use crate::error::AppError;
 use crate::ssh::default_login::{local_login, local_time_zone};
@@ -102,6 +103,20 @@ pub(crate) async fn secrets(
     let mut roles = roles.map_err(|err| app.agent_error(host, err))?;
     roles.retain(|role| role.stack == stack);
     Ok(roles)
+}
+
+/// Returns a kubeconfig for a Kubernetes stack, which connects to `server`.
+pub(crate) async fn kubeconfig(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+    stack: &str,
+    server: &str,
+) -> Result<String, AppError> {
+    let services = app.hosts().client(host)?.services(context).await;
+    let services = services.map_err(|err| app.agent_error(host, err))?;
+    let specs = services.iter().map(|service| &service.spec);
+    Ok(catalogue::kubeconfig::issue(stack, specs, server, clock::now())?)
 }
 
 /// Deletes all roles of a stack.
