@@ -76,10 +76,7 @@ pub async fn record_request(State(api): State<ApiState>, request: Request, next:
     let name_before = subject_name(&api, &name_or_id).await;
     let login = match (on_behalf, caller) {
         (Some(OnBehalfOf(name_or_id)), _) => name_or_id,
-        (None, Some(caller)) => {
-            let login = caller.resolve_user().await;
-            login.name.unwrap_or_else(|| format!("user {}", login.uid))
-        }
+        (None, Some(caller)) => caller.login().await,
         (None, None) => String::new(),
     };
     let started_by = Some(login.clone()).filter(|login| !login.is_empty());

@@ -13,6 +13,8 @@ use crate::sys::users;
 
 /// Timeout for looking up a user name.
 const USER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The user `nobody`.
+const NOBODY_UID: u32 = 65_534;
 
 /// The user who opened a connection, according to the kernel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,11 +28,23 @@ impl Caller {
         Self { uid: 0 }
     }
 
+    /// Returns the identity of an administrator on another host. An import reads local files with its caller's
+    /// rights, and that user has no account here.
+    pub fn forwarded() -> Self {
+        Self { uid: NOBODY_UID }
+    }
+
     /// Reads the peer credentials of `stream`.
     pub fn from_stream(stream: &UnixStream) -> io::Result<Self> {
         Ok(Self {
             uid: stream.peer_cred()?.uid(),
         })
+    }
+
+    /// Returns the user's name as the audit log records it.
+    pub async fn login(self) -> String {
+        let user = self.resolve_user().await;
+        user.name.unwrap_or_else(|| format!("user {}", user.uid))
     }
 
     /// Looks up the user's current name.

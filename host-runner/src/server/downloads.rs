@@ -12,6 +12,7 @@ use super::caller::Caller;
 use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathText, QueryParams, RawBody};
+use super::pool_api::OnBehalfOf;
 use crate::images::ImageError;
 use crate::images::downloads::InstanceDisk;
 use crate::state::tasks::requester;
@@ -92,16 +93,17 @@ pub async fn download(
 pub async fn upload_chunk(
     State(api): State<ApiState>,
     Extension(caller): Extension<Caller>,
+    on_behalf: Option<Extension<OnBehalfOf>>,
     PathText(image): PathText,
     QueryParams(chunk): QueryParams<UploadChunk>,
     body: RawBody,
 ) -> Result<(StatusCode, JsonResponse<ImageDownload>), ErrorResponse> {
     let downloads = Arc::clone(&api.downloads);
     // Chunks are not audited, so no requester is set. Only the first chunk starts a task.
-    let login = if chunk.at == 0 {
-        caller.resolve_user().await.name
-    } else {
-        None
+    let login = match (chunk.at, on_behalf) {
+        (0, Some(Extension(OnBehalfOf(login)))) => Some(login),
+        (0, None) => caller.resolve_user().await.name,
+        _ => None,
     };
     let receive = move || downloads.receive_chunk(&image, &chunk, &body.0);
     let result = tokio::task::spawn_blocking(move || requester::sync_scope(login, receive)).await;

@@ -2,7 +2,8 @@
 //!
 //! The same handlers serve three kinds of client:
 //!
-//! - [`router`]: administrators, on the agent's Unix socket.
+//! - [`router`]: administrators, on the agent's Unix socket. Below [`HOSTS_PREFIX`](api::HOSTS_PREFIX), they reach
+//!   the same routes on the other hosts.
 //! - [`peer_routers`]: other agents, over the cluster network.
 //! - [`pool_api_router`]: users and holders of an API token, on the pool API's socket, and below
 //!   [`POOL_API_PREFIX`](api::POOL_API_PREFIX) on the agent's.
@@ -22,6 +23,7 @@ mod error;
 mod events;
 mod exports;
 mod extract;
+mod forwarding;
 mod ha;
 mod handlers;
 mod hardware;
@@ -73,6 +75,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use self::error::ErrorResponse;
+use self::forwarding::ForwardingTarget;
 use crate::backup::{BackupBrowser, BackupManager};
 use crate::cluster::mesh::{ClusterNetwork, PeerRouters};
 use crate::cluster::view::PoolView;
@@ -280,8 +283,15 @@ fn backup_endpoints() -> OpenApiRouter<ApiState> {
 /// Returns the router for the agent's own socket.
 pub fn router(api: ApiState) -> Router {
     let pool_router = pool_api_router(api.clone());
+    admin_router(api.clone())
+        .layer(from_fn_with_state(api, forwarding::forward))
+        .layer(from_fn_with_state(pool_router, pool_api::serve_below_prefix))
+}
+
+/// Returns the administrator's routes of this host.
+fn admin_router(api: ApiState) -> Router {
     let endpoints = endpoints().route_layer(from_fn_with_state(api.clone(), quotas::enforce));
-    with_middleware(endpoints, api).layer(from_fn_with_state(pool_router, pool_api::serve_below_prefix))
+    with_middleware(endpoints, api)
 }
 
 /// Registers the endpoints that other hosts can call over the cluster network.
@@ -355,9 +365,17 @@ pub fn peer_routers(api: &ApiState) -> PeerRouters {
     let for_removed_hosts = OpenApiRouter::new()
         .routes(routes!(ownership::list_claims))
         .routes(routes!(ownership::report_claim));
+    let serve_forwarded = |admin_router| {
+        let target = ForwardingTarget {
+            api: api.clone(),
+            admin_router,
+        };
+        from_fn_with_state(target, forwarding::serve_forwarded)
+    };
+    let for_administrators = admin_router(api.with_separate_stream_limit());
     PeerRouters {
-        members: member_router(api.clone()),
-        removed_hosts: with_middleware(for_removed_hosts, api.clone()),
+        members: member_router(api.clone()).layer(serve_forwarded(Some(for_administrators))),
+        removed_hosts: with_middleware(for_removed_hosts, api.clone()).layer(serve_forwarded(None)),
     }
 }
 

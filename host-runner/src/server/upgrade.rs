@@ -53,10 +53,21 @@ impl AccessEnd {
 /// Accepts the upgrade, and runs `session` until it returns, the agent stops, or the request's [`AccessEnd`] resolves.
 pub fn accept<F: Future<Output = ()> + Send>(
     api: &ApiState,
-    mut request: Request,
+    request: Request,
     protocol: &'static str,
     session: impl FnOnce(Upgraded) -> F + Send + 'static,
 ) -> Response {
+    spawn_session(api, request, protocol, session);
+    switching_protocols(protocol)
+}
+
+/// Like [`accept`], for a caller that has its own 101 response. `protocol` is only logged.
+pub fn spawn_session<F: Future<Output = ()> + Send>(
+    api: &ApiState,
+    mut request: Request,
+    protocol: &'static str,
+    session: impl FnOnce(Upgraded) -> F + Send + 'static,
+) {
     let access_end = request.extensions_mut().remove::<AccessEnd>();
     let access_end = access_end.unwrap_or_else(|| AccessEnd::new(std::future::pending()));
     let (upgraded, cancel) = (hyper::upgrade::on(request), api.cancel.clone());
@@ -70,7 +81,6 @@ pub fn accept<F: Future<Output = ()> + Send>(
             Err(error) => tracing::debug!(protocol, %error, "connection upgrade failed"),
         }
     });
-    switching_protocols(protocol)
 }
 
 /// Returns the 101 response that switches to `protocol`.

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use api::JoinClusterNetwork;
+use api::client::ssh::SshAddress;
 use api::client::{ClientError, RequestContext, Retry};
 use uuid::Uuid;
 
@@ -68,23 +69,11 @@ pub(crate) async fn leave_cluster_network(
 }
 
 /// Returns the SSH address of a host if other hosts can also use it as an endpoint.
-///
-/// A host behind NAT or at a cloud provider cannot discover this address itself. Short names, `.local` names
-/// and loopback addresses are only valid on this computer.
 pub(crate) fn shareable_endpoint(address: &HostAddress) -> Option<String> {
     let HostAddress::Ssh { host: hostname, .. } = address else {
         return None;
     };
-    let is_routable_ip = hostname
-        .parse::<std::net::IpAddr>()
-        .is_ok_and(|address| !address.is_loopback());
-    let tld = hostname
-        .trim_end_matches('.')
-        .rsplit_once('.')
-        .map(|(_, tld)| tld);
-    let is_dns_name =
-        tld.is_some_and(|tld| !tld.eq_ignore_ascii_case("local")) && !hostname.starts_with("127.");
-    (is_routable_ip || is_dns_name).then(|| hostname.clone())
+    SshAddress::shareable_endpoint(hostname)
 }
 
 #[cfg(test)]

@@ -21,11 +21,14 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
+use uuid::Uuid;
 
 use super::error_text::sanitize;
 use super::ssh::{SshError, WrappedSshError};
 use super::{BoxedStream, BrokenConnection, ClientError, Connector, RequestContext};
-use crate::{ApiError, CONTRACT, CONTRACT_HEADER, ErrorCode, POOL_API_PREFIX, REQUEST_ID_HEADER};
+use crate::{
+    ApiError, CONTRACT, CONTRACT_HEADER, ErrorCode, HOSTS_PREFIX, POOL_API_PREFIX, REQUEST_ID_HEADER,
+};
 
 /// Further calls are queued. Event streams and consoles do not count towards this limit.
 const CONCURRENT_CALLS_MAX: usize = 4;
@@ -65,6 +68,8 @@ pub(super) struct HttpTransport {
     contract: AtomicU32,
     /// If set, every request goes to the pool API with this `Authorization` header.
     pool_credential: Option<HeaderValue>,
+    /// If set, the agent forwards every request to this host.
+    host: Option<Uuid>,
 }
 
 /// An HTTP connection and the task that drives it.
@@ -84,6 +89,17 @@ impl HttpTransport {
             call_permits: Semaphore::new(CONCURRENT_CALLS_MAX),
             contract: AtomicU32::new(0),
             pool_credential: None,
+            host: None,
+        }
+    }
+
+    /// Returns a transport over the same connector whose requests the agent forwards to `host`. A credential is
+    /// kept, so that a client of the pool API does not gain the connector's rights.
+    pub(super) fn for_host(&self, host: Uuid) -> Self {
+        Self {
+            host: Some(host),
+            pool_credential: self.pool_credential.clone(),
+            ..Self::new(Arc::clone(&self.connector))
         }
     }
 
@@ -101,15 +117,16 @@ impl HttpTransport {
         }
     }
 
-    /// Refuses a raw stream to a client of the pool API, because it would have the connector's rights.
+    /// Refuses a raw stream that would have more rights than this client, or lead to another host.
     fn check_raw_access(&self, operation: &'static str) -> Result<(), ClientError> {
-        if self.pool_credential.is_none() {
-            return Ok(());
-        }
-        let error = ApiError::new(
-            ErrorCode::NotAllowed,
-            format!("only an administrator can {operation}"),
-        );
+        let message = match (&self.pool_credential, self.host) {
+            (None, None) => return Ok(()),
+            (Some(_), _) => format!("only an administrator can {operation}"),
+            (None, Some(_)) => {
+                format!("cannot {operation} through another host; connect to the host directly")
+            }
+        };
+        let error = ApiError::new(ErrorCode::NotAllowed, message);
         Err(ClientError::Refused {
             operation,
             status: error.code.http_status(),
@@ -258,7 +275,7 @@ impl HttpTransport {
         call: &ApiCall,
         reuse: bool,
     ) -> Result<(Response<Incoming>, HttpConnection), ClientError> {
-        let mut request = build_request(context, call, self.pool_credential.as_ref())?;
+        let mut request = build_request(context, call, self.host, self.pool_credential.as_ref())?;
         while let Some(mut connection) = reuse.then(|| self.take_idle()).flatten() {
             // The agent may have closed the connection while it was idle.
             if connection.sender.ready().await.is_err() {
@@ -331,11 +348,16 @@ impl HttpConnection {
 fn build_request(
     context: &RequestContext,
     call: &ApiCall,
+    host: Option<Uuid>,
     pool_credential: Option<&HeaderValue>,
 ) -> Result<Request<Full<Bytes>>, ClientError> {
-    let uri = match pool_credential {
-        Some(_) => format!("{POOL_API_PREFIX}/{}", call.path.trim_start_matches('/')),
+    let path = match host {
+        Some(host) => format!("{HOSTS_PREFIX}/{host}{}", call.path),
         None => call.path.clone(),
+    };
+    let uri = match pool_credential {
+        Some(_) => format!("{POOL_API_PREFIX}/{}", path.trim_start_matches('/')),
+        None => path,
     };
     let mut builder = Request::builder()
         .method(call.method.clone())

@@ -128,6 +128,18 @@ impl Client {
         }
     }
 
+    /// Returns a client for another host of the pool, which this client's agent reaches over the cluster network.
+    /// It has a connection pool of its own, and cannot open raw streams such as [`port`](Self::port).
+    ///
+    /// Calls fail with [`Unreachable`](ErrorCode::Unreachable) if the host is down or not on the cluster network,
+    /// and with [`VersionMismatch`](ErrorCode::VersionMismatch) if its agent is too old.
+    #[must_use]
+    pub fn for_host(&self, host: Uuid) -> Self {
+        Self {
+            http: Arc::new(self.http.for_host(host)),
+        }
+    }
+
     /// Returns the full state of the host at one point in time: `GET /v1/snapshot`.
     ///
     /// # Errors

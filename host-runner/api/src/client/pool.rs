@@ -3,13 +3,19 @@
 use std::time::Duration;
 
 use hyper::Method;
+use uuid::Uuid;
 
 use super::http::ApiCall;
 use super::{Client, ClientError, LIST_BYTES_MAX, RequestContext, build_call, get, percent_encode};
-use crate::{ClusterConfig, IngressConfig, IngressStatus, JoinClusterNetwork, JoinPool, PeerAnnouncement};
+use crate::{
+    ClusterConfig, EnterPool, IngressConfig, IngressStatus, JoinClusterNetwork, JoinPool, NewMember,
+    PeerAnnouncement,
+};
 
 /// Longer than the agent holds a long poll for instance changes.
 const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Longer than the agent's own time limit. It may install WireGuard, or wait for other hosts.
+const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(35);
 
 impl Client {
     /// Returns the host's cluster configuration: `GET /v1/pool`.
@@ -40,6 +46,56 @@ impl Client {
             Some(&body),
         )?;
         self.call_json(context, call).await
+    }
+
+    /// Joins the host to a pool and its cluster network: `POST /v1/pool/join`. Pass the result to
+    /// [`add_member`](Self::add_member) on a member of that pool. Idempotent.
+    ///
+    /// # Errors
+    /// Fails with [`ConflictingSpec`](crate::ErrorCode::ConflictingSpec) if the host belongs to a different
+    /// pool that has other members, and with [`LinkFailed`](crate::ErrorCode::LinkFailed) if it cannot join the
+    /// cluster network.
+    pub async fn enter_pool(
+        &self,
+        context: &RequestContext,
+        request: &EnterPool,
+    ) -> Result<NewMember, ClientError> {
+        let call = ApiCall {
+            timeout: MEMBERSHIP_TIMEOUT,
+            ..build_call("join a pool", Method::POST, "/v1/pool/join".into(), Some(request))?
+        };
+        self.call_json(context, call).await
+    }
+
+    /// Admits a host that has [joined](Self::enter_pool) the pool: `PUT /v1/pool/members/{id}`. Returns the resulting
+    /// cluster configuration. Idempotent.
+    pub async fn add_member(
+        &self,
+        context: &RequestContext,
+        new: &NewMember,
+    ) -> Result<ClusterConfig, ClientError> {
+        let path = format!("/v1/pool/members/{}", new.member.machine);
+        self.call_json(context, build_call("add a host", Method::PUT, path, Some(new))?)
+            .await
+    }
+
+    /// Removes a host from the pool: `DELETE /v1/pool/members/{id}`. Idempotent.
+    ///
+    /// # Errors
+    /// Fails with [`WrongState`](crate::ErrorCode::WrongState) if the pool depends on the host, or if the host is
+    /// unreachable and `force` is not set.
+    pub async fn remove_member(
+        &self,
+        context: &RequestContext,
+        host: Uuid,
+        force: bool,
+    ) -> Result<(), ClientError> {
+        let path = format!("/v1/pool/members/{host}?force={force}");
+        let call = ApiCall {
+            timeout: MEMBERSHIP_TIMEOUT,
+            ..build_call("remove a host", Method::DELETE, path, None::<&()>)?
+        };
+        self.http.call(context, call).await.map(drop)
     }
 
     /// Joins the host to its pool's cluster network: `PUT /v1/link`. Returns the resulting cluster

@@ -140,6 +140,12 @@ pub enum AuditAction {
     HostLink,
     /// Leave the cluster network.
     HostUnlink,
+    /// Join a pool.
+    PoolJoin,
+    /// Add a host to the pool.
+    MemberAdd,
+    /// Remove a host from the pool.
+    MemberRemove,
     /// Set or clear the notification target.
     NotificationsSet,
     /// Send a test notification.

@@ -25,6 +25,7 @@ mod image;
 mod ingress;
 mod instance;
 mod log;
+mod membership;
 mod metrics;
 mod ownership;
 mod placement;
@@ -113,6 +114,7 @@ pub use instance::{
     PortForward, PortForwardSpec, ReinstallInstance, RestoreInstance, RunState, StopInstance, StopMode,
 };
 pub use log::{LogLevel, LogLine, LogQuery};
+pub use membership::{EnterPool, NewMember, RemoveMemberQuery};
 pub use metrics::{
     Metric, MetricPoint, MetricSeries, MetricSummary, MetricsHistory, MetricsQuery, MetricsRange,
 };
@@ -209,6 +211,9 @@ pub const BODY_BYTES_MAX: usize = 256 * 1024;
 
 /// Amount of console history that is replayed to a new viewer, in bytes.
 pub const CONSOLE_REPLAY_BYTES: usize = 64 * 1024;
+
+/// Path below which the agent's socket reaches the other hosts of the pool: `/hosts/{id}/v1/...`.
+pub const HOSTS_PREFIX: &str = "/hosts";
 
 /// Header that carries the request ID from the UI to the agent's log.
 pub const REQUEST_ID_HEADER: &str = "x-request-id";

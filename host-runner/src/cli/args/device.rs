@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 
-use super::instance::TargetArgs;
+use super::TargetArgs;
 use crate::state::validation::devices::check_folder_name;
 
 /// Subcommands of `device`.

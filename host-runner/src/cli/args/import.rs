@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use api::ImportSourceKind;
+use api::client::ssh::{SshAddress, SshAddressError};
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::instance::TargetArgs;
-use super::pool::{SshAddress, SshAddressError};
+use super::TargetArgs;
 
 /// Subcommands of `import`.
 #[derive(Debug, Subcommand)]

@@ -6,13 +6,13 @@ use std::str::FromStr;
 use api::{ExportFormat, HypervisorRequest, Mib, PortForwardSpec};
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::pool::SshAddress;
+use super::TargetArgs;
 use super::size::parse_size;
 
 /// Subcommands of `instance`.
 #[derive(Debug, Subcommand)]
 pub enum InstanceCommand {
-    /// List the instances on a host
+    /// List the instances of the pool
     List(InstanceListArgs),
     /// Create an instance and wait until it is running
     ///
@@ -34,24 +34,13 @@ pub enum InstanceCommand {
     Export(InstanceExportArgs),
 }
 
-/// Selects the host that a command is sent to.
-#[derive(Debug, Clone, Args)]
-pub struct TargetArgs {
-    /// Host to connect to over SSH [default: the local host]
-    ///
-    /// Either [ssh://][USER@]HOST[:PORT] or an alias from your SSH configuration. Uses the same keys and
-    /// known hosts as `ssh` but never prompts, so connect with `ssh` once first.
-    #[arg(long, alias = "on", value_name = "ADDRESS")]
-    pub host: Option<SshAddress>,
-}
-
 /// Options of `instance list`.
 #[derive(Debug, Args)]
 pub struct InstanceListArgs {
     #[command(flatten)]
     pub target: TargetArgs,
 
-    /// Print JSON (the response of `GET /v1/instances`)
+    /// Print JSON (the items of `GET /v1/instances`, with `machine` and `machine_name`)
     #[arg(long)]
     pub json: bool,
 }

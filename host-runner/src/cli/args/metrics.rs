@@ -3,7 +3,7 @@
 use api::MetricsRange;
 use clap::{Args, ValueEnum};
 
-use super::instance::TargetArgs;
+use super::TargetArgs;
 
 /// Options of `metrics`.
 #[derive(Debug, Args)]

@@ -16,6 +16,7 @@ mod pool;
 mod reference;
 mod restore_test;
 mod service;
+mod shared;
 mod simulate;
 mod size;
 mod snapshot_schedule;
@@ -37,6 +38,7 @@ use crate::compute::fencing::guard::GuardArgs;
 use crate::compute::fencing::watchdog::{WatchdogArgs, WatchdogKind};
 use crate::sys::paths::{AgentPaths, PathError, UserEnvironment};
 
+pub use api::client::ssh::SshAddress;
 pub use backup::{BackupChoiceArgs, BackupCommand, BackupFetchArgs, BackupFilesArgs, BackupListArgs};
 pub use backup_target::{
     BackupTargetCommand, OffsiteCommand, SetOffsiteArgs, SetS3TargetArgs, SetSftpTargetArgs,
@@ -48,7 +50,7 @@ pub use import::{
 };
 pub use instance::{
     InstanceCommand, InstanceCreateArgs, InstanceExportArgs, InstanceListArgs, InstanceNamesArgs,
-    InstanceStopArgs, PortForwardArg, TargetArgs,
+    InstanceStopArgs, PortForwardArg,
 };
 pub use lesson::{LessonCheckArgs, LessonCommand};
 pub use metrics::MetricsArgs;
@@ -56,9 +58,10 @@ pub use plan::{
     BalanceArgs, CommonPlanArgs, ConsolidateArgs, DrainArgs, PlaceArgs, PlanCommand, PolicyChoice,
     RecoverArgs, RecoveryChoice, SolverChoice, WhatIfArgs,
 };
-pub use pool::{PoolCommand, PoolDumpArgs, SshAddress};
+pub use pool::{PoolCommand, PoolDumpArgs};
 pub use restore_test::{RestoreTestCommand, RestoreTestJobArgs};
 pub use service::{ServiceApplyArgs, ServiceCommand, ServiceDeleteArgs, ServiceListArgs};
+pub use shared::{ConfirmArgs, JsonArgs, TargetArgs, TimeoutArgs, WaitArgs};
 pub use simulate::{
     MemoryModeChoice, PlanetlabArgs, PlanetlabTuneArgs, ScenarioArgs, SimulateArgs, SimulateCommand,
     SimulatedPolicy,

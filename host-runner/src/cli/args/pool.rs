@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-pub use api::client::ssh::{SshAddress, SshAddressError};
+use api::client::ssh::SshAddress;
 use clap::{Args, Subcommand};
 
 /// Subcommands of `pool`.

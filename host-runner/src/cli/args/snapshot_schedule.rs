@@ -2,7 +2,8 @@
 
 use clap::{Args, Subcommand};
 
-use super::instance::{InstanceNamesArgs, TargetArgs};
+use super::TargetArgs;
+use super::instance::InstanceNamesArgs;
 use crate::cli::schedule::ScheduleArgs;
 
 /// Subcommands of `snapshot-schedule`.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 
-use super::instance::TargetArgs;
+use super::TargetArgs;
 
 /// Subcommands of `stack`.
 #[derive(Debug, Subcommand)]

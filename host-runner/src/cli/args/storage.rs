@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::instance::TargetArgs;
+use super::TargetArgs;
 
 /// Subcommands of `storage`.
 #[derive(Debug, Subcommand)]

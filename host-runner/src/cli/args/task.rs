@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use uuid::Uuid;
 
-use super::instance::TargetArgs;
+use super::{TargetArgs, TimeoutArgs, WaitArgs};
 
 /// Subcommands of `task`.
 #[derive(Debug, Subcommand)]
@@ -15,7 +15,19 @@ pub enum TaskCommand {
     /// Cancel a running task
     Cancel(TaskIdArgs),
     /// Start the operation of a failed, interrupted or cancelled task again
-    Retry(TaskIdArgs),
+    Retry {
+        #[command(flatten)]
+        task: TaskIdArgs,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
+    /// Show a task's progress until it ends; fails unless the task succeeds
+    Wait {
+        #[command(flatten)]
+        task: TaskIdArgs,
+        #[command(flatten)]
+        timeout: TimeoutArgs,
+    },
     /// Dismiss a finished task; `task list --all` still shows it
     Dismiss(TaskIdArgs),
 }

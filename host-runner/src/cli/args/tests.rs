@@ -6,14 +6,13 @@ use super::Cli;
 
 /// Each entry is a command prefix, followed by the rest in its old and its current spelling.
 const RENAMED: &[(&str, &str, &str)] = &[
-    ("instance list", "--on atlas", "--host atlas"),
     (
         "instance create web --image debian-13",
         "--engine qemu",
         "--hypervisor qemu",
     ),
-    ("service", "end web --on atlas", "delete web --host atlas"),
-    ("stack", "end shop --on atlas", "delete shop --host atlas"),
+    ("service", "end web", "delete web"),
+    ("stack", "end shop", "delete shop"),
     ("token create ci", "--may power", "--permissions power"),
     (
         "token create ci --permissions",

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::instance::TargetArgs;
+use super::TargetArgs;
 
 /// Subcommands of `token`.
 #[derive(Debug, Subcommand)]

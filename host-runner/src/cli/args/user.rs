@@ -5,7 +5,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
-use super::instance::TargetArgs;
+use super::TargetArgs;
 use super::size::parse_size;
 
 /// Subcommands of `user`.

@@ -7,6 +7,7 @@ use api::{ApiError, ErrorCode, ExportProgress, ExportStage, StartExport};
 use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
+use super::instances::Located;
 use super::lookup::find_by_name_or_id;
 use super::{CommandError, print, print_notice};
 use crate::cli::args::{CommonArgs, InstanceExportArgs};
@@ -18,13 +19,7 @@ const REPORT_STEP: u8 = 10;
 /// Exports an instance, and prints the paths of the files.
 pub async fn run(common: &CommonArgs, args: InstanceExportArgs) -> Result<ExitCode, CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
-    let instances = agent.client.instances(&agent.context).await;
-    let instances = instances.map_err(|err| agent.wrap_error(err))?;
-    let candidates = instances
-        .iter()
-        .map(|instance| (instance.id, instance.spec.name.as_str(), instance));
-    let instance =
-        find_by_name_or_id("instance", "on this host", candidates, &args.name).map_err(RequestError::from)?;
+    let Located { agent, instance } = agent.find_instance(&args.name).await?;
     let snapshot = args.snapshot.as_deref().map(|query| {
         let candidates = instance
             .snapshots

@@ -3,10 +3,18 @@
 
 use std::fmt::{self, Write as _};
 
+use serde::Serialize;
+
 /// Maximum number of names suggested for an unknown one.
 pub(super) const SUGGESTIONS_MAX: usize = 4;
 /// Minimum Jaro-Winkler similarity (0 to 1) of a suggested name.
 const SIMILARITY_MIN: f64 = 0.75;
+
+/// Returns an enum value as the API spells it.
+pub(super) fn wire_name(value: impl Serialize) -> String {
+    let value = serde_json::to_value(value).unwrap_or_default();
+    value.as_str().unwrap_or_default().to_owned()
+}
 
 /// Formats a count with its noun: "1 step", "3 steps".
 pub(super) fn pluralize(count: usize, noun: &str) -> String {

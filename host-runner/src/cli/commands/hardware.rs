@@ -8,7 +8,7 @@ use api::{HardwareConfig, Instance, MoveDisk};
 use serde_json::{Value, json};
 
 use super::client::{AgentClient, RequestError};
-use super::lookup::find_by_name_or_id;
+use super::instances::Located;
 use super::table::{Align, Table};
 use super::{CommandError, print_notice};
 use crate::cli::args::{CommonArgs, HardwareCommand, HardwareInstanceArgs, HardwareSetting};
@@ -56,7 +56,8 @@ pub async fn run(common: &CommonArgs, command: HardwareCommand) -> Result<ExitCo
             ));
         }
         HardwareCommand::MoveDisk(args) => {
-            let (agent, instance) = find_instance(common, &args.instance).await?;
+            let agent = AgentClient::connect(common, &args.instance.target).await?;
+            let Located { agent, instance } = agent.find_instance_strict(&args.instance.name).await?;
             let request = MoveDisk {
                 disk: args.disk,
                 storage: args.storage,
@@ -84,13 +85,8 @@ async fn find_instance(
     args: &HardwareInstanceArgs,
 ) -> Result<(AgentClient, Instance), CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
-    let instances = agent.instances().await?;
-    let candidates = instances
-        .iter()
-        .map(|instance| (instance.id, instance.spec.name.as_str(), instance));
-    let instance =
-        find_by_name_or_id("instance", "on this host", candidates, &args.name).map_err(RequestError::from)?;
-    Ok((agent, instance.clone()))
+    let found = agent.find_instance(&args.name).await?;
+    Ok((found.agent, found.instance))
 }
 
 /// Returns `config` with the settings applied in order.

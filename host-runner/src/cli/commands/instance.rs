@@ -11,10 +11,11 @@ use api::{
 use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
-use super::lookup::find_by_name_or_id;
+use super::instances::Located;
+use super::output::{OnHost, print_json};
 use super::table::{Align, Table};
 use super::{CommandError, print_notice, text_file};
-use crate::cli::args::{CommonArgs, InstanceCommand, InstanceCreateArgs, InstanceListArgs};
+use crate::cli::args::{CommonArgs, InstanceCommand, InstanceCreateArgs, InstanceListArgs, InstanceStopArgs};
 
 const STATE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Limit for reading a user-data file. The agent enforces a lower one.
@@ -32,7 +33,7 @@ pub async fn run(common: &CommonArgs, command: InstanceCommand) -> Result<ExitCo
         InstanceCommand::Export(args) => Box::pin(super::export::run(common, args)).await,
         InstanceCommand::Start(args) => {
             let agent = AgentClient::connect(common, &args.target).await?;
-            for instance in agent.resolve_instances(&args.names).await? {
+            for Located { agent, instance } in agent.find_instances(&args.names).await? {
                 let started = agent.client.start(&agent.context, instance.id).await;
                 agent
                     .wait_until_running(started.map_err(|err| agent.wrap_error(err))?)
@@ -43,7 +44,7 @@ pub async fn run(common: &CommonArgs, command: InstanceCommand) -> Result<ExitCo
         InstanceCommand::Stop(args) => {
             let agent = AgentClient::connect(common, &args.target).await?;
             let request = stop_request(args.force);
-            for instance in agent.resolve_instances(&args.names).await? {
+            for Located { agent, instance } in find_to_stop(&agent, &args).await? {
                 let stopped = agent.client.stop(&agent.context, instance.id, &request).await;
                 agent
                     .wait_until_stopped(stopped.map_err(|err| agent.wrap_error(err))?)
@@ -54,7 +55,7 @@ pub async fn run(common: &CommonArgs, command: InstanceCommand) -> Result<ExitCo
         InstanceCommand::Restart(args) => {
             let agent = AgentClient::connect(common, &args.target).await?;
             let request = stop_request(args.force);
-            for instance in agent.resolve_instances(&args.names).await? {
+            for Located { agent, instance } in find_to_stop(&agent, &args).await? {
                 let last_start = instance.started_at;
                 let restarted = agent.client.restart(&agent.context, instance.id, &request).await;
                 restarted.map_err(|err| agent.wrap_error(err))?;
@@ -67,13 +68,22 @@ pub async fn run(common: &CommonArgs, command: InstanceCommand) -> Result<ExitCo
         }
         InstanceCommand::Delete(args) => {
             let agent = AgentClient::connect(common, &args.target).await?;
-            for instance in agent.resolve_instances(&args.names).await? {
+            for Located { agent, instance } in agent.find_instances_strict(&args.names).await? {
                 let deleted = agent.client.delete(&agent.context, instance.id).await;
                 deleted.map_err(|err| agent.wrap_error(err))?;
                 print_notice(&format!("deleted instance {}", instance.spec.name));
             }
             Ok(ExitCode::SUCCESS)
         }
+    }
+}
+
+/// Forcing an instance off loses its unsaved data, so it counts as destructive.
+async fn find_to_stop(agent: &AgentClient, args: &InstanceStopArgs) -> Result<Vec<Located>, RequestError> {
+    if args.force {
+        agent.find_instances_strict(&args.names).await
+    } else {
+        agent.find_instances(&args.names).await
     }
 }
 
@@ -87,9 +97,12 @@ fn stop_request(force: bool) -> StopInstance {
 
 async fn list(common: &CommonArgs, args: InstanceListArgs) -> Result<ExitCode, CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
-    let instances = agent.instances().await?;
+    let instances = agent.all_instances().await?;
     if args.json {
-        super::print(&serde_json::to_string_pretty(&instances)?)?;
+        let items = instances
+            .iter()
+            .map(|found| OnHost::new(&found.agent, &found.instance));
+        print_json(&items.collect::<Vec<_>>())?;
         return Ok(ExitCode::SUCCESS);
     }
     if instances.is_empty() {
@@ -100,7 +113,7 @@ async fn list(common: &CommonArgs, args: InstanceListArgs) -> Result<ExitCode, C
     Ok(ExitCode::SUCCESS)
 }
 
-fn format_table(instances: &[Instance]) -> String {
+fn format_table(instances: &[Located]) -> String {
     let mut table = Table::new(
         0,
         &[
@@ -110,10 +123,11 @@ fn format_table(instances: &[Instance]) -> String {
             Align::Right,
             Align::Right,
             Align::Left,
+            Align::Left,
         ],
     );
-    table.row(["NAME", "STATE", "IMAGE", "VCPUS", "MEMORY", "ADDRESSES"]);
-    for instance in instances {
+    table.row(["NAME", "STATE", "IMAGE", "VCPUS", "MEMORY", "HOST", "ADDRESSES"]);
+    for Located { agent, instance } in instances {
         let spec = &instance.spec;
         table.row([
             spec.name.clone(),
@@ -121,6 +135,7 @@ fn format_table(instances: &[Instance]) -> String {
             spec.image.clone(),
             spec.vcpus.to_string(),
             spec.memory_mib.to_string(),
+            agent.host_name().to_owned(),
             format_addresses(instance),
         ]);
     }
@@ -256,25 +271,6 @@ fn default_disk_size(image: Option<&Image>, catalogue_image: Option<&CatalogueIm
 }
 
 impl AgentClient {
-    pub(super) async fn instances(&self) -> Result<Vec<Instance>, RequestError> {
-        let instances = self.client.instances(&self.context).await;
-        let mut instances = instances.map_err(|err| self.wrap_error(err))?;
-        instances.sort_by(|left, right| left.spec.name.cmp(&right.spec.name));
-        Ok(instances)
-    }
-
-    /// Resolves all names or IDs up front, so that a typo fails before any instance is changed.
-    pub(super) async fn resolve_instances(&self, names: &[String]) -> Result<Vec<Instance>, RequestError> {
-        let instances = self.instances().await?;
-        let candidates = instances
-            .iter()
-            .map(|instance| (instance.id, instance.spec.name.as_str(), instance));
-        let resolved = names.iter().map(|name| {
-            Ok(find_by_name_or_id("instance", "on this host", candidates.clone(), name)?.clone())
-        });
-        resolved.collect()
-    }
-
     /// Polls an instance until `condition` holds or the instance fails. There is no timeout; interrupting the
     /// wait does not affect the instance.
     async fn wait_until(

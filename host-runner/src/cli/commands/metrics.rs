@@ -26,17 +26,15 @@ const ROWS: [(Metric, &str, f32); 6] = [
 pub async fn run(common: &CommonArgs, args: MetricsArgs) -> Result<ExitCode, CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
     let range = args.range.into();
-    let instances = match args.instance {
-        Some(name) => agent.resolve_instances(&[name]).await?,
-        None => Vec::new(),
-    };
-    let history = match instances.first() {
-        Some(instance) => {
-            agent
-                .client
-                .instance_metrics(&agent.context, instance.id, range)
-                .await
+    let (agent, instance) = match args.instance {
+        Some(name) => {
+            let found = agent.find_instance(&name).await?;
+            (found.agent, Some(found.instance.id))
         }
+        None => (agent, None),
+    };
+    let history = match instance {
+        Some(id) => agent.client.instance_metrics(&agent.context, id, range).await,
         None => agent.client.host_metrics(&agent.context, range).await,
     };
     let history = history.map_err(|err| agent.wrap_error(err))?;

@@ -6,19 +6,24 @@ mod client;
 mod connect;
 mod device;
 mod doctor;
+mod exit;
 mod export;
 mod folder;
 mod formatting;
 mod guests;
 mod hardware;
+mod hosts;
 mod image;
 mod import;
 mod instance;
+mod instances;
 mod lesson;
 mod lookup;
 mod metrics;
+mod output;
 mod plan;
 mod pool;
+mod progress;
 mod restore_test;
 mod save;
 mod service;
@@ -31,6 +36,7 @@ mod task;
 mod text_file;
 mod token;
 mod user;
+mod wait;
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -153,7 +159,7 @@ pub async fn run(cli: Cli) -> ExitCode {
         Ok(code) => code,
         Err(error) => {
             print_notice(&error_chain(&error));
-            ExitCode::FAILURE
+            exit::ExitStatus::from_error(&error).into()
         }
     }
 }

@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
 use super::formatting::{format_duration, sanitize};
+use super::instances::Located;
 use super::lookup::find_by_name_or_id;
 use super::table::{Align, Table};
 use super::task::wire_name;
@@ -44,7 +45,7 @@ async fn test(
 ) -> Result<ExitCode, CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
     let (mut results, mut exit_code) = (Vec::new(), ExitCode::SUCCESS);
-    for instance in agent.resolve_instances(&args.names).await? {
+    for Located { agent, instance } in agent.find_instances(&args.names).await? {
         let name = instance.spec.name;
         let result = run_to_end(&agent, instance.id, request).await;
         let result = result.map_err(|err| agent.wrap_error(err))?;
@@ -98,7 +99,7 @@ async fn run_to_end(
 async fn list(common: &CommonArgs, args: &InstanceNamesArgs) -> Result<(), CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
     let mut rows = Vec::new();
-    for instance in agent.resolve_instances(&args.names).await? {
+    for Located { agent, instance } in agent.find_instances(&args.names).await? {
         let results = agent.client.restore_tests(&agent.context, instance.id).await;
         let results = results.map_err(|err| agent.wrap_error(err))?;
         rows.extend(

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use api::{Instance, SnapshotPolicy};
 
 use super::client::AgentClient;
+use super::instances::Located;
 use super::table::{Align, Table};
 use super::{CommandError, print_notice};
 use crate::cli::args::{CommonArgs, SnapshotScheduleCommand};
@@ -15,7 +16,9 @@ pub async fn run(common: &CommonArgs, command: SnapshotScheduleCommand) -> Resul
     match command {
         SnapshotScheduleCommand::List(target) => {
             let agent = AgentClient::connect(common, &target).await?;
-            super::print(&format_table(&agent.instances().await?))?;
+            let instances = agent.all_instances().await?.into_iter();
+            let instances: Vec<Instance> = instances.map(|found| found.instance).collect();
+            super::print(&format_table(&instances))?;
         }
         SnapshotScheduleCommand::Set(args) => {
             let agent = AgentClient::connect(common, &args.instances.target).await?;
@@ -23,7 +26,7 @@ pub async fn run(common: &CommonArgs, command: SnapshotScheduleCommand) -> Resul
                 schedule: args.schedule.into_schedule(),
                 keep: args.keep,
             };
-            for instance in agent.resolve_instances(&args.instances.names).await? {
+            for Located { agent, instance } in agent.find_instances(&args.instances.names).await? {
                 let request = agent
                     .client
                     .set_snapshot_schedule(&agent.context, instance.id, &policy);
@@ -34,7 +37,7 @@ pub async fn run(common: &CommonArgs, command: SnapshotScheduleCommand) -> Resul
         }
         SnapshotScheduleCommand::Disable(args) => {
             let agent = AgentClient::connect(common, &args.target).await?;
-            for instance in agent.resolve_instances(&args.names).await? {
+            for Located { agent, instance } in agent.find_instances(&args.names).await? {
                 let request = agent
                     .client
                     .disable_snapshot_schedule(&agent.context, instance.id);

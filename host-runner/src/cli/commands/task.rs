@@ -1,12 +1,15 @@
-//! `task`: lists, shows, cancels, retries and dismisses a host's tasks.
+//! `task`: lists, shows, cancels, retries and dismisses the tasks of the pool's hosts.
 
 use std::process::ExitCode;
 
-use api::{Task, TaskState};
-use serde::Serialize;
+use api::{ErrorCode, Task, TaskState};
 
 use super::client::{AgentClient, RequestError};
+pub(super) use super::formatting::wire_name;
+use super::hosts::partition;
+use super::output::{OnHost, print_json};
 use super::table::{Align, Table};
+use super::wait::{KnownTasks, Waiter};
 use super::{CommandError, print, print_notice};
 use crate::cli::args::{CommonArgs, TaskCommand, TaskIdArgs, TaskListArgs};
 
@@ -24,11 +27,20 @@ pub async fn run(common: &CommonArgs, command: TaskCommand) -> Result<ExitCode, 
         }
         TaskCommand::Cancel(args) => delete(common, &args, true).await?,
         TaskCommand::Dismiss(args) => delete(common, &args, false).await?,
-        TaskCommand::Retry(args) => {
-            let agent = AgentClient::connect(common, &args.target).await?;
-            let retried = agent.client.retry_task(&agent.context, args.id).await;
+        TaskCommand::Retry { task, wait } => {
+            let (agent, task) = fetch(common, &task).await?;
+            let before = KnownTasks::fetch(&agent).await?;
+            let retried = agent.client.retry_task(&agent.context, task.id).await;
             retried.map_err(|err| agent.wrap_error(err))?;
-            print_notice(&format!("retrying task {}", args.id));
+            print_notice(&format!("retrying task {}", task.id));
+            if let Some(waiter) = Waiter::if_requested(wait) {
+                let is_retry = |new: &Task| new.kind == task.kind && new.target.name == task.target.name;
+                waiter.new_task(&agent, &before, is_retry).await?;
+            }
+        }
+        TaskCommand::Wait { task, timeout } => {
+            let (agent, task) = fetch(common, &task).await?;
+            Waiter::new(timeout.timeout).task(&agent, task.id).await?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -36,23 +48,42 @@ pub async fn run(common: &CommonArgs, command: TaskCommand) -> Result<ExitCode, 
 
 async fn list(common: &CommonArgs, args: &TaskListArgs) -> Result<(), CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
-    let tasks = agent.client.tasks(&agent.context).await;
-    let mut tasks = tasks.map_err(|err| agent.wrap_error(err))?;
-    tasks.retain(|task| args.all || task.is_open());
-    let text = match (args.json, tasks.is_empty(), args.all) {
-        (true, ..) => serde_json::to_string_pretty(&tasks)?,
-        (false, true, true) => "no tasks".to_owned(),
-        (false, true, false) => "no running or failed tasks; --all includes finished ones".to_owned(),
-        (false, false, _) => format_table(&tasks),
+    let hosts = agent.on_each_host(async |host| host.client.tasks(&host.context).await);
+    let hosts = hosts.await?;
+    let mut tasks: Vec<(&AgentClient, &Task)> = (hosts.iter())
+        .flat_map(|(host, tasks)| tasks.iter().map(move |task| (host, task)))
+        .collect();
+    tasks.retain(|(_, task)| args.all || task.is_open());
+    if args.json {
+        let items = tasks.iter().map(|(host, task)| OnHost::new(host, task));
+        return print_json(&items.collect::<Vec<_>>());
+    }
+    let text = match (tasks.is_empty(), args.all) {
+        (true, true) => "no tasks".to_owned(),
+        (true, false) => "no running or failed tasks; --all includes finished ones".to_owned(),
+        (false, _) => format_table(&tasks),
     };
     Ok(print(&text)?)
 }
 
+/// Returns a task and the host that has it.
 async fn fetch(common: &CommonArgs, args: &TaskIdArgs) -> Result<(AgentClient, Task), CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
-    let task = agent.client.task(&agent.context, args.id).await;
-    let task = task.map_err(|err| agent.wrap_error(err))?;
-    Ok((agent, task))
+    let not_found = match agent.client.task(&agent.context, args.id).await {
+        Ok(task) => return Ok((agent, task)),
+        Err(err) if err.to_api().code == ErrorCode::TaskNotFound => agent.wrap_error(err),
+        Err(err) => return Err(agent.wrap_error(err).into()),
+    };
+    let results = agent.try_each_host(
+        async |host| match host.client.task(&host.context, args.id).await {
+            Err(err) if err.to_api().code == ErrorCode::TaskNotFound => Ok(None),
+            result => result.map(Some),
+        },
+    );
+    let (responses, failures) = partition(results.await?);
+    let found = responses.into_iter().find_map(|(host, task)| Some((host, task?)));
+    // A host that does not respond may have the task.
+    found.ok_or_else(|| failures.into_iter().next().unwrap_or(not_found).into())
 }
 
 /// Cancels or dismisses a task. One request does both, so the state is checked first.
@@ -91,11 +122,11 @@ fn cells(task: &Task) -> [String; 6] {
     ]
 }
 
-fn format_table(tasks: &[Task]) -> String {
-    let mut table = Table::new(0, &[Align::Left; COLUMNS.len()]);
-    table.row(COLUMNS);
-    for task in tasks {
-        table.row(cells(task));
+fn format_table(tasks: &[(&AgentClient, &Task)]) -> String {
+    let mut table = Table::new(0, &[Align::Left; COLUMNS.len() + 1]);
+    table.row(COLUMNS.into_iter().chain(["HOST"]));
+    for (host, task) in tasks {
+        table.row(cells(task).into_iter().chain([host.host_name().to_owned()]));
     }
     table.to_string()
 }
@@ -116,10 +147,4 @@ fn format_details(task: &Task) -> String {
         table.row(["ERROR", error.message.as_str()]);
     }
     table.to_string()
-}
-
-/// Returns an enum value as the API spells it.
-pub(super) fn wire_name(value: impl Serialize) -> String {
-    let value = serde_json::to_value(value).unwrap_or_default();
-    value.as_str().unwrap_or_default().to_owned()
 }

@@ -18,6 +18,7 @@ mod ingress;
 mod isolated_networks;
 mod keys;
 mod peer_api;
+mod peers;
 mod removed_hosts;
 mod same_lan;
 mod tls;
@@ -46,6 +47,7 @@ use wireguard_uapi::get;
 pub use self::error::ClusterNetworkError;
 pub use self::keys::EtcdCredentials;
 pub use self::peer_api::{PeerIdentity, PeerRouters};
+pub use self::peers::PeerAgent;
 pub use self::tls::{PinnedCertificates, client_config_from_der, fingerprint};
 
 use self::endpoint_discovery::{EndpointDiscovery, order_endpoints};

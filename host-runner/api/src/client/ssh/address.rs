@@ -1,6 +1,7 @@
-//! The syntax in which users name an SSH destination.
+//! The syntax of an SSH address, as users type it.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::str::FromStr;
 
 /// SSH address of a host: `[ssh://][USER@]HOST[:PORT]`.
@@ -8,10 +9,24 @@ use std::str::FromStr;
 pub struct SshAddress {
     /// Host name, IP address or alias from the SSH configuration.
     pub host: String,
-    /// The user to log in as.
+    /// Login name.
     pub user: Option<String>,
-    /// The TCP port, which is never 0.
+    /// TCP port; never 0.
     pub port: Option<u16>,
+}
+
+impl SshAddress {
+    /// Returns the host of an SSH address if other hosts can also use it as an endpoint on the cluster network.
+    ///
+    /// A host behind NAT or at a cloud provider cannot discover this address itself. Short names, `.local` names
+    /// and loopback addresses are only valid on this computer.
+    pub fn shareable_endpoint(host: &str) -> Option<String> {
+        let is_routable_ip = host.parse::<IpAddr>().is_ok_and(|address| !address.is_loopback());
+        let tld = host.trim_end_matches('.').rsplit_once('.').map(|(_, tld)| tld);
+        let is_dns_name =
+            tld.is_some_and(|tld| !tld.eq_ignore_ascii_case("local")) && !host.starts_with("127.");
+        (is_routable_ip || is_dns_name).then(|| host.to_owned())
+    }
 }
 
 /// Errors from parsing an [`SshAddress`].

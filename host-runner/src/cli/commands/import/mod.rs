@@ -103,11 +103,11 @@ async fn resolve_source(agent: &AgentClient, args: &ImportSourceArgs) -> Result<
     match &args.source {
         SourceAddress::Local(path) => {
             let path = std::path::absolute(path).map_err(file_error("find", path))?;
-            if args.target.host.is_some() {
+            if agent.is_local() {
+                source.path = Some(path.to_string_lossy().into_owned());
+            } else {
                 source.kind = ImportSourceKind::Upload;
                 source.upload = Some(upload::upload(agent, &path).await?);
-            } else {
-                source.path = Some(path.to_string_lossy().into_owned());
             }
         }
         SourceAddress::Reachable { kind, server, path } => {

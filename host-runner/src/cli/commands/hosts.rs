@@ -1,0 +1,84 @@
+//! The hosts of the pool that a command has connected to, and requests to all of them.
+
+use api::client::ClientError;
+use api::{ClusterConfig, HostInfo};
+
+use super::client::{AgentClient, RequestError};
+use super::{error_chain, print_notice};
+
+/// A host's response, or why there is none.
+pub(super) type HostResult<T> = (AgentClient, Result<T, RequestError>);
+
+impl AgentClient {
+    /// Returns the connected host and its peers on the cluster network, ordered by name.
+    pub(super) fn hosts(&self) -> Vec<Self> {
+        let entry = self.entry_host();
+        let peers = self.entry_info().links.iter().flat_map(|status| &status.machines);
+        let mut hosts: Vec<Self> = peers.map(|peer| self.for_host(peer.machine)).collect();
+        hosts.push(entry);
+        hosts.sort_by(|left, right| left.host_name().cmp(right.host_name()));
+        hosts
+    }
+
+    /// Sends a request to all hosts at once, or only to the one given with `--on`.
+    ///
+    /// # Errors
+    /// Fails if this host fails. The failure of a peer is returned as its result.
+    pub(super) async fn try_each_host<T>(
+        &self,
+        call: impl AsyncFn(&Self) -> Result<T, ClientError>,
+    ) -> Result<Vec<HostResult<T>>, RequestError> {
+        let hosts = if self.is_pinned() {
+            vec![self.clone()]
+        } else {
+            self.hosts()
+        };
+        let responses = futures::future::join_all(hosts.iter().map(|host| call(host))).await;
+        let mut results = Vec::new();
+        for (host, response) in hosts.into_iter().zip(responses) {
+            match response.map_err(|err| host.wrap_error(err)) {
+                Err(error) if host.host_id() == self.host_id() => return Err(error),
+                result => results.push((host, result)),
+            }
+        }
+        Ok(results)
+    }
+
+    /// Like [`try_each_host`](Self::try_each_host), but leaves out the peers that fail, with a warning.
+    pub(super) async fn on_each_host<T>(
+        &self,
+        call: impl AsyncFn(&Self) -> Result<T, ClientError>,
+    ) -> Result<Vec<(Self, T)>, RequestError> {
+        let (responses, failures) = partition(self.try_each_host(call).await?);
+        failures.iter().for_each(warn_skipped);
+        Ok(responses)
+    }
+
+    /// Fetches this host's current cluster configuration.
+    pub(super) async fn fetch_pool(&self) -> Result<ClusterConfig, RequestError> {
+        let pool = self.client.pool(&self.context).await;
+        pool.map_err(|err| self.wrap_error(err))
+    }
+
+    /// Fetches this host's current properties.
+    pub(super) async fn fetch_info(&self) -> Result<HostInfo, RequestError> {
+        let info = self.client.host(&self.context).await;
+        info.map_err(|err| self.wrap_error(err))
+    }
+}
+
+/// Separates the hosts that responded from the errors of the others.
+pub(super) fn partition<T>(results: Vec<HostResult<T>>) -> (Vec<(AgentClient, T)>, Vec<RequestError>) {
+    let (mut responses, mut failures) = (Vec::new(), Vec::new());
+    for (host, result) in results {
+        match result {
+            Ok(response) => responses.push((host, response)),
+            Err(error) => failures.push(error),
+        }
+    }
+    (responses, failures)
+}
+
+pub(super) fn warn_skipped(error: &RequestError) {
+    print_notice(&format!("warning: skipping {}", error_chain(error)));
+}

@@ -1,0 +1,149 @@
+//! Finds instances by name or ID on whichever host has them.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use api::{ApiError, ErrorCode, Instance};
+use uuid::Uuid;
+
+use super::client::{AgentClient, RequestError};
+use super::error_chain;
+use super::hosts::{partition, warn_skipped};
+use super::lookup::{LookupError, find_by_name_or_id};
+
+/// An instance and the agent of its host.
+#[derive(Debug, Clone)]
+pub(super) struct Located {
+    pub(super) agent: AgentClient,
+    pub(super) instance: Instance,
+}
+
+impl AgentClient {
+    /// Lists this host's instances, ordered by name.
+    pub(super) async fn instances(&self) -> Result<Vec<Instance>, RequestError> {
+        let instances = self.client.instances(&self.context).await;
+        let mut instances = instances.map_err(|err| self.wrap_error(err))?;
+        instances.sort_by(|left, right| left.spec.name.cmp(&right.spec.name));
+        Ok(instances)
+    }
+
+    /// Lists the instances of all hosts that respond, ordered by name.
+    pub(super) async fn all_instances(&self) -> Result<Vec<Located>, RequestError> {
+        let (instances, failures) = self.gather_instances().await?;
+        failures.iter().for_each(warn_skipped);
+        Ok(instances)
+    }
+
+    /// Resolves a name or ID.
+    pub(super) async fn find_instance(&self, name: &str) -> Result<Located, RequestError> {
+        let (instances, failures) = self.gather_instances().await?;
+        let found = self.resolve(&instances, &failures, name)?;
+        failures.iter().for_each(warn_skipped);
+        Ok(found)
+    }
+
+    /// Resolves all names or IDs up front, so that a typo fails before any instance is changed.
+    pub(super) async fn find_instances(&self, names: &[String]) -> Result<Vec<Located>, RequestError> {
+        let (instances, failures) = self.gather_instances().await?;
+        let found = names.iter().map(|name| self.resolve(&instances, &failures, name));
+        let found = found.collect::<Result<_, _>>()?;
+        failures.iter().for_each(warn_skipped);
+        Ok(found)
+    }
+
+    /// Like [`find_instances`](Self::find_instances), for destructive commands. Names are unique only per host,
+    /// so a name is refused while a host does not respond: the user may mean an instance on that host.
+    pub(super) async fn find_instances_strict(&self, names: &[String]) -> Result<Vec<Located>, RequestError> {
+        let (instances, failures) = self.gather_instances().await?;
+        let found = names
+            .iter()
+            .map(|name| self.resolve_strict(&instances, &failures, name));
+        found.collect()
+    }
+
+    /// Like [`find_instances_strict`](Self::find_instances_strict), for one name.
+    pub(super) async fn find_instance_strict(&self, name: &str) -> Result<Located, RequestError> {
+        let (instances, failures) = self.gather_instances().await?;
+        self.resolve_strict(&instances, &failures, name)
+    }
+
+    fn resolve_strict(
+        &self,
+        instances: &[Located],
+        failures: &[RequestError],
+        name: &str,
+    ) -> Result<Located, RequestError> {
+        let found = self.resolve(instances, failures, name)?;
+        let (id, host) = (found.instance.id, found.agent.host_name());
+        let Some(failure) = failures.first().filter(|_| name.parse::<Uuid>().ok() != Some(id)) else {
+            return Ok(found);
+        };
+        let problem = format!(
+            "another host may also have an instance named {name:?}; add --on {host}, or use the ID {id}"
+        );
+        Err(incomplete(&problem, failure))
+    }
+
+    /// Returns the instances, and the errors of the hosts that did not list theirs.
+    async fn gather_instances(&self) -> Result<(Vec<Located>, Vec<RequestError>), RequestError> {
+        let results = self.try_each_host(async |host| host.client.instances(&host.context).await);
+        let (responses, failures) = partition(results.await?);
+        let mut by_id = BTreeMap::<Uuid, Located>::new();
+        for (agent, instances) in responses {
+            for instance in instances {
+                let agent = agent.clone();
+                match by_id.entry(instance.id) {
+                    Entry::Vacant(entry) => {
+                        entry.insert(Located { agent, instance });
+                    }
+                    // At the end of a migration both hosts report the instance.
+                    Entry::Occupied(mut entry) if entry.get().instance.moves < instance.moves => {
+                        entry.insert(Located { agent, instance });
+                    }
+                    Entry::Occupied(_) => {}
+                }
+            }
+        }
+        let mut instances: Vec<Located> = by_id.into_values().collect();
+        instances.sort_by(|left, right| left.instance.spec.name.cmp(&right.instance.spec.name));
+        Ok((instances, failures))
+    }
+
+    fn resolve(
+        &self,
+        instances: &[Located],
+        failures: &[RequestError],
+        name: &str,
+    ) -> Result<Located, RequestError> {
+        let scope = if self.is_pinned() || self.entry_info().links.is_none() {
+            "on this host"
+        } else {
+            "in this pool"
+        };
+        let candidates =
+            (instances.iter()).map(|found| (found.instance.id, found.instance.spec.name.as_str(), found));
+        match (
+            find_by_name_or_id("instance", scope, candidates, name),
+            failures.first(),
+        ) {
+            (Ok(found), _) => Ok(found.clone()),
+            (Err(LookupError::Ambiguous { kind, name, .. }), _) => {
+                let same = instances.iter().filter(|found| found.instance.spec.name == name);
+                let ids = same.map(|found| format!("{} (on {})", found.instance.id, found.agent.host_name()));
+                let ids = ids.collect();
+                Err(LookupError::Ambiguous { kind, name, ids }.into())
+            }
+            // A script must not conclude that the instance does not exist.
+            (Err(_), Some(failure)) => Err(incomplete(
+                &format!("instance {name:?} is not on any host that responds"),
+                failure,
+            )),
+            (Err(error), None) => Err(error.into()),
+        }
+    }
+}
+
+fn incomplete(problem: &str, failure: &RequestError) -> RequestError {
+    let message = format!("{problem} ({})", error_chain(failure));
+    RequestError::Failed(ApiError::new(ErrorCode::Unreachable, message))
+}

@@ -1,0 +1,81 @@
+//! Finds the agent of another host by its ID, and explains why it cannot be used.
+
+use api::client::Client;
+use api::{ApiError, ErrorCode, PeerState};
+use uuid::Uuid;
+
+use super::ClusterNetwork;
+
+/// The agent of another host on the cluster network.
+#[derive(Debug, Clone)]
+pub struct PeerAgent {
+    /// The host's name in the pool.
+    pub name: String,
+    pub state: PeerState,
+    /// Client for the routes that the agent offers to its peers.
+    pub client: Client,
+}
+
+impl PeerAgent {
+    /// Returns the error for a request that did not get through.
+    pub fn unreachable(&self, cause: &str) -> ApiError {
+        let message = format!(
+            "host {} is unreachable over the cluster network: {cause}",
+            self.name
+        );
+        ApiError::new(ErrorCode::Unreachable, message).with("why", "silent")
+    }
+
+    /// Returns the error for an agent that predates administrator forwarding.
+    pub fn too_old(&self) -> ApiError {
+        let message = format!(
+            "the agent of host {} is too old to be managed through another host; upgrade it, or connect to it directly",
+            self.name
+        );
+        ApiError::new(ErrorCode::VersionMismatch, message)
+    }
+}
+
+impl ClusterNetwork {
+    /// Returns the agent of another host.
+    ///
+    /// # Errors
+    /// Fails if the host is not in the pool, or if it and this host are not both on the cluster network.
+    pub fn peer(&self, host: Uuid) -> Result<PeerAgent, ApiError> {
+        let pool = self.host_info.cluster_config();
+        let pool = pool.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
+        let Some(member) = pool.member(host) else {
+            let message = format!("pool {} has no host with the ID {host}", pool.name);
+            return Err(ApiError::new(ErrorCode::MachineNotFound, message).with("id", host.to_string()));
+        };
+        let (name, local) = (member.name.clone(), self.host_info.current());
+        let Some(client) = self.client(host).filter(|_| member.link.is_some()) else {
+            let message = if member.link.is_none() {
+                format!(
+                    "host {name} is not on the cluster network; connect to it directly, or join it to the network"
+                )
+            } else {
+                format!(
+                    "cannot reach host {name}: this host is not on the cluster network, or is still connecting"
+                )
+            };
+            return Err(ApiError::new(ErrorCode::Unreachable, message).with("why", "not_on_cluster_network"));
+        };
+        let mut peers = local.links.iter().flat_map(|status| &status.machines);
+        let status = peers.find(|peer| peer.machine == host);
+        Ok(PeerAgent {
+            name,
+            state: status.map_or(PeerState::Connecting, |peer| peer.state),
+            client,
+        })
+    }
+
+    /// Returns a client for all of another host's administrator routes. An agent that predates forwarding answers
+    /// each call with [`NoSuchEndpoint`](ErrorCode::NoSuchEndpoint).
+    ///
+    /// # Errors
+    /// Fails like [`peer`](Self::peer).
+    pub fn admin_client(&self, host: Uuid) -> Result<Client, ApiError> {
+        Ok(self.peer(host)?.client.for_host(host))
+    }
+}
