@@ -130,6 +130,9 @@ missing_packages() {
   has guestfish || echo guestfish
   compgen -G '/usr/lib*/*/guestfs/supermin.d/packages-xfs' >/dev/null || echo libguestfs-xfs
   compgen -G '/boot/vmlinuz-*' >/dev/null || { grep -q '^ID=ubuntu' /etc/os-release && echo linux-image-generic || echo linux-image-amd64; }
+  # The real clients of the integrations.
+  has prometheus || echo prometheus
+  has ansible-playbook || echo ansible-core
   [ "$goal" = test-long ] && return
   has fio || echo fio
   has iperf3 || echo iperf3
@@ -161,6 +164,9 @@ install_packages() {
   esac
   case " ${packages[*]} " in *' etcd-server '*)
     say 'note: the package etcd-server also starts a system-wide etcd; to disable it: sudo systemctl disable --now etcd' ;;
+  esac
+  case " ${packages[*]} " in *' prometheus '*)
+    say 'note: the package prometheus also starts a server on port 9090; to disable it: sudo systemctl disable --now prometheus' ;;
   esac
   refresh_lists_if_old
   local install=(env DEBIAN_FRONTEND=noninteractive apt-get -q install -y --no-install-recommends "${packages[@]}")

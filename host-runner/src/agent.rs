@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use api::Mib;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
@@ -41,6 +41,7 @@ use crate::images::{ImageError, ImageStore};
 use crate::monitoring::health::HealthMonitor;
 use crate::monitoring::metrics::run_recorder;
 use crate::monitoring::notifications::Notifier;
+use crate::monitoring::prometheus::listener::MetricsListener;
 use crate::network::PoolNetwork;
 use crate::replication::{ReplicaStore, ReplicationManager};
 use crate::scheduler::auto_balance::AutoBalancer;
@@ -371,7 +372,7 @@ struct CoreComponents {
     service_registry: Arc<ServiceRegistry>,
 }
 
-/// Builds the state shared by the REST handlers.
+/// Builds the state shared by the REST handlers, and starts the metrics listener.
 fn build_api_state(
     config: &AgentConfig,
     core: CoreComponents,
@@ -407,7 +408,8 @@ fn build_api_state(
     let users = Arc::new(UserManager::open(state_dir, &instances, &mesh));
     let backups = BackupManager::open(state_dir, &instances, &replication, &leases, &users);
     let backups = Arc::new(backups);
-    Ok(server::ApiState {
+    let (metrics_listener, listener_task) = MetricsListener::open(state_dir);
+    let api = server::ApiState {
         audit: AuditLog::new(state_dir),
         exports: ExportManager::open(state_dir, &instances, &images, (tasks, stop)),
         backup_browser: BackupBrowser::new(&backups, tasks, stop),
@@ -430,7 +432,11 @@ fn build_api_state(
         cluster_network: mesh,
         replication,
         usage,
-    })
+        usage_counters: watch::Sender::default(),
+        metrics_listener,
+    };
+    tasks.spawn(listener_task.run(server::metrics_router(api.clone()), stop.clone()));
+    Ok(api)
 }
 
 /// Spawns the periodic background tasks and, if this agent manages the pool network, the pool API and the
@@ -452,7 +458,11 @@ fn spawn_background_tasks(
         Arc::clone(&api.events),
         stop.clone(),
     ));
-    tasks.spawn(run_recorder(Arc::clone(&api.instances), stop.clone()));
+    tasks.spawn(run_recorder(
+        Arc::clone(&api.instances),
+        api.usage_counters.clone(),
+        stop.clone(),
+    ));
     tasks.spawn(Arc::clone(&api.instances).run_snapshot_schedules(stop.clone()));
     tasks.spawn(Arc::clone(&admission.facts).run(stop.clone()));
     tasks.spawn(run_purge_loop(recycle_bin, Arc::clone(admission), stop.clone()));

@@ -1,9 +1,10 @@
-//! Benchmarks the idle agent's memory use, SSH connection and request latency, and the desktop app's startup
-//! time. Prints each result as `bench NAME VALUE UNIT`.
+//! Benchmarks the idle agent's memory use, SSH connection and request latency, a Prometheus scrape, and the desktop
+//! app's startup time. Prints each result as `bench NAME VALUE UNIT`.
 //!
 //! Run as root with `make bench SUITE=app`, which builds this binary and `host-runner` in release mode.
 
 mod app_startup;
+mod metrics_scrape;
 
 use std::error::Error;
 use std::sync::Arc;
@@ -28,6 +29,10 @@ const IDLE_DURATION: Duration = Duration::from_secs(10);
 
 #[tokio::main]
 async fn main() -> BenchResult<()> {
+    println!(
+        "bench metrics_scrape_ms {:.1} ms",
+        metrics_scrape::measure().await?
+    );
     let options = AgentOptions {
         with_tiny_image: true,
         ..AgentOptions::default()

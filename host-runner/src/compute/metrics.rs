@@ -35,6 +35,7 @@ pub enum UsageError {
 pub struct UsageMonitor {
     sampler: Mutex<UsageSampler>,
     latest: Mutex<HostSample>,
+    published: Mutex<Option<HostUsage>>,
 }
 
 impl UsageMonitor {
@@ -45,6 +46,7 @@ impl UsageMonitor {
         Ok(Self {
             sampler: Mutex::new(sampler),
             latest: Mutex::new(first),
+            published: Mutex::new(None),
         })
     }
 
@@ -54,6 +56,15 @@ impl UsageMonitor {
         let storages = instances.admission.storage_usage().await;
         let sample = self.latest.lock().unwrap_or_else(PoisonError::into_inner).clone();
         Ok(host_usage(&sample, capacity, storages))
+    }
+
+    /// Returns the usage that the sampling loop published last. Unlike [`current`](Self::current), this touches
+    /// no disk.
+    pub fn last_published(&self) -> Option<HostUsage> {
+        self.published
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     fn refresh(&self) -> Result<(), HostError> {
@@ -116,10 +127,13 @@ pub async fn run_sampling_loop(
             continue;
         }
         match usage.current(&instances).await {
-            Ok(host) => events.publish(&EventBody::UsageSampled {
-                host,
-                instances: samples,
-            }),
+            Ok(host) => {
+                *usage.published.lock().unwrap_or_else(PoisonError::into_inner) = Some(host.clone());
+                events.publish(&EventBody::UsageSampled {
+                    host,
+                    instances: samples,
+                });
+            }
             Err(error) => {
                 tracing::warn!(
                     error = &error as &dyn std::error::Error,

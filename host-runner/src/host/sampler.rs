@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use api::{InstanceUsage, Mib, Timestamp};
 
@@ -68,6 +68,11 @@ impl UsageSampler {
             disk_available: disk.available,
             uptime_s,
         })
+    }
+
+    /// Returns the busy time of all hardware threads from boot until the last sample.
+    pub fn cpu_time(&self) -> Duration {
+        ticks_to_duration(self.previous.total.saturating_sub(self.previous.idle))
     }
 }
 
@@ -156,6 +161,15 @@ impl ProcessSampler {
             memory_mib,
         }))
     }
+
+    /// Returns the CPU time that the process had used at the last sample.
+    pub fn cpu_time(&self) -> Duration {
+        ticks_to_duration(self.previous.map_or(0, |(_, stat)| stat.cpu_ticks))
+    }
+}
+
+fn ticks_to_duration(ticks: u64) -> Duration {
+    Duration::from_millis(ticks.saturating_mul(1_000) / rustix::param::clock_ticks_per_second().max(1))
 }
 
 /// Returns the CPU usage between two samples, where 100 is one fully busy thread.

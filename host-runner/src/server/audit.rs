@@ -232,6 +232,8 @@ fn audit_action(method: &Method, route: &str) -> Option<AuditAction> {
         ("PUT", "notifications") => AuditAction::NotificationsSet,
         ("POST", "notifications/test") => AuditAction::NotificationsTest,
         ("GET", "notifications") => AuditAction::NotificationsRead,
+        ("PUT", "metrics-listener") => AuditAction::MetricsListenerEnable,
+        ("DELETE", "metrics-listener") => AuditAction::MetricsListenerDisable,
         _ => return None,
     };
     Some(action)

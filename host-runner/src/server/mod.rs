@@ -7,6 +7,8 @@
 //! - [`peer_routers`]: other agents, over the cluster network.
 //! - [`pool_api_router`]: users and holders of an API token, on the pool API's socket, and below
 //!   [`POOL_API_PREFIX`](api::POOL_API_PREFIX) on the agent's.
+//!
+//! [`metrics_router`] serves Prometheus, and nothing else, on an optional TCP listener.
 
 mod audit;
 pub(crate) mod audit_log;
@@ -42,6 +44,7 @@ mod plans;
 mod pool_api;
 mod power;
 mod preconditions;
+mod prometheus;
 mod query;
 mod quotas;
 mod replication;
@@ -68,7 +71,7 @@ use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::{Router, http::Uri};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use utoipa_axum::router::OpenApiRouter;
@@ -85,7 +88,9 @@ use crate::compute::metrics::UsageMonitor;
 use crate::ha::HaManager;
 use crate::images::ImageStore;
 use crate::images::downloads::DownloadManager;
+use crate::monitoring::metrics::UsageCounters;
 use crate::monitoring::notifications::Notifier;
+use crate::monitoring::prometheus::listener::MetricsListener;
 use crate::replication::ReplicationManager;
 use crate::scheduler::auto_balance::AutoBalancer;
 use crate::scheduler::executor::PlanExecutor;
@@ -95,6 +100,7 @@ use crate::state::events::EventLog;
 use crate::users::UserManager;
 use crate::vm_import::VmImporter;
 
+pub use self::prometheus::metrics_router;
 pub use listener::serve;
 pub use openapi::document;
 pub use socket::{AgentSocket, SocketAccess, SocketError};
@@ -131,6 +137,9 @@ pub struct ApiState {
     pub auto_balancer: Arc<AutoBalancer>,
     pub notifier: Arc<Notifier>,
     pub usage: Arc<UsageMonitor>,
+    /// The latest readings of the metrics recorder.
+    pub usage_counters: watch::Sender<Arc<UsageCounters>>,
+    pub metrics_listener: MetricsListener,
     /// One permit per open event stream, [`EVENT_STREAMS_MAX`] in total.
     pub stream_permits: Arc<Semaphore>,
     /// Tasks that outlive their request: console sessions, and writes whose clients have disconnected.
@@ -196,6 +205,12 @@ fn endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(handlers::usage))
         .routes(routes!(metrics::host_metrics))
         .routes(routes!(metrics::instance_metrics))
+        .routes(routes!(prometheus::scrape))
+        .routes(routes!(
+            prometheus::status,
+            prometheus::enable,
+            prometheus::disable
+        ))
         .routes(routes!(handlers::snapshot))
         .routes(routes!(handlers::images))
         .routes(routes!(handlers::image, downloads::remove_image))

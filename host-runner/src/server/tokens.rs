@@ -2,10 +2,10 @@
 
 use api::{
     ApiError, ClusterConfig, CreateToken, CreatedToken, ErrorCode, POOL_TEXT_CHARS_MAX, PoolToken,
-    SetPoolAutomation, TOKEN_GROUPS_MAX, TOKENS_MAX, TokenRight,
+    SetPoolAutomation, TOKEN_GROUPS_MAX, TOKENS_MAX, Timestamp, TokenRight,
 };
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode, header};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
@@ -20,8 +20,44 @@ use crate::sys::clock::now;
 const SECRET_PREFIX: &str = "millpond_";
 
 /// Returns the SHA-256 digest that the pool stores instead of the secret.
-pub fn hash_secret(secret: &str) -> String {
+fn hash_secret(secret: &str) -> String {
     hex(&Sha256::digest(secret))
+}
+
+/// Why a request has no valid token.
+#[derive(Debug, Clone, Copy, thiserror::Error)]
+pub enum TokenError {
+    #[error("missing token: send `Authorization: Bearer TOKEN`; create one with `host-runner token create`")]
+    Missing,
+    #[error("the token is unknown or has been revoked")]
+    Unknown,
+    #[error("the token has expired")]
+    Expired,
+}
+
+impl From<TokenError> for ErrorResponse {
+    fn from(error: TokenError) -> Self {
+        let error = ApiError::new(ErrorCode::NotAllowed, error.to_string());
+        Self::with_status(StatusCode::UNAUTHORIZED, error)
+    }
+}
+
+/// Returns the bearer credential of a request.
+pub fn bearer_secret(headers: &HeaderMap) -> Result<&str, TokenError> {
+    let value = headers.get(header::AUTHORIZATION);
+    let secret = value.and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
+    secret.map(str::trim).ok_or(TokenError::Missing)
+}
+
+/// Returns the token that has this secret, unless it is revoked or has expired.
+pub fn find_token(tokens: Vec<PoolToken>, secret: &str, now: Timestamp) -> Result<PoolToken, TokenError> {
+    let digest = hash_secret(secret);
+    let found = (tokens.into_iter()).find(|token| !token.revoked && token.digest == digest);
+    match found {
+        Some(token) if token.ends_at.is_some_and(|end| end <= now) => Err(TokenError::Expired),
+        Some(token) => Ok(token),
+        None => Err(TokenError::Unknown),
+    }
 }
 
 /// Lists the pool's unrevoked tokens, oldest first.

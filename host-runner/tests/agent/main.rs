@@ -49,6 +49,7 @@ mod plan_solver;
 mod planning_guide;
 mod pool_dump;
 mod privileges;
+mod prometheus;
 mod rbd_disks;
 mod recycle_bin;
 mod share_storage;

@@ -12,6 +12,7 @@ mod lesson;
 mod metrics;
 mod plan;
 mod pool;
+mod prometheus;
 #[cfg(test)]
 mod reference;
 mod restore_test;
@@ -59,6 +60,7 @@ pub use plan::{
     RecoverArgs, RecoveryChoice, SolverChoice, WhatIfArgs,
 };
 pub use pool::{PoolCommand, PoolDumpArgs};
+pub use prometheus::{PrometheusCommand, PrometheusEnableArgs, PrometheusStatusArgs};
 pub use restore_test::{RestoreTestCommand, RestoreTestJobArgs};
 pub use service::{ServiceApplyArgs, ServiceCommand, ServiceDeleteArgs, ServiceListArgs};
 pub use shared::{ConfirmArgs, JsonArgs, TargetArgs, TimeoutArgs, WaitArgs};
@@ -202,6 +204,11 @@ pub enum Command {
     },
     /// Show the recorded CPU, memory, disk and network usage of a host or an instance
     Metrics(MetricsArgs),
+    /// Serve metrics to Prometheus
+    Prometheus {
+        #[command(subcommand)]
+        command: PrometheusCommand,
+    },
     /// Manage the scheduled snapshots of instances
     SnapshotSchedule {
         #[command(subcommand)]

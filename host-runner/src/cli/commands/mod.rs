@@ -24,6 +24,7 @@ mod output;
 mod plan;
 mod pool;
 mod progress;
+mod prometheus;
 mod restore_test;
 mod save;
 mod service;
@@ -123,6 +124,7 @@ pub async fn run(cli: Cli) -> ExitCode {
         Command::Backup { command } => Box::pin(backup::run(&cli.common, command)).await,
         Command::Import { command } => Box::pin(import::run(&cli.common, command)).await,
         Command::Metrics(args) => Box::pin(metrics::run(&cli.common, args)).await,
+        Command::Prometheus { command } => Box::pin(prometheus::run(&cli.common, command)).await,
         Command::Service { command } => Box::pin(service::run(&cli.common, command)).await,
         Command::SnapshotSchedule { command } => Box::pin(snapshot_schedule::run(&cli.common, command)).await,
         Command::Stack { command } => Box::pin(stack::run(&cli.common, command)).await,

@@ -1,8 +1,10 @@
 //! Metrics history: samples the host and its running guests every ten seconds into one round-robin file each.
 
 mod archive;
+mod counters;
 mod recorder;
 mod sample;
 
 pub use archive::MetricsArchive;
+pub use counters::{Counters, UsageCounters};
 pub use recorder::run_recorder;

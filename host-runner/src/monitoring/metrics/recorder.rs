@@ -5,10 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::archive::MetricsArchive;
+use super::counters::{Counters, UsageCounters};
 use super::sample::Reading;
 use crate::compute::manager::InstanceManager;
 use crate::compute::reconciler::IoReading;
@@ -21,8 +23,13 @@ use crate::sys::{clock, io_counters};
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 const SYSFS: &str = "/sys";
 
-/// Records the metrics of the host and its running guests until `cancel` fires.
-pub async fn run_recorder(instances: Arc<InstanceManager>, cancel: CancellationToken) {
+/// Records the metrics of the host and its running guests until `cancel` fires, and publishes each pass's
+/// counters in `latest`.
+pub async fn run_recorder(
+    instances: Arc<InstanceManager>,
+    latest: watch::Sender<Arc<UsageCounters>>,
+    cancel: CancellationToken,
+) {
     let state_dir = instances.files.agent_state_dir();
     let mut recorder = Recorder {
         host_sampler: UsageSampler::new(state_dir),
@@ -39,12 +46,17 @@ pub async fn run_recorder(instances: Arc<InstanceManager>, cancel: CancellationT
             })
             .await;
         let pass = tokio::task::spawn_blocking(move || {
-            recorder.record_host();
-            recorder.record_guests(&running);
-            recorder
+            let counters = UsageCounters {
+                host: recorder.record_host(),
+                instances: recorder.record_guests(&running),
+            };
+            (recorder, counters)
         });
         match pass.await {
-            Ok(returned) => recorder = returned,
+            Ok((returned, counters)) => {
+                recorder = returned;
+                latest.send_replace(Arc::new(counters));
+            }
             Err(error) => {
                 tracing::error!(%error, "metrics are no longer recorded; restart the agent");
                 return;
@@ -101,22 +113,23 @@ struct Recorder {
 }
 
 impl Recorder {
-    fn record_host(&mut self) {
+    fn record_host(&mut self) -> Option<Counters> {
         // The live usage sampler reads the same files and logs any error.
-        let Ok(usage) = self.host_sampler.sample() else {
-            return;
-        };
+        let usage = self.host_sampler.sample().ok()?;
         let (at, sysfs) = (Instant::now(), Path::new(SYSFS));
-        self.host.push(Reading {
+        let reading = Reading {
             at,
             cpu_percent: usage.cpu_percent,
             memory: usage.memory_used,
             disk: io_counters::physical_disks(sysfs).map(|counters| (at, counters)),
             network: io_counters::physical_interfaces(sysfs).map(|counters| (at, counters)),
-        });
+        };
+        self.host.push(reading);
+        Some(to_counters(self.host_sampler.cpu_time(), &reading))
     }
 
-    fn record_guests(&mut self, running: &[RunningGuest]) {
+    fn record_guests(&mut self, running: &[RunningGuest]) -> HashMap<Uuid, Counters> {
+        let mut counters = HashMap::with_capacity(running.len());
         let mut known = std::mem::take(&mut self.guests);
         for guest in running {
             let key = (guest.id, guest.pid);
@@ -125,9 +138,19 @@ impl Recorder {
                 .unwrap_or_else(|| (ProcessSampler::new(guest.pid), ArchiveWriter::new(&guest.dir)));
             if let Some(reading) = guest.read(&mut sampler) {
                 writer.push(reading);
+                counters.insert(guest.id, to_counters(sampler.cpu_time(), &reading));
                 self.guests.insert(key, (sampler, writer));
             }
         }
+        counters
+    }
+}
+
+fn to_counters(cpu: Duration, reading: &Reading) -> Counters {
+    Counters {
+        cpu,
+        disk: reading.disk.map(|(_, counters)| counters),
+        network: reading.network.map(|(_, counters)| counters),
     }
 }
 

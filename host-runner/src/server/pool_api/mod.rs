@@ -38,7 +38,7 @@ use super::error::ErrorResponse;
 use super::extract::{InstanceFilter, parse_json};
 use super::instance_change::InstanceChange;
 use super::query::check_parameters;
-use super::tokens::hash_secret;
+use super::tokens::{bearer_secret, find_token};
 use super::upgrade::{self, AccessEnd};
 use super::{ApiState, quotas};
 use crate::cluster::view::{deduplicate_instances, place_instance};
@@ -177,16 +177,7 @@ impl PoolApi {
 
     /// Identifies the caller by a bearer credential that is known, not revoked and not expired.
     fn authenticate(&self, headers: &HeaderMap) -> Result<Principal, ErrorResponse> {
-        let secret = headers
-            .get(header::AUTHORIZATION)
-            .and_then(|value| value.to_str().ok());
-        let secret = secret
-            .and_then(|value| value.strip_prefix("Bearer "))
-            .map(str::trim);
-        let Some(secret) = secret else {
-            let message = "missing token: send `Authorization: Bearer TOKEN`; create one with `host-runner token create`";
-            return Err(unauthorized(message));
-        };
+        let secret = bearer_secret(headers)?;
         if let Some(user) = self.api.users.registry.find_by_secret(secret) {
             if user.has_expired(now()) {
                 let error =
@@ -195,18 +186,8 @@ impl PoolApi {
             }
             return Ok(Principal::User(user));
         }
-        let digest = hash_secret(secret);
         let tokens = self.api.instances.admission.facts.cluster_config()?.tokens;
-        let found = tokens
-            .into_iter()
-            .find(|token| !token.revoked && token.digest == digest);
-        let Some(found) = found else {
-            return Err(unauthorized("the token is unknown or has been revoked"));
-        };
-        if found.ends_at.is_some_and(|end| end <= now()) {
-            return Err(unauthorized("the token has expired"));
-        }
-        Ok(Principal::Token(found))
+        Ok(Principal::Token(find_token(tokens, secret, now())?))
     }
 
     /// Lists all hosts. A token that is restricted to groups sees only their IDs and names.
@@ -619,13 +600,6 @@ fn forwarded_headers(principal: &Principal, headers: &HeaderMap) -> Vec<(header:
         Some((name, value))
     });
     on_behalf_of.into_iter().chain(forwarded).collect()
-}
-
-fn unauthorized(message: &str) -> ErrorResponse {
-    ErrorResponse::with_status(
-        StatusCode::UNAUTHORIZED,
-        ApiError::new(ErrorCode::NotAllowed, message),
-    )
 }
 
 fn parse_id(id: &str) -> Result<Uuid, ErrorResponse> {

@@ -15,11 +15,12 @@ mod table;
 #[cfg(test)]
 mod tests;
 
+use std::collections::HashMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use api::{ApiError, EventBody, Task, TaskKind, TaskStep, TaskStepKind, Timestamp};
+use api::{ApiError, EventBody, Task, TaskKind, TaskState, TaskStep, TaskStepKind, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -77,6 +78,11 @@ impl TaskLog {
     pub fn list(&self) -> Vec<Task> {
         let table = self.table();
         table.entries().rev().map(|entry| entry.task.clone()).collect()
+    }
+
+    /// Returns how many tasks have ended since the agent started, by kind and final state.
+    pub fn finished_counts(&self) -> HashMap<(TaskKind, TaskState), u64> {
+        self.table().finished_counts().clone()
     }
 
     /// Looks up a task by ID.

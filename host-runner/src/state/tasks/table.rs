@@ -228,6 +228,8 @@ pub(super) struct TaskTable {
     latest: HashMap<TaskKey, Uuid>,
     /// Requesters of operations that have not started yet.
     expected: HashMap<TaskKey, String>,
+    /// Number of tasks that have ended since the table was loaded, by kind and final state.
+    finished: HashMap<(TaskKind, TaskState), u64>,
     events: Vec<Task>,
     is_unsaved: bool,
 }
@@ -372,7 +374,15 @@ impl TaskTable {
             TaskOutcome::Succeeded => entry.end(TaskState::Succeeded, None, now),
             TaskOutcome::Cancelled => entry.end(TaskState::Cancelled, None, now),
         }
+        let (kind, new_state) = (entry.task.kind, entry.task.state);
+        if new_state != state {
+            *self.finished.entry((kind, new_state)).or_default() += 1;
+        }
         self.record_change(id, now);
+    }
+
+    pub(super) fn finished_counts(&self) -> &HashMap<(TaskKind, TaskState), u64> {
+        &self.finished
     }
 
     pub(super) fn fail(&mut self, spec: TaskSpec, error: ApiError, now: Timestamp) {

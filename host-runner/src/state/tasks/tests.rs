@@ -87,6 +87,17 @@ fn repeated_periodic_failure_is_one_task_that_clears_on_success() {
 }
 
 #[test]
+fn repeated_reports_count_each_ending_once() {
+    let (mut table, spec) = (TaskTable::default(), spec(TaskKind::Replication, 1));
+    table.fail(spec.clone(), error("unreachable"), at(1));
+    table.fail(spec.clone(), error("full"), at(2));
+    table.finish(&spec.key, TaskOutcome::Succeeded, at(3));
+    table.finish(&spec.key, TaskOutcome::Succeeded, at(4));
+    let count = |state: TaskState| table.finished_counts()[&(TaskKind::Replication, state)];
+    assert_eq!((count(TaskState::Failed), count(TaskState::Succeeded)), (1, 1));
+}
+
+#[test]
 fn dismissed_periodic_failure_returns_only_if_a_user_requests_the_attempt() {
     let (mut table, spec) = (TaskTable::default(), spec(TaskKind::Backup, 1));
     table.fail(spec.clone(), error("full"), at(0));

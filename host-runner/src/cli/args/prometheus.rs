@@ -1,0 +1,47 @@
+//! Arguments of `host-runner prometheus`.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use clap::{Args, Subcommand};
+
+use super::{JsonArgs, TargetArgs};
+
+/// Subcommands of `prometheus`.
+#[derive(Debug, Subcommand)]
+pub enum PrometheusCommand {
+    /// Show on which address each host serves its metrics
+    Status(PrometheusStatusArgs),
+    /// Serve the metrics of each host on a TCP port, to clients with a read-only API token
+    Enable(PrometheusEnableArgs),
+    /// Close the TCP port on each host
+    Disable(PrometheusStatusArgs),
+    /// Print the scrape configuration for prometheus.yml
+    Config(TargetArgs),
+    /// Print one host's current metrics, even if its TCP port is closed
+    Scrape(TargetArgs),
+}
+
+/// Options of the `prometheus` commands that print each host's status.
+#[derive(Debug, Args)]
+pub struct PrometheusStatusArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    #[command(flatten)]
+    pub output: JsonArgs,
+}
+
+/// Options of `prometheus enable`.
+#[derive(Debug, Args)]
+pub struct PrometheusEnableArgs {
+    #[command(flatten)]
+    pub status: PrometheusStatusArgs,
+
+    /// IP address to listen on; an address of one host needs --on
+    #[arg(long, value_name = "IP", default_value_t = IpAddr::V4(Ipv4Addr::UNSPECIFIED))]
+    pub address: IpAddr,
+
+    /// TCP port to listen on; with 0, each host chooses a free one and keeps it
+    #[arg(long, default_value_t = api::METRICS_PORT_DEFAULT)]
+    pub port: u16,
+}

@@ -1,0 +1,148 @@
+//! The Prometheus endpoint, the router of its TCP listener, and the endpoints that configure that listener.
+
+use std::sync::Arc;
+
+use api::{ApiError, EnableMetricsListener, ErrorCode, MetricsListenerStatus, PoolToken, TokenRight};
+use axum::Router;
+use axum::extract::State;
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::middleware::map_response;
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::get;
+
+use super::ApiState;
+use super::contract::JsonResponse;
+use super::error::ErrorResponse;
+use super::extract::JsonBody;
+use super::tokens::{bearer_secret, find_token};
+use crate::monitoring::prometheus::listener::scrape_target;
+use crate::monitoring::prometheus::{CONTENT_TYPE, ScrapeInputs, render};
+use crate::sys::clock::now;
+
+type StatusResult = Result<JsonResponse<MetricsListenerStatus>, ErrorResponse>;
+
+/// Returns the current metrics of the host and its instances in Prometheus's text format.
+#[utoipa::path(
+    get, path = "/metrics",
+    operation_id = "prometheus_metrics",
+    responses((status = 200, body = String, content_type = "text/plain", description = "Exposition format 0.0.4"))
+)]
+pub async fn scrape(State(api): State<ApiState>) -> Result<Response, ErrorResponse> {
+    let (instances, _) = api.instances.registry.snapshot().await;
+    let backups = api.backups.status().await;
+    let inputs = ScrapeInputs {
+        now: now(),
+        host: api.instances.admission.facts.current(),
+        usage: api.usage.last_published(),
+        counters: Arc::clone(&api.usage_counters.borrow()),
+        instances,
+        backups,
+        tasks: api.instances.task_log.list(),
+        finished_tasks: api.instances.task_log.finished_counts(),
+    };
+    let text = render(&inputs)
+        .map_err(|error| ApiError::new(ErrorCode::Internal, format!("cannot encode the metrics: {error}")))?;
+    Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response())
+}
+
+/// Returns the status of the TCP listener for Prometheus.
+#[utoipa::path(
+    get, path = "/v1/metrics-listener",
+    operation_id = "metrics_listener",
+    responses((status = 200, body = MetricsListenerStatus))
+)]
+pub async fn status(State(api): State<ApiState>) -> StatusResult {
+    let facts = &api.instances.admission.facts;
+    let (host, pool, state) = (
+        facts.current(),
+        facts.cluster_config()?,
+        api.metrics_listener.state(),
+    );
+    let name = pool.member(host.id).map_or(&host.hostname, |member| &member.name);
+    Ok(JsonResponse(MetricsListenerStatus {
+        host_name: name.clone(),
+        address: state.address,
+        target: state.address.map(|address| scrape_target(address, &host)),
+        problem: state.problem,
+    }))
+}
+
+/// Enables the TCP listener for Prometheus, or changes its address. Idempotent.
+///
+/// The listener serves only `GET /metrics`, without TLS. It requires an API token that has only the `look`
+/// permission and is not restricted to groups.
+#[utoipa::path(
+    put, path = "/v1/metrics-listener",
+    operation_id = "enable_metrics_listener",
+    request_body = EnableMetricsListener,
+    responses(
+        (status = 200, body = MetricsListenerStatus),
+        (status = 409, body = ApiError, description = "The port is in use"),
+        (status = 422, body = ApiError, description = "The host cannot listen on the address"),
+    )
+)]
+pub async fn enable(
+    State(api): State<ApiState>,
+    JsonBody(request): JsonBody<EnableMetricsListener>,
+) -> StatusResult {
+    let changed = api.metrics_listener.set_address(Some(request.address)).await;
+    changed.map_err(|error| error.to_api())?;
+    status(State(api)).await
+}
+
+/// Disables the TCP listener for Prometheus and closes its connections. Idempotent.
+#[utoipa::path(
+    delete, path = "/v1/metrics-listener",
+    operation_id = "disable_metrics_listener",
+    responses((status = 200, body = MetricsListenerStatus))
+)]
+pub async fn disable(State(api): State<ApiState>) -> StatusResult {
+    let changed = api.metrics_listener.set_address(None).await;
+    changed.map_err(|error| error.to_api())?;
+    status(State(api)).await
+}
+
+/// Returns the router of the TCP listener.
+///
+/// Anyone on the network can reach it, so it shares no route with the other routers, and its refusals bypass
+/// [`ErrorResponse`], which would let a stranger fill the log.
+pub fn metrics_router(api: ApiState) -> Router {
+    Router::new()
+        .route("/metrics", get(scrape_with_token))
+        .layer(map_response(close_connection))
+        .with_state(api)
+}
+
+async fn scrape_with_token(State(api): State<ApiState>, headers: HeaderMap) -> Response {
+    let Ok(pool) = api.instances.admission.facts.cluster_config() else {
+        return (
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "cannot read the pool's tokens\n",
+        )
+            .into_response();
+    };
+    match bearer_secret(&headers).and_then(|secret| find_token(pool.tokens, secret, now())) {
+        Ok(token) if may_scrape(&token) => scrape(State(api)).await.into_response(),
+        Ok(_) => {
+            let reason = "use a token that has only the read permission and is not restricted to groups\n";
+            (StatusCode::FORBIDDEN, reason).into_response()
+        }
+        Err(error) => {
+            let challenge = [(header::WWW_AUTHENTICATE, "Bearer")];
+            (StatusCode::UNAUTHORIZED, challenge, format!("{error}\n")).into_response()
+        }
+    }
+}
+
+/// The metrics name every instance, so the token must cover all groups. It travels unencrypted, so it must not
+/// be able to change anything.
+fn may_scrape(token: &PoolToken) -> bool {
+    let is_read_only = token.rights.iter().all(|right| *right == TokenRight::Look);
+    token.groups.is_empty() && token.rights.contains(&TokenRight::Look) && is_read_only
+}
+
+/// Allows one request per connection, so that the connection's time limit never cuts a later scrape short.
+async fn close_connection(mut response: Response) -> Response {
+    (response.headers_mut()).insert(header::CONNECTION, HeaderValue::from_static("close"));
+    response
+}
