@@ -9,6 +9,7 @@ pub(crate) mod notifications;
 pub(crate) mod plans;
 pub(crate) mod pool_sync;
 pub(crate) mod power;
+pub(crate) mod prometheus;
 pub(crate) mod tasks;
 pub(crate) mod tokens;
 pub(crate) mod updates;

@@ -10,7 +10,10 @@ use crate::error::AppError;
 /// Returns the settings and the latest reading of the UPS.
 pub(crate) async fn status(app: &App, context: &RequestContext, host: Uuid) -> Result<UpsStatus, AppError> {
     let client = app.hosts().client(host)?;
-    client.ups(context).await.map_err(|err| app.agent_error(host, err))
+    client
+        .ups(context)
+        .await
+        .map_err(|err| app.agent_error(host, err))
 }
 
 /// Makes the host monitor a UPS, or none.

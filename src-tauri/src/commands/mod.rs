@@ -20,6 +20,7 @@ use crate::cluster::mesh;
 use crate::cluster::notifications;
 use crate::cluster::plans;
 use crate::cluster::power;
+use crate::cluster::prometheus;
 use crate::cluster::tasks;
 use crate::cluster::tokens;
 use crate::cluster::{updates, ups};
@@ -228,8 +229,12 @@ async fn run(app: &Arc<App>, context: &RequestContext, command: Command) -> Resu
         Command::UserKeyAuthorize { host } => to_json(hosts::authorize_key(app.hosts(), host).await?),
         Command::HostPowerSet { host, action } => to_json(power::perform(app, context, host, action).await?),
         Command::HostWake { host } => to_json(power::wake(app, host).await?),
-        Command::RollingUpdatePreview { host, options } => to_json(updates::preview(app, context, host, &options).await?),
-        Command::RollingUpdateStart { host, id, options } => to_json(updates::start(app, context, host, id, &options).await?),
+        Command::RollingUpdatePreview { host, options } => {
+            to_json(updates::preview(app, context, host, &options).await?)
+        }
+        Command::RollingUpdateStart { host, id, options } => {
+            to_json(updates::start(app, context, host, id, &options).await?)
+        }
         Command::RollingUpdateGet { host } => to_json(updates::latest(app, context, host).await?),
         Command::UpsGet { host } => to_json(ups::status(app, context, host).await?),
         Command::UpsSet { host, ups: request } => to_json(ups::set(app, context, host, request).await?),
@@ -417,6 +422,10 @@ async fn run(app: &Arc<App>, context: &RequestContext, command: Command) -> Resu
         Command::InventorySave {} => to_json(scheduling::save_inventory(app).await?),
         Command::SettingsSet { settings } => to_json(save_settings(app, settings).await?),
         Command::ReleaseCheck { source } => to_json(releases::fetch_newest(&source).await?),
+        Command::MetricsListenersList {} => to_json(prometheus::list(app, context).await),
+        Command::MetricsListenersSet { address } => {
+            to_json(prometheus::set_address(app, context, address).await)
+        }
         Command::MetricsCharts {
             host,
             instance,
@@ -641,6 +650,8 @@ fn wire_name(command: &Command) -> &'static str {
         Command::InventorySave {} => "inventory_save",
         Command::SettingsSet { .. } => "settings_set",
         Command::ReleaseCheck { .. } => "versions_look",
+        Command::MetricsListenersList {} => "metrics_listeners_list",
+        Command::MetricsListenersSet { .. } => "metrics_listeners_set",
         Command::MetricsCharts { .. } => "metrics_charts",
     }
 }
@@ -743,6 +754,7 @@ impl CommandTarget {
             | Command::InventorySave {}
             | Command::NotificationsSet { .. }
             | Command::NotificationsTest {}
+            | Command::MetricsListenersSet { .. }
             | Command::SettingsSet { .. }
             | Command::TemplateSave { .. }
             | Command::TemplateRemove { .. }
@@ -772,6 +784,7 @@ impl CommandTarget {
             | Command::HostLog { host, .. } => target(Some(*host), None, false),
             Command::HostSuggest {}
             | Command::TokensList {}
+            | Command::MetricsListenersList {}
             | Command::UsersList {}
             | Command::RosterDecode { .. }
             | Command::ClassPreview { .. }

@@ -3,6 +3,7 @@
 //! The UI depends on the serialized names, some of which differ from the Rust names.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use api::{
     ApiError, AuditPage, Autostart, BackupInfo, BackupLocation, ConsoleLogin, CreateToken, CreatedToken,
@@ -25,6 +26,7 @@ use super::plan::{
 use super::pool_view::{
     ActivityEntry, FileUpload, HostAddress, PoolHost, PoolSnapshot, ReleaseInfo, Settings, Template,
 };
+use super::prometheus::MetricsListeners;
 use super::provisioning::{HostSuggestion, InstallConfirmation, InstallProposal};
 use super::recovery::HostRecovery;
 use super::tasks::{TaskAction, TaskList};
@@ -999,6 +1001,13 @@ pub enum Command {
         /// URL of the app's git repository.
         source: String,
     },
+    /// Returns the status of every host's metrics listener, and the configuration for Prometheus.
+    MetricsListenersList {},
+    /// Makes every host serve its metrics on an address.
+    MetricsListenersSet {
+        /// `None` disables the listeners.
+        address: Option<SocketAddr>,
+    },
     /// Returns charts of the recorded usage of an instance or a host. Whatever was not measured has no chart.
     /// Fails with `no_such_endpoint` if the host's agent is too old to record metrics.
     MetricsCharts {
@@ -1142,6 +1151,8 @@ pub struct CommandResults {
     inventory_save: SavedFile,
     settings_set: Settings,
     versions_look: ReleaseInfo,
+    metrics_listeners_list: MetricsListeners,
+    metrics_listeners_set: Vec<HostOutcome>,
     metrics_charts: Vec<MetricsChart>,
 }
 

@@ -11,6 +11,7 @@ mod metrics;
 mod plan;
 mod pool_view;
 mod portal;
+mod prometheus;
 mod provisioning;
 mod recovery;
 mod tasks;
@@ -37,6 +38,7 @@ pub use pool_view::{
     PoolHost, PoolSnapshot, ReleaseInfo, Settings, Template, ThemeChoice, UiEvent, UploadOutcome, ViewMode,
 };
 pub use portal::{PortalAction, PortalOverview, SessionGrant, SessionScope};
+pub use prometheus::{HostMetricsListener, MetricsListeners};
 pub use provisioning::{
     HostProbe, HostSuggestion, InstallConfirmation, InstallMethod, InstallPlan, InstallPrivileges,
     InstallProposal, InstallStatus, InstallStep, OtherRuntime, SuggestionSource,

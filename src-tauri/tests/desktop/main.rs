@@ -25,6 +25,7 @@ mod mock_pool_api;
 mod plans;
 mod pool;
 mod portal;
+mod prometheus;
 mod recovery;
 mod retries;
 mod session;

@@ -6,6 +6,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 // Preload the on-demand page, so that queries do not time out on a busy computer.
 import './pages/SettingsPage';
 import { initI18n } from '../i18n';
+import { TAKEN_PORT } from '../platform/testing/prometheus';
 import { ScriptedPlatform } from '../platform/testing/scripted';
 import type { Session } from '../session';
 import { openScene } from '../testing/openScene';
@@ -44,6 +45,30 @@ it('saves a notification target, then tests it and shows each host’s result', 
     { name: 'notifications_set', args: { target: 'ops@example.org' } },
     { name: 'notifications_test', args: {} },
   ]);
+});
+
+it('shows the Prometheus configuration only while the metrics listeners are enabled', async () => {
+  const { user, platform } = await openSettings('one');
+  const card = within(screen.getByRole('region', { name: 'Prometheus' }));
+  expect(await card.findByRole('listitem')).toHaveTextContent('Disabled');
+  await user.selectOptions(card.getByLabelText('Listen on'), '127.0.0.1 only');
+  await user.click(card.getByRole('button', { name: 'Enable metrics' }));
+  expect(await card.findByRole('group', { name: 'Prometheus configuration' })).toHaveTextContent('127.0.0.1:9766');
+  await user.click(card.getByRole('button', { name: 'Disable metrics' }));
+  await waitFor(() => expect(card.queryByRole('group', { name: 'Prometheus configuration' })).toBeNull());
+  expect(platform.commands.filter(({ name }) => name === 'metrics_listeners_set').map(({ args }) => args)).toEqual([{ address: '127.0.0.1:9766' }, { address: null }]);
+});
+
+it('sends no invalid metrics port, and shows a host’s refusal of a valid one', async () => {
+  const { user, platform } = await openSettings('one');
+  const card = within(screen.getByRole('region', { name: 'Prometheus' }));
+  const port = card.getByLabelText('Port');
+  await user.type(port, '0{Enter}');
+  expect(port).toBeInvalid();
+  expect(platform.commands.some(({ name }) => name === 'metrics_listeners_set')).toBe(false);
+  await user.clear(port);
+  await user.type(port, `${String(TAKEN_PORT)}{Enter}`);
+  await waitFor(() => expect(card.getByRole('listitem')).toHaveTextContent(/Disabled.*the port is in use/));
 });
 
 it('announces a newer version only after an update source is set, and installs nothing', async () => {

@@ -2,6 +2,7 @@ import { IfSupported } from '../../components/IfSupported';
 import { AboutCard } from '../../features/settings/AboutCard';
 import { NotificationsCard } from '../../features/settings/NotificationsCard';
 import { AccessibilityCard, AppearanceCard, PlacementPolicyCard } from '../../features/settings/PreferenceCards';
+import { PrometheusCard } from '../../features/settings/PrometheusCard';
 import { TokensCard } from '../../features/settings/TokensCard';
 import { useI18n } from '../../i18n/useI18n';
 import { Columns, Page } from '../../primitives/Page';
@@ -23,6 +24,7 @@ export function SettingsPage() {
         aside={
           <IfSupported feature="administration">
             <NotificationsCard />
+            <PrometheusCard />
             <AboutCard />
           </IfSupported>
         }

@@ -32,6 +32,7 @@ import { placement } from './placement';
 import { plans } from './plans';
 import { practice } from './practice';
 import { portal } from './portal';
+import { prometheus } from './prometheus';
 import { recoveryReport } from './recoveryReport';
 import { restoreTests } from './restoreTests';
 import { replication } from './replication';
@@ -97,6 +98,7 @@ export const en = {
   ...audit,
   ...health,
   ...metrics,
+  ...prometheus,
   ...plans,
   ...activity,
   ...tasks,

@@ -33,6 +33,7 @@ import { placement } from './placement';
 import { plans } from './plans';
 import { practice } from './practice';
 import { portal } from './portal';
+import { prometheus } from './prometheus';
 import { recoveryReport } from './recoveryReport';
 import { restoreTests } from './restoreTests';
 import { replication } from './replication';
@@ -95,6 +96,7 @@ export const zhCN: Catalogue = {
   ...audit,
   ...health,
   ...metrics,
+  ...prometheus,
   ...plans,
   ...activity,
   ...tasks,

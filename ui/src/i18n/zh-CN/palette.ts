@@ -91,7 +91,7 @@ export const palette: InWords<typeof english> = {
   'palette.also.page.backups': '还原 恢复 恢复密钥 定时 每天 保留策略',
   'palette.also.page.ha': '复制 副本 故障转移 故障切换 仲裁 隔离 集群 容灾',
   'palette.also.page.tasks': '日志 事件 审计 活动记录 历史 失败 进度',
-  'palette.also.page.settings': '偏好 令牌 权限 通知 邮件 调度策略 外观 关于 版本 更新',
+  'palette.also.page.settings': '偏好 令牌 权限 通知 邮件 Prometheus Grafana 调度策略 外观 关于 版本 更新',
   'palette.also.instance.snapshots': '创建 回滚 克隆',
   'palette.also.instance.backups': '还原 恢复',
   'palette.also.instance.hardware': '编辑 修改 变配 扩容 内存 添加磁盘',

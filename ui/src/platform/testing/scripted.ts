@@ -50,6 +50,7 @@ import { isExportCommand, ScriptedExports } from './exports';
 import { applyHardware, applyPendingHardware, withoutPendingHardware } from './hardware';
 import { isImportCommand, ScriptedImports } from './imports';
 import { buildMetricsCharts } from './metrics';
+import { ScriptedMetricsListeners } from './prometheus';
 import { listDisksAtStake, generatePlan, checkRecovery, findReserveViolations } from './plans';
 import { predictRecovery } from './recovery';
 import { ScriptedRestoreTests } from './restoreTests';
@@ -135,6 +136,7 @@ export class ScriptedPlatform implements Platform {
   private readonly backupTargets = new ScriptedBackupTargets();
   private readonly restoreTests = new ScriptedRestoreTests();
   private readonly exports = new ScriptedExports();
+  private readonly metricsListeners = new ScriptedMetricsListeners();
   readonly users = new ScriptedUsers({ pool: () => this.pool, update: (update) => this.updatePool(update) });
   readonly imports = new ScriptedImports({
     pool: () => this.pool,
@@ -412,6 +414,10 @@ export class ScriptedPlatform implements Platform {
       case 'settings_set':
         this.settings = command.args.settings;
         return this.settings;
+      case 'metrics_listeners_list':
+        return this.metricsListeners.list(this.pool);
+      case 'metrics_listeners_set':
+        return this.metricsListeners.set(this.pool, command.args.address);
       case 'metrics_charts':
         return buildMetricsCharts(this.pool, command.args);
       case 'machine_drain_set':
