@@ -220,6 +220,10 @@ impl Contract1Response for DeletedInstance {
     fn to_contract_1(_answer: &mut Value) {}
 }
 
+impl Contract1Response for crate::PoolArrival {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
 impl Contract1Response for AuditPage {
     fn to_contract_1(_answer: &mut Value) {}
 }

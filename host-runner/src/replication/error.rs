@@ -38,6 +38,20 @@ pub enum ReplicationError {
     /// The destination's agent predates the hardware section.
     #[error("the other host's agent does not support this instance's hardware settings; upgrade that agent")]
     HardwareUnsupported,
+    /// The source or the destination refuses a move between pools.
+    #[error("cannot move {name} to the other pool: {reason}")]
+    PoolMoveRefused {
+        /// The instance's name.
+        name: String,
+        /// The cause and the remedy.
+        reason: String,
+    },
+    /// This host has no record of a move between pools.
+    #[error("no record of the move {id} between pools")]
+    NoArrival {
+        /// The arrival's ID.
+        id: Uuid,
+    },
     /// The replication interval is out of range.
     #[error(
         "the replication interval must be 1 to {REPLICATION_MINUTES_MAX} minutes, not {minutes}; \
@@ -247,7 +261,7 @@ impl ReplicationError {
             Self::InsufficientSpace { needed, free } => ApiError::new(ErrorCode::InsufficientDisk, message)
                 .with("needed_mib", *needed)
                 .with("free_mib", *free),
-            Self::NoReplica { id } => {
+            Self::NoReplica { id } | Self::NoArrival { id } => {
                 ApiError::new(ErrorCode::InstanceNotFound, message).with("id", id.to_string())
             }
             Self::Draining { host } => ApiError::new(ErrorCode::PlacementRule, message)
@@ -286,6 +300,7 @@ impl ReplicationError {
                 .with("storage", storage.as_str()),
             Self::CephTakenOver => ApiError::new(ErrorCode::MayRunElsewhere, message),
             Self::SameHost
+            | Self::PoolMoveRefused { .. }
             | Self::CephNotFenced(_)
             | Self::NoSpaceForExport { .. }
             | Self::MirrorBroken(_)

@@ -37,7 +37,10 @@ impl ReplicationManager {
         let Ok(replicas) = spawn_blocking_thread(move || store.list()).await else {
             return;
         };
-        for replica in replicas {
+        for replica in replicas
+            .into_iter()
+            .filter(|replica| !self.is_arriving(replica.id))
+        {
             let (this, id) = (Arc::clone(self), replica.id);
             // Spawned, because turning a replica into an instance must not be cancelled.
             let collected = tokio::spawn(async move {

@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use api::client::RequestContext;
+use api::client::{Client, RequestContext};
 use api::{ApiError, Instance, MigrateInstance, MigrationPhase, StopInstance, TaskKind, Timestamp};
 use uuid::Uuid;
 
@@ -33,11 +33,18 @@ enum MigrationExit {
     Finished,
     /// The migration cannot proceed.
     Failed(ApiError),
+    /// The destination does not respond, but may come back.
+    Unreachable(Box<ReplicationError>),
 }
 
 impl From<ReplicationError> for MigrationExit {
     fn from(error: ReplicationError) -> Self {
-        Self::Failed(error.to_api())
+        match &error {
+            ReplicationError::NoResponse(cause) if !cause.needs_user_action() => {
+                Self::Unreachable(Box::new(error))
+            }
+            _ => Self::Failed(error.to_api()),
+        }
     }
 }
 
@@ -112,7 +119,8 @@ impl ReplicationManager {
                 return Ok(None);
             };
             if migration.step == MigrationPhase::HandingOver {
-                if migration.is_committed || migration.problem.is_none() {
+                // Another pool would never hear of the skipped epoch.
+                if migration.is_committed || migration.problem.is_none() || migration.arrival.is_some() {
                     return Err(InstanceError::Migrating);
                 }
                 // The unreachable destination may have claimed the next epoch. Skip it, so that the
@@ -148,11 +156,16 @@ impl ReplicationManager {
             let error = match self.advance_migration(&record, migration).await {
                 Ok(()) => continue,
                 Err(MigrationExit::Finished) => return,
+                Err(MigrationExit::Unreachable(error)) if can_wait_for_destination(migration) => {
+                    let _retry = self.wait_and_retry(id, &error).await;
+                    continue;
+                }
+                Err(MigrationExit::Unreachable(error)) => error.to_api(),
                 Err(MigrationExit::Failed(error)) => error,
             };
             tracing::warn!(instance = %id, %error, "migration failed; the instance stays on this host");
             let mark_failed = |record: &mut InstanceRecord| {
-                if record.active_migration().is_some() {
+                if (record.active_migration()).is_some_and(|current| current.arrival == migration.arrival) {
                     abandon_migration(record, Some(error));
                 }
             };
@@ -182,7 +195,8 @@ impl ReplicationManager {
         migration: &MigrationState,
     ) -> Result<(), MigrationExit> {
         let (id, destination) = (record.id, migration.destination);
-        if self.mesh.client(destination).is_none()
+        if migration.arrival.is_none()
+            && self.mesh.client(destination).is_none()
             && self.is_configured_peer(destination)
             && self.started_at.elapsed() < DESTINATION_DISCOVERY_TIMEOUT
         {
@@ -216,13 +230,17 @@ impl ReplicationManager {
                     return Ok(());
                 }
                 if record.may_be_running() {
-                    replicated_at = Some(self.precopy(record, destination).await?);
+                    replicated_at = Some(self.precopy(record, migration).await?);
                 }
-                let report = self
-                    .fetch_report(destination, &record.claim(self.host_id()))
-                    .await;
-                keeps_ha = report.is_ok_and(|report| !report.is_legacy);
-                MigrationPhase::Carrying
+                if migration.arrival.is_some() {
+                    MigrationPhase::Stopping
+                } else {
+                    let report = self
+                        .fetch_report(destination, &record.claim(self.host_id()))
+                        .await;
+                    keeps_ha = report.is_ok_and(|report| !report.is_legacy);
+                    MigrationPhase::Carrying
+                }
             }
             MigrationPhase::Carrying if !record.may_be_running() || !record.intent.wanted_running => {
                 MigrationPhase::Stopping
@@ -245,7 +263,8 @@ impl ReplicationManager {
                 return Ok(());
             }
             MigrationPhase::Stopping => {
-                replicated_at = Some(self.send_checkpoint(id, destination).await?);
+                let client = self.destination_client(migration).await?;
+                replicated_at = Some(self.send_checkpoint_through(&client, id).await?);
                 MigrationPhase::HandingOver
             }
             MigrationPhase::HandingOver => return self.finish_migration(id, migration).await,
@@ -283,29 +302,41 @@ impl ReplicationManager {
         Ok(())
     }
 
+    async fn destination_client(&self, migration: &MigrationState) -> Result<Client, ReplicationError> {
+        match migration.arrival {
+            Some(arrival) => self.arrival_client(arrival).await,
+            None => self.client(migration.destination),
+        }
+    }
+
     /// Sends the disks while the guest runs. Returns the time of the checkpoint on the destination.
     async fn precopy(
         &self,
         record: &InstanceRecord,
-        destination: Uuid,
+        migration: &MigrationState,
     ) -> Result<Timestamp, ReplicationError> {
-        let id = record.id;
-        if let Some(checkpoint) = record.mirror_to(destination).and(record.replicated_checkpoint()) {
+        let (id, client) = (record.id, self.destination_client(migration).await?);
+        if let Some(checkpoint) = record
+            .mirror_to(migration.destination)
+            .and(record.replicated_checkpoint())
+        {
             // The destination has the data. Offering its own checkpoint again updates the manifest.
-            return self
-                .send_snapshot(&self.client(destination)?, id, checkpoint.info.id)
-                .await;
+            return self.send_snapshot(&client, id, checkpoint.info.id).await;
         }
         let started_at = Instant::now();
-        let taken_at = self.send_checkpoint(id, destination).await?;
+        let taken_at = self.send_checkpoint_through(&client, id).await?;
         if started_at.elapsed() > PRECOPY_REPEAT_THRESHOLD {
-            return self.send_checkpoint(id, destination).await;
+            return self.send_checkpoint_through(&client, id).await;
         }
         Ok(taken_at)
     }
 
     async fn finish_migration(&self, id: Uuid, migration: &MigrationState) -> Result<(), MigrationExit> {
-        match self.hand_over(id, migration).await {
+        let outcome = match migration.arrival {
+            Some(arrival) => self.hand_over_to_pool(id, migration, arrival).await,
+            None => self.hand_over(id, migration).await,
+        };
+        match outcome {
             HandoverOutcome::Done => Err(MigrationExit::Finished),
             HandoverOutcome::Refused(error) => Err(error.into()),
             HandoverOutcome::Unknown(error) => self.wait_and_retry(id, &error).await,
@@ -324,6 +355,12 @@ impl ReplicationManager {
         tokio::time::sleep(RETRY_INTERVAL).await;
         Ok(())
     }
+}
+
+/// Returns whether a migration outlasts a lost connection. A move to another pool may take days over a slow link,
+/// so it does unless the guest was shut down for it.
+fn can_wait_for_destination(migration: &MigrationState) -> bool {
+    migration.arrival.is_some() && (migration.step == MigrationPhase::Copying || !migration.start)
 }
 
 /// Checks that the agent can still control the guest.

@@ -41,6 +41,7 @@ mod migration_handover;
 mod mirror;
 mod ownership;
 mod ownership_exchange;
+mod pool_move;
 mod promotion;
 mod replica_layout;
 mod replica_metadata;
@@ -75,6 +76,7 @@ use self::claims::ClaimTable;
 use self::jobs::ReplicationStatus;
 use self::mirror::{ActiveExports, ActiveMirrors};
 use self::ownership::{OfferVerdict, evaluate_offer};
+use self::pool_move::PoolMoves;
 use self::replica_metadata::ReplicaMetadata;
 use self::shared_storage::ManifestPublisher;
 
@@ -123,6 +125,7 @@ pub struct ReplicationManager {
     busy_instances: Mutex<BTreeSet<Uuid>>,
     /// The latest known owner of each instance.
     pub claims: Arc<ClaimTable>,
+    pool_moves: PoolMoves,
     statuses: Mutex<BTreeMap<Uuid, ReplicationStatus>>,
     /// Snapshots that a backup is about to read. Dropping the backup's `Arc` releases the pin.
     pins: Mutex<Vec<Weak<Uuid>>>,
@@ -151,6 +154,7 @@ impl ReplicationManager {
             exports: ActiveExports::default(),
             busy_instances: Mutex::default(),
             claims: Arc::new(ClaimTable::open(instances.files.agent_state_dir())),
+            pool_moves: PoolMoves::open(instances.files.agent_state_dir()),
             statuses: Mutex::default(),
             pins: Mutex::default(),
             ha: OnceLock::new(),
@@ -372,7 +376,11 @@ impl ReplicationManager {
                 self.update_problems(&records, had_quorum_at.elapsed());
             }
         };
-        tokio::join!(cancel.run_until_cancelled(reconcile), self.sync_claims(&cancel));
+        tokio::join!(
+            cancel.run_until_cancelled(reconcile),
+            self.sync_claims(&cancel),
+            Box::pin(self.run_pool_move_upkeep(&cancel))
+        );
         self.mirrors.wait_until_ended().await;
     }
 

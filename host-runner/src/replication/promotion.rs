@@ -275,7 +275,9 @@ impl ReplicationManager {
             // A retry of a request that already succeeded.
             return Ok(instance);
         }
-        let metadata = self.replicas.get(id).ok_or(ReplicationError::NoReplica { id })?;
+        // The disks of an arrival belong to another pool, where the instance may be running.
+        let metadata = self.replicas.get(id).filter(|_| !self.is_arriving(id));
+        let metadata = metadata.ok_or(ReplicationError::NoReplica { id })?;
         let version = metadata.data_version().ok_or_else(invalid_manifest)?;
         let mut record = record_from_replica(&metadata, start).ok_or_else(invalid_manifest)?;
         let mut current = CurrentDisks::default();

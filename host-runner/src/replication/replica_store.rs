@@ -280,6 +280,19 @@ impl ReplicaStore {
     /// Like [`remove`](Self::remove), for a caller that already holds the replica's
     /// [lock](Self::lock_replica).
     pub async fn remove_locked(&self, id: Uuid, lock: OwnedMutexGuard<()>) -> Result<(), ReplicationError> {
+        self.remove_holding(id, Some(lock)).await
+    }
+
+    /// Like [`remove`](Self::remove), for a caller that holds the replica's lock and needs it afterwards.
+    pub async fn remove_files(&self, id: Uuid) -> Result<(), ReplicationError> {
+        self.remove_holding(id, None).await
+    }
+
+    async fn remove_holding(
+        &self,
+        id: Uuid,
+        lock: Option<OwnedMutexGuard<()>>,
+    ) -> Result<(), ReplicationError> {
         let (dir, files) = (self.dir(id), self.files.clone());
         let removed = spawn_blocking_thread(move || {
             let _lock = lock;

@@ -28,6 +28,7 @@ impl ReplicationManager {
                 log.finish(&TaskKey::for_id(task.kind, id), outcome);
             }
         }
+        self.finish_pool_move_tasks(records);
         let open_replications = log.open_tasks(TaskKind::Replication);
         for id in open_replications.iter().filter_map(|task| task.target.instance) {
             if records.get(&id).and_then(replication_job).is_none() {
@@ -57,9 +58,14 @@ impl ReplicationManager {
             MigrationPhase::HandingOver => TaskStepKind::HandOver,
             MigrationPhase::Failed | MigrationPhase::Unknown => return,
         };
-        let spec = TaskSpec::for_instance(TaskKind::Migration, record.id, &record.spec.name);
+        let task = |kind| TaskSpec::for_instance(kind, record.id, &record.spec.name);
+        let spec = if migration.arrival.is_some() {
+            task(TaskKind::PoolMove)
+        } else {
+            task(TaskKind::Migration).with_destination(migration.destination)
+        };
         let (log, key) = (&self.instances.task_log, spec.key.clone());
-        log.start(spec.with_destination(migration.destination));
+        log.start(spec);
         log.progress(&key, step, record.runtime.sent_percent, migration.problem.clone());
     }
 
@@ -95,6 +101,7 @@ fn migration_outcome(
     owner: Option<Uuid>,
 ) -> Option<TaskOutcome> {
     let migration = record.and_then(|record| record.intent.migration.as_ref());
+    let migration = migration.filter(|migration| migration.arrival.is_none());
     let is_deleting = record.is_some_and(|record| record.intent.deleting);
     // A failover also makes the destination the owner, but from an older replica.
     let is_superseded = record.is_some_and(|record| record.intent.superseded_by.is_some());

@@ -84,22 +84,30 @@ impl ReplicationManager {
         id: Uuid,
         destination: Uuid,
     ) -> Result<Timestamp, ReplicationError> {
-        let client = self.client(destination)?;
+        self.send_checkpoint_through(&self.client(destination)?, id).await
+    }
+
+    /// Like [`send_checkpoint`](Self::send_checkpoint), to the host that `client` reaches.
+    pub(super) async fn send_checkpoint_through(
+        &self,
+        client: &Client,
+        id: Uuid,
+    ) -> Result<Timestamp, ReplicationError> {
         let record = self.get_record(id).await?;
         if record.spec.disks.is_empty() {
             // A diskless instance consists of its manifest only.
             let checkpoint = self.pin_checkpoint(record, None).await?;
-            self.upload_checkpoint(&client, id, &checkpoint).await?;
+            self.upload_checkpoint(client, id, &checkpoint).await?;
             return Ok(checkpoint.offer.taken_at);
         }
         // Retry an unsent snapshot first: part of it may have arrived, and a host that keeps refusing must
         // not cost one new layer per attempt.
         if let Some(unsent) = self.unsent_snapshot(&record) {
-            self.send_snapshot(&client, id, unsent).await?;
+            self.send_snapshot(client, id, unsent).await?;
         }
         let snapshot_id = Uuid::now_v7();
         self.take_checkpoint(id, snapshot_id, false).await?;
-        self.send_snapshot(&client, id, snapshot_id).await
+        self.send_snapshot(client, id, snapshot_id).await
     }
 
     /// Returns the snapshot of an earlier failed transfer, unless a disk has been added since.
@@ -299,7 +307,14 @@ impl ReplicationManager {
         let (record, mut offer) = (self.get_record(id).await?, checkpoint.offer.clone());
         let needs_support = record.spec.needs_hardware_support();
         let has_newer_sidecars = offer.beside.keys().any(|name| is_newer_sidecar(name));
-        if (needs_support || has_newer_sidecars) && client.snapshot(&context).await?.host.hardware.is_none() {
+        // An agent that takes instances from another pool supports both, and shows that pool nothing else.
+        let is_peer = record
+            .active_migration()
+            .is_none_or(|migration| migration.arrival.is_none());
+        if is_peer
+            && (needs_support || has_newer_sidecars)
+            && client.snapshot(&context).await?.host.hardware.is_none()
+        {
             // An older agent would store the replica, and later start it with other hardware or not at all. A
             // replica can do without the state of a TPM that is turned off, but a migration would destroy it.
             if needs_support || record.active_migration().is_some() {

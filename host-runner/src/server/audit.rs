@@ -123,6 +123,9 @@ async fn subject_name(api: &ApiState, name_or_id: &str) -> Option<String> {
     if let Some(task) = latest_task(TaskKind::VmImport).or_else(|| latest_task(TaskKind::BackupBrowse)) {
         return Some(task.target.name);
     }
+    if let Ok(arrival) = api.replication.arrival(id) {
+        return Some(arrival.name);
+    }
     if let Some(service) = api.services.list().into_iter().find(|service| service.id == id) {
         return Some(service.spec.name);
     }
@@ -167,6 +170,10 @@ fn audit_action(method: &Method, route: &str) -> Option<AuditAction> {
         ("DELETE", "instances/{id}/copy") => AuditAction::CopyEnd,
         ("PUT", "instances/{id}/move") => AuditAction::InstanceMove,
         ("DELETE", "instances/{id}/move") => AuditAction::MoveCancel,
+        ("PUT", "instances/{id}/pool-move") => AuditAction::PoolMoveStart,
+        ("DELETE", "instances/{id}/pool-move") => AuditAction::PoolMoveAbandon,
+        ("PUT", "pool-arrivals/{id}") => AuditAction::PoolArrivalOpen,
+        ("DELETE", "pool-arrivals/{id}") => AuditAction::PoolArrivalAbort,
         ("POST", "copies/{id}/start") => AuditAction::CopyStart,
         ("DELETE", "copies/{id}") => AuditAction::CopyRemove,
         ("PUT", "backups") => AuditAction::BackupsKeep,

@@ -42,6 +42,7 @@ mod openapi;
 mod ownership;
 mod plans;
 mod pool_api;
+mod pool_moves;
 mod power;
 mod preconditions;
 mod prometheus;
@@ -191,6 +192,7 @@ fn endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(replication::list))
         .routes(routes!(replication::promote))
         .routes(routes!(replication::remove))
+        .merge(pool_move_endpoints())
         .merge(backup_endpoints())
         .routes(routes!(tasks::list))
         .routes(routes!(tasks::show, tasks::delete))
@@ -251,6 +253,15 @@ fn endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(screen::open))
         .routes(routes!(events::stream))
         .routes(routes!(openapi::serve))
+}
+
+/// Registers the endpoints of the agent's socket that concern moves between pools.
+fn pool_move_endpoints() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new()
+        .routes(routes!(pool_moves::start, pool_moves::abandon))
+        .routes(routes!(pool_moves::arrivals))
+        .routes(routes!(pool_moves::open_arrival, pool_moves::abort_arrival))
+        .routes(routes!(pool_moves::connect))
 }
 
 /// Registers the endpoints of the agent's socket that concern backups.

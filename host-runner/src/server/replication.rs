@@ -124,7 +124,12 @@ pub async fn cancel_migration(State(api): State<ApiState>, PathId(id): PathId) -
 #[utoipa::path(get, path = "/v1/copies", responses((status = 200, body = [StoredReplica])))]
 pub async fn list(State(api): State<ApiState>) -> Result<JsonResponse<Vec<StoredReplica>>, ErrorResponse> {
     let replicas = run_detached(&api, |replication| async move {
-        Ok(crate::sys::blocking::spawn_blocking_thread(move || replication.replicas.list()).await?)
+        let list = move || {
+            let mut replicas = replication.replicas.list();
+            replicas.retain(|replica| !replication.is_arriving(replica.id));
+            replicas
+        };
+        Ok(crate::sys::blocking::spawn_blocking_thread(list).await?)
     });
     Ok(JsonResponse(replicas.await?))
 }
@@ -192,15 +197,19 @@ pub async fn handle_offer(
     PathId(id): PathId,
     body: RawBody,
 ) -> Result<JsonResponse<MissingFiles>, ErrorResponse> {
-    let malformed = |reason: String| ApiError::new(ErrorCode::MalformedRequest, reason);
-    if body.0.len() > OFFER_BYTES_MAX {
-        return Err(malformed("the replica offer is too large".to_owned()).into());
-    }
-    let offer: ReplicaOffer = strict::from_slice(&body.0).map_err(|error| malformed(error.reason))?;
+    let offer = parse_offer(&body)?;
     let missing = run_detached(&api, |replication| async move {
         replication.handle_offer(id, offer).await
     });
     Ok(JsonResponse(missing.await?))
+}
+
+pub(super) fn parse_offer(body: &RawBody) -> Result<ReplicaOffer, ErrorResponse> {
+    let malformed = |reason: String| ErrorResponse::from(ApiError::new(ErrorCode::MalformedRequest, reason));
+    if body.0.len() > OFFER_BYTES_MAX {
+        return Err(malformed("the replica offer is too large".to_owned()));
+    }
+    strict::from_slice(&body.0).map_err(|error| malformed(error.reason))
 }
 
 /// Writes one chunk of a replica's file.

@@ -141,7 +141,13 @@ async fn cancel(api: &ApiState, entry: &TaskEntry) -> Result<(), ErrorResponse> 
         (TaskKind::ImageDownload | TaskKind::ImageUpload | TaskKind::ImageSave, _) => {
             api.downloads.cancel(subject);
         }
-        (TaskKind::Migration, Ok(instance)) => cancel_migration(api, instance).await?,
+        (TaskKind::Migration | TaskKind::PoolMove, Ok(instance)) => cancel_migration(api, instance).await?,
+        (TaskKind::PoolArrival, Ok(arrival)) => {
+            run_detached(api, |replication| async move {
+                replication.abort_arrival(arrival).await
+            })
+            .await?;
+        }
         (TaskKind::DiskMove, Ok(instance)) => {
             run_write(api, |instances| async move {
                 instances.cancel_disk_move(instance).await
@@ -162,7 +168,7 @@ async fn dismiss(api: &ApiState, entry: &TaskEntry) -> Result<(), ErrorResponse>
         (TaskKind::ImageDownload | TaskKind::ImageUpload | TaskKind::ImageSave, _) => {
             api.downloads.clear_failure(&entry.key.subject);
         }
-        (TaskKind::Migration, Some(instance)) => {
+        (TaskKind::Migration | TaskKind::PoolMove, Some(instance)) => {
             let record = api.instances.registry.get(instance).await;
             let migration = record.and_then(|record| record.intent.migration);
             if migration.is_some_and(|migration| !migration.is_active()) {

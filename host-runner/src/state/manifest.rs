@@ -12,8 +12,8 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::state::db::{
-    InstanceIntent, InstanceRecord, InstanceStatus, LaunchRecord, ReplicationJob, RuntimeState, SnapshotJob,
-    SnapshotRecord, UnixUser,
+    InstanceIntent, InstanceRecord, InstanceStatus, LaunchRecord, MigrationState, ReplicationJob,
+    RuntimeState, SnapshotJob, SnapshotRecord, UnixUser,
 };
 use crate::state::mac_address::MacAddress;
 use crate::state::validation;
@@ -112,6 +112,11 @@ impl InstanceManifest {
     pub fn replication_job(&self) -> Option<ReplicationJob> {
         let job = self.intent.as_ref()?.replication.as_ref()?;
         Some(ReplicationJob::new(job.settings))
+    }
+
+    /// Returns the instance's outgoing migration.
+    pub fn migration(&self) -> Option<&MigrationState> {
+        self.intent.as_ref()?.migration.as_ref()
     }
 
     /// Returns the instance's snapshot schedule.

@@ -47,6 +47,7 @@ mod mirror;
 mod ownership;
 mod plans;
 mod pool;
+mod pool_move;
 mod prometheus;
 mod replication;
 mod restore_tests;

@@ -64,7 +64,10 @@ impl Client {
     ///
     /// # Errors
     /// Fails with [`NoSuchEndpoint`](crate::ErrorCode::NoSuchEndpoint) if the agent predates rolling updates.
-    pub async fn host_update_status(&self, context: &RequestContext) -> Result<HostUpdateStatus, ClientError> {
+    pub async fn host_update_status(
+        &self,
+        context: &RequestContext,
+    ) -> Result<HostUpdateStatus, ClientError> {
         let call = get("get the update status", HOST_UPDATE_PATH.into(), ITEM_BYTES_MAX);
         self.call_json(context, call).await
     }

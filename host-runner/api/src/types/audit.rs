@@ -52,6 +52,14 @@ pub enum AuditAction {
     InstanceMove,
     /// Cancel a migration.
     MoveCancel,
+    /// Move an instance to another pool.
+    PoolMoveStart,
+    /// Abandon a move to another pool.
+    PoolMoveAbandon,
+    /// Let another pool deliver an instance.
+    PoolArrivalOpen,
+    /// Abort the delivery of an instance from another pool.
+    PoolArrivalAbort,
     /// Promote a replica.
     CopyStart,
     /// Delete a replica.

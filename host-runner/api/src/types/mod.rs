@@ -31,6 +31,7 @@ mod ownership;
 mod placement;
 mod plan;
 mod pool;
+mod pool_move;
 mod prometheus;
 mod replication;
 mod restore_test;
@@ -132,6 +133,9 @@ pub use pool::{
     ClusterConfig, ClusterStoreConfig, HOST_NUMBER_MAX, HostSuspension, JoinPool, MEMBER_ADDRESSES_MAX,
     POOL_MEMBERS_MAX, POOL_TEXT_CHARS_MAX, PeerConfig, PoolAutomation, PoolMember, PoolMembership,
     STORE_HOSTS_MAX, STORE_HOSTS_MIN, SetPoolAutomation, VirtualIpStatus,
+};
+pub use pool_move::{
+    ARRIVAL_PROTOCOL, ArrivalState, CommitArrival, OpenArrival, PoolArrival, SshEndpoint, StartPoolMove,
 };
 pub use prometheus::{
     EnableMetricsListener, METRICS_PORT_DEFAULT, MetricsListenerStatus, prometheus_scrape_config,

@@ -172,6 +172,11 @@ pub struct InstanceMigration {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub problem: Option<ApiError>,
+    /// Whether the destination is in another pool.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    #[schema(required = false)]
+    pub leaves_pool: bool,
 }
 
 /// A replica that this host stores for an instance on another host.

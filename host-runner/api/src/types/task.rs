@@ -35,6 +35,10 @@ pub enum TaskKind {
     Replication,
     /// Migrate an instance. The task is on the source host.
     Migration,
+    /// Move an instance to another pool. The task is on the source host.
+    PoolMove,
+    /// Receive an instance from another pool.
+    PoolArrival,
     /// Back up an instance.
     Backup,
     /// Restore an instance from a backup.

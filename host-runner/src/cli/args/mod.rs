@@ -12,6 +12,7 @@ mod lesson;
 mod metrics;
 mod plan;
 mod pool;
+mod pool_move;
 mod prometheus;
 #[cfg(test)]
 mod reference;
@@ -60,6 +61,7 @@ pub use plan::{
     RecoverArgs, RecoveryChoice, SolverChoice, WhatIfArgs,
 };
 pub use pool::{PoolCommand, PoolDumpArgs};
+pub use pool_move::{PoolMoveAbandonArgs, PoolMoveCommand, PoolMoveStartArgs, ReceiveArgs};
 pub use prometheus::{PrometheusCommand, PrometheusEnableArgs, PrometheusStatusArgs};
 pub use restore_test::{RestoreTestCommand, RestoreTestJobArgs};
 pub use service::{ServiceApplyArgs, ServiceCommand, ServiceDeleteArgs, ServiceListArgs};
@@ -174,6 +176,9 @@ pub enum Command {
     ///
     /// The desktop app uses this over SSH if the server does not allow socket forwarding.
     Connect,
+    /// Receive an instance from another pool (run over SSH by that pool's host)
+    #[command(hide = true)]
+    Receive(ReceiveArgs),
     /// Kill an HA-protected guest when its lease expires (started by the agent, one per guest)
     #[command(hide = true)]
     Guard(GuardArgs),
@@ -201,6 +206,11 @@ pub enum Command {
     Import {
         #[command(subcommand)]
         command: ImportCommand,
+    },
+    /// Move instances to another pool
+    PoolMove {
+        #[command(subcommand)]
+        command: PoolMoveCommand,
     },
     /// Show the recorded CPU, memory, disk and network usage of a host or an instance
     Metrics(MetricsArgs),

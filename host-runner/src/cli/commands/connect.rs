@@ -131,11 +131,19 @@ fn is_trusted(peer: u32, own_uid: u32) -> bool {
     peer == own_uid || peer == ROOT_UID
 }
 
-/// Copies in both directions until the agent closes the connection. EOF on stdin is forwarded as a
-/// half-close.
 pub async fn run(common: &CommonArgs) -> Result<ExitCode, CommandError> {
     let (_, stream) = connect_first(candidates(common)?).await?;
-    let (mut from_agent, mut to_agent) = stream.into_split();
+    let (from_agent, to_agent) = stream.into_split();
+    proxy_stdio(from_agent, to_agent).await?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Copies in both directions until the agent closes the connection. EOF on stdin is forwarded as a
+/// half-close.
+pub(super) async fn proxy_stdio(
+    mut from_agent: impl tokio::io::AsyncRead + Unpin,
+    mut to_agent: impl tokio::io::AsyncWrite + Unpin,
+) -> Result<(), ConnectError> {
     let copy_input = async {
         copy(&mut tokio::io::stdin(), &mut to_agent).await?;
         to_agent.shutdown().await
@@ -155,7 +163,7 @@ pub async fn run(common: &CommonArgs) -> Result<ExitCode, CommandError> {
         }
         received = &mut copy_output => received.map_err(ConnectError::Disconnected)?,
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Like `copy`, but flushes after every read.

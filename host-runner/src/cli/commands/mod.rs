@@ -23,8 +23,10 @@ mod metrics;
 mod output;
 mod plan;
 mod pool;
+mod pool_move;
 mod progress;
 mod prometheus;
+mod receive;
 mod restore_test;
 mod save;
 mod service;
@@ -116,6 +118,8 @@ pub async fn run(cli: Cli) -> ExitCode {
     let result = match cli.command {
         Command::Serve(options) => serve(&cli.common, options).await,
         Command::Connect => connect::run(&cli.common).await,
+        Command::Receive(args) => Box::pin(receive::run(&cli.common, args)).await,
+        Command::PoolMove { command } => Box::pin(pool_move::run(&cli.common, command)).await,
         Command::Guard(guard_args) => Ok(run_guard(&guard_args)),
         Command::Watchdog(watchdog_args) => run_watchdog(&cli.common, &watchdog_args).await,
         Command::Doctor(options) => doctor::run(&cli.common, &options).await,

@@ -276,6 +276,9 @@ pub struct MigrationState {
     /// entry itself.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_ha: bool,
+    /// ID of the destination's arrival, if the destination is in another pool. It also names the stored SSH login.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub arrival: Option<Uuid>,
 }
 
 impl MigrationState {
@@ -290,6 +293,7 @@ impl MigrationState {
             problem: None,
             replicated_at: None,
             keeps_ha: false,
+            arrival: None,
         }
     }
 
@@ -773,6 +777,7 @@ impl InstanceRecord {
             step: migration.step,
             percent: percent.filter(|_| migration.step != MigrationPhase::Failed),
             problem: migration.problem.clone(),
+            leaves_pool: migration.arrival.is_some(),
         });
         let replication = self
             .intent

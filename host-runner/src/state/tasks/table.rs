@@ -188,7 +188,9 @@ impl TaskEntry {
                 | TaskKind::OffsiteCopy
                 | TaskKind::BackupBrowse
                 | TaskKind::RestoreTest
+                | TaskKind::PoolArrival
                 | TaskKind::VmExport => true,
+                TaskKind::PoolMove => !is_handing_over,
                 // A handover can be abandoned only while the destination does not respond.
                 Migration => !is_handing_over || task.error.is_some(),
                 TaskKind::DiskMove => (task.steps.last())

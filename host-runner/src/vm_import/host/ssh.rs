@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use api::client::ssh::{self, LoginLimiter, SshDeadlines, SshError, SshOptions, SshTarget, login_id};
+use api::client::ssh::{self, SshError, SshOptions, SshTarget, login_id};
 use api::{ApiError, ErrorCode, SourceServer};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -21,26 +21,6 @@ const DEFAULT_PORT: u16 = 22;
 pub struct SshHost {
     link: Arc<Link>,
     files: Arc<FileServer>,
-}
-
-/// Returns options that use nothing of the agent's user: no configuration, known hosts, keys or ssh-agent.
-fn isolated_options() -> SshOptions {
-    SshOptions {
-        home: None,
-        local_user: String::new(),
-        ssh_program: None,
-        config_path: None,
-        known_hosts_paths: Some(Vec::new()),
-        global_known_hosts_paths: Vec::new(),
-        accepted_fingerprints: Vec::new(),
-        secrets: ssh::Secrets::default(),
-        person: None,
-        turns: LoginLimiter::default(),
-        agent_socket: None,
-        deadlines: SshDeadlines::default(),
-        socket_path: None,
-        host_runner_path: None,
-    }
 }
 
 impl SshHost {
@@ -72,7 +52,7 @@ impl SshHost {
                 .map(|password| (login_id(&server.user, &address), password))
                 .into_iter()
                 .collect(),
-            ..isolated_options()
+            ..SshOptions::isolated()
         };
         let target = SshTarget {
             host: host.to_owned(),

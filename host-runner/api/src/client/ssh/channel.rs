@@ -33,7 +33,7 @@ const STDERR_BYTES_MAX: usize = 1024;
 
 /// First line that the remote command prints. It separates the agent's data from earlier output of shell
 /// startup files, such as `echo Welcome` in `.bashrc`.
-pub(super) const START_MARKER: &str = "host-runner-connect begins";
+pub const START_MARKER: &str = "host-runner-connect begins";
 /// Limit on the output that may precede the start marker.
 const PREAMBLE_BYTES_MAX: usize = 64 * 1024;
 

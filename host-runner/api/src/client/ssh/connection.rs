@@ -6,16 +6,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use russh::client::{Config, Handle};
-use russh::keys::{Algorithm, EcdsaCurve, HashAlg};
+use russh::keys::{Algorithm, EcdsaCurve, HashAlg, PublicKey};
 use russh::{Disconnect, Preferred, client};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 
 use super::credentials::PromptActivity;
-use super::handler::{CloseSignal, ConnectionHandler, HandlerError, HostKeyVerifier, record_close};
+use super::handler::{
+    CloseSignal, ConnectionHandler, HandlerError, HostKeyVerifier, VerifiedKey, record_close,
+};
 use super::known_hosts::KnownHosts;
 use super::route::Hop;
 use super::{CloseReason, SshError, SshOptions, auth, dial, proxy};
+use crate::SshEndpoint;
 
 /// Equivalent to `ServerAliveInterval`. Two unanswered keepalives close the connection, 12 s after the server
 /// last sent data.
@@ -48,6 +51,7 @@ const HOST_KEY_ALGORITHMS: [Algorithm; 6] = [
 pub(super) struct SshConnection {
     pub handle: Handle<ConnectionHandler>,
     pub address: String,
+    pub endpoint: SshEndpoint,
     close_signal: CloseSignal,
     /// The jump host connection through which this one is tunnelled.
     via: Option<Arc<SshConnection>>,
@@ -71,7 +75,14 @@ impl SshConnection {
     ) -> Result<Arc<Self>, SshError> {
         let close_signal: CloseSignal = Arc::new(watch::Sender::new(None));
         let _permit = options.turns.acquire(&hop.address()).await;
-        let connecting = Self::connect(hop, options, via.as_ref(), close_signal.clone());
+        let verified_key = VerifiedKey::default();
+        let connecting = Self::connect(
+            hop,
+            options,
+            via.as_ref(),
+            verified_key.clone(),
+            close_signal.clone(),
+        );
         // A `ProxyCommand` has its own timeout, which must expire first so that the error includes its
         // stderr.
         let deadline = match hop.proxy_command {
@@ -99,9 +110,17 @@ impl SshConnection {
                 }
             }
         }
+        let host_key =
+            (verified_key.get()).and_then(|key| PublicKey::from(key.key_data().clone()).to_openssh().ok());
         Ok(Arc::new(Self {
             handle,
             address: hop.address(),
+            endpoint: SshEndpoint {
+                address: hop.host.clone(),
+                port: hop.port,
+                user: hop.user.clone(),
+                host_key: host_key.unwrap_or_default(),
+            },
             close_signal,
             via,
         }))
@@ -111,6 +130,7 @@ impl SshConnection {
         hop: &Hop,
         options: &SshOptions,
         via: Option<&Arc<SshConnection>>,
+        verified_key: VerifiedKey,
         close_signal: CloseSignal,
     ) -> Result<Handle<ConnectionHandler>, SshError> {
         let known_hosts = load_known_hosts(hop).await?;
@@ -122,7 +142,7 @@ impl SshConnection {
             accepted_fingerprints: options.accepted_fingerprints.clone(),
             accept_new_keys: hop.accept_new_keys,
         };
-        let handler = ConnectionHandler::new(verifier, close_signal);
+        let handler = ConnectionHandler::new(verifier, verified_key, close_signal);
         if let Some(command) = &hop.proxy_command {
             return connect_via_proxy_command(hop, command, config, handler, options.deadlines.connect).await;
         }

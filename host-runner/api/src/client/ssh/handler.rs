@@ -2,7 +2,7 @@
 //! closed.
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use russh::client::{DisconnectReason, Handler};
@@ -20,6 +20,9 @@ const SERVER_TEXT_CHARS_MAX: usize = 300;
 /// Publishes the close reason once the connection has closed.
 pub(super) type CloseSignal = Arc<watch::Sender<Option<CloseReason>>>;
 
+/// Receives the server's host key once it is verified.
+pub(super) type VerifiedKey = Arc<OnceLock<PublicKey>>;
+
 /// Trust settings for verifying one server's host key.
 #[derive(Debug)]
 pub(super) struct HostKeyVerifier {
@@ -36,7 +39,7 @@ pub(super) struct HostKeyVerifier {
 pub(super) struct ConnectionHandler {
     verifier: HostKeyVerifier,
     /// The key from the initial key exchange. A key re-exchange must present the same one.
-    verified_key: Option<PublicKey>,
+    verified_key: VerifiedKey,
     close_signal: CloseSignal,
 }
 
@@ -54,10 +57,14 @@ impl From<russh::Error> for HandlerError {
 }
 
 impl ConnectionHandler {
-    pub(super) fn new(verifier: HostKeyVerifier, close_signal: CloseSignal) -> Self {
+    pub(super) fn new(
+        verifier: HostKeyVerifier,
+        verified_key: VerifiedKey,
+        close_signal: CloseSignal,
+    ) -> Self {
         Self {
             verifier,
-            verified_key: None,
+            verified_key,
             close_signal,
         }
     }
@@ -119,7 +126,7 @@ impl Handler for ConnectionHandler {
     /// Called after the server has proved possession of the private key.
     async fn check_server_key(&mut self, presented: &PublicKeyOrCertificate) -> Result<bool, HandlerError> {
         let key = presented.public_key();
-        if let Some(verified_key) = &self.verified_key {
+        if let Some(verified_key) = self.verified_key.get() {
             return Ok(verified_key.key_data() == key.key_data());
         }
         let now = SystemTime::now()
@@ -128,7 +135,7 @@ impl Handler for ConnectionHandler {
         self.verifier
             .verify(presented, now)
             .map_err(HandlerError::HostKeyRejected)?;
-        self.verified_key = Some(key);
+        self.verified_key.get_or_init(|| key);
         Ok(true)
     }
 

@@ -40,8 +40,8 @@ mod small_secret;
 mod user_keys;
 
 pub use address::{SshAddress, SshAddressError};
-pub use channel::TerminalSize;
 pub(super) use channel::WrappedSshError;
+pub use channel::{START_MARKER, TerminalSize};
 pub use command::{CommandOutcome, CommandProgress};
 pub use credentials::{AuthChallenge, AuthPrompter, LoginPrompt, Secrets};
 pub use default_login::default_login;
@@ -51,7 +51,7 @@ pub use options::{SshDeadlines, SshOptions, SshTarget};
 pub use process::RemoteProcess;
 pub use session::{CloseReason, SshSession, connect, shell_quote};
 pub use shell::Shell;
-pub use user_keys::{UserKeyError, ecdsa_public_key, public_keys};
+pub use user_keys::{UserKeyError, ecdsa_public_key, generate_key_pair, public_keys};
 
 #[doc(hidden)]
 pub use crate::deprecated::client_ssh::*;

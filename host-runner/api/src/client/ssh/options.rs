@@ -105,6 +105,26 @@ impl fmt::Debug for SshOptions {
 }
 
 impl SshOptions {
+    /// Returns options that use nothing of the local user: no configuration, known hosts, keys or ssh-agent.
+    pub fn isolated() -> Self {
+        Self {
+            home: None,
+            local_user: String::new(),
+            ssh_program: None,
+            config_path: None,
+            known_hosts_paths: Some(Vec::new()),
+            global_known_hosts_paths: Vec::new(),
+            accepted_fingerprints: Vec::new(),
+            secrets: Secrets::default(),
+            person: None,
+            turns: LoginLimiter::default(),
+            agent_socket: None,
+            deadlines: SshDeadlines::default(),
+            socket_path: None,
+            host_runner_path: None,
+        }
+    }
+
     /// Returns the defaults that `ssh` would use: the files in the home directory and the ssh-agent from the
     /// environment.
     ///

@@ -120,6 +120,21 @@ impl SshSession {
         &self.inner.connection.address
     }
 
+    /// Returns the server and account of this session, with the host key that was verified.
+    pub fn endpoint(&self) -> crate::SshEndpoint {
+        self.inner.connection.endpoint.clone()
+    }
+
+    /// Returns the remote command that runs `host-runner` with `arguments`, which must be quoted for a shell.
+    pub(in crate::client) fn host_runner_command(&self, arguments: &str) -> String {
+        let inner = &self.inner;
+        host_runner_command(
+            inner.host_runner_path.as_deref(),
+            inner.socket_path.as_deref(),
+            arguments,
+        )
+    }
+
     pub(super) fn connection(&self) -> Arc<SshConnection> {
         Arc::clone(&self.inner.connection)
     }
@@ -304,18 +319,23 @@ impl SessionInner {
     }
 }
 
-/// Builds the remote command that runs `host-runner connect`. Unless `program` is given, it searches `PATH`,
-/// then the directories that `PATH` may lack in a non-login shell.
+/// Builds the remote command that runs `host-runner connect`.
 fn connect_command(program: Option<&str>, socket: Option<&str>) -> String {
-    let arguments = socket.map_or_else(String::new, |path| format!(" --socket {}", shell_quote(path)));
+    host_runner_command(program, socket, "connect")
+}
+
+/// Builds a remote command that runs `host-runner`. Unless `program` is given, it searches `PATH`, then the
+/// directories that `PATH` may lack in a non-login shell.
+fn host_runner_command(program: Option<&str>, socket: Option<&str>, arguments: &str) -> String {
+    let socket = socket.map_or_else(String::new, |path| format!(" --socket {}", shell_quote(path)));
     let script = match program {
         Some(program) => format!(
-            "echo {START_MARKER}; exec {} connect{arguments}",
+            "echo {START_MARKER}; exec {} {arguments}{socket}",
             shell_quote(program)
         ),
         None => format!(
             "for p in host-runner /usr/local/bin/host-runner /usr/bin/host-runner \"$HOME/.local/bin/host-runner\"; do \
-             command -v \"$p\" >/dev/null 2>&1 && echo {START_MARKER} && exec \"$p\" connect{arguments}; done; exit {EXIT_COMMAND_NOT_FOUND}"
+             command -v \"$p\" >/dev/null 2>&1 && echo {START_MARKER} && exec \"$p\" {arguments}{socket}; done; exit {EXIT_COMMAND_NOT_FOUND}"
         ),
     };
     // The user's login shell may not be POSIX-compatible, but `sh` is always available.

@@ -69,6 +69,19 @@ pub fn ecdsa_public_key(home: &Path) -> Result<String, UserKeyError> {
         .map_or_else(|| generate_key(&ssh_dir, ECDSA_KEY_NAME, algorithm), Ok)
 }
 
+/// Generates a key pair in memory, and returns the private key in OpenSSH's format and the public key as an
+/// `authorized_keys` line. It is an ECDSA key for the same reason as in [`ecdsa_public_key`].
+///
+/// # Errors
+/// Fails if the key cannot be generated or encoded.
+pub fn generate_key_pair() -> io::Result<(String, String)> {
+    let curve = EcdsaCurve::NistP256;
+    let key = PrivateKey::random(&mut rand::rng(), Algorithm::Ecdsa { curve }).map_err(io::Error::other)?;
+    let private = key.to_openssh(LineEnding::LF).map_err(io::Error::other)?;
+    let public = key.public_key().to_openssh().map_err(io::Error::other)?;
+    Ok((private.as_str().to_owned(), public))
+}
+
 /// Returns the public keys in the ssh-agent that `ssh` would use.
 async fn keys_in_agent(options: &SshOptions) -> Vec<String> {
     let target = SshTarget {
