@@ -1,4 +1,4 @@
-//! State and background tasks of the desktop backend, shared by the window and the HTTP server, with
+//! State and background tasks of one pool's desktop backend, shared by the window and the HTTP server, with
 //! ordered startup and shutdown.
 
 use std::path::{Path, PathBuf};
@@ -23,14 +23,17 @@ use crate::hosts::provisioning;
 use crate::hosts::{DialCredentials, Dialer, HostSessions, LocalAgent, SystemDialer};
 use crate::instances::pending_creates::PendingCreates;
 use crate::pool::{LOAD_BUCKET_S, Pool};
+use crate::pools::{FIRST_POOL, Pools};
 use crate::ssh::ssh_aliases;
 use crate::ssh::uploads::ActiveUploads;
 use crate::storage::images::{self, ImageRelays};
 use crate::storage::templates;
 use crate::vm_import::upload::UploadTurn;
 
-/// The running desktop backend.
+/// The running desktop backend of one pool.
 pub struct App {
+    pools: Arc<Pools>,
+    pool_id: Uuid,
     data_dir: PathBuf,
     pool: Arc<Pool>,
     history: History,
@@ -54,18 +57,37 @@ impl App {
         Self::start(data_dir, Arc::new(dialer)).await
     }
 
-    /// Opens the history database in `data_dir` and starts a session with each saved host. The local host is
-    /// always included, and is listed first.
+    /// Starts the backends of all pools in `data_dir`, and returns that of the first, which leads to the others.
     pub async fn start(data_dir: &Path, dial: Arc<dyn Dialer>) -> Result<Arc<Self>, HistoryError> {
-        let history = History::open(data_dir).await?;
-        let saved = load_saved_hosts(&history).await?;
+        Box::pin(Pools::start(data_dir, dial)).await
+    }
+
+    /// Starts a session with each saved host of one pool. The first pool always includes the local host, and lists
+    /// it first.
+    pub(crate) async fn start_pool(
+        pools: &Arc<Pools>,
+        pool_id: Uuid,
+        history: History,
+    ) -> Result<Arc<Self>, HistoryError> {
+        let saved = if pool_id == FIRST_POOL {
+            load_saved_hosts(&history).await?
+        } else {
+            history.hosts().await?
+        };
         let pool = Arc::new(Pool::new());
         let (recorder, recorder_task) = Recorder::new(history.clone(), Arc::clone(&pool));
         let tasks = TaskTracker::new();
         let stop = CancellationToken::new();
         let app = Arc::new(Self {
-            data_dir: data_dir.to_owned(),
-            hosts: HostSessions::new(Arc::clone(&pool), recorder.clone(), dial),
+            pools: Arc::clone(pools),
+            pool_id,
+            data_dir: pools.dir(pool_id),
+            hosts: HostSessions::new(
+                Arc::clone(&pool),
+                recorder.clone(),
+                Arc::clone(&pools.dialer),
+                Arc::clone(&pools.boundaries),
+            ),
             pool: Arc::clone(&pool),
             history,
             recorder,
@@ -89,8 +111,11 @@ impl App {
             .spawn(images::run_relay_loop(Arc::downgrade(&app), app.stop.clone()));
         app.tasks
             .spawn(membership::run_sync_loop(Arc::downgrade(&app), app.stop.clone()));
-        app.tasks
-            .spawn(ssh_aliases::run_sync_loop(Arc::downgrade(&app), app.stop.clone()));
+        // Instance names are unique only within a pool.
+        if pool_id == FIRST_POOL {
+            app.tasks
+                .spawn(ssh_aliases::run_sync_loop(Arc::downgrade(&app), app.stop.clone()));
+        }
         app.restore_load_history(&saved).await?;
         app.restore_instance_history().await?;
         for host in saved {
@@ -137,6 +162,15 @@ impl App {
         Ok(())
     }
 
+    /// Returns the registry of all pools.
+    pub fn pools(&self) -> &Arc<Pools> {
+        &self.pools
+    }
+
+    pub(crate) fn pool_id(&self) -> Uuid {
+        self.pool_id
+    }
+
     pub(crate) fn data_dir(&self) -> &Path {
         &self.data_dir
     }
@@ -167,7 +201,7 @@ impl App {
     /// Returns the state that the UI renders first. Falls back to the default settings if the stored ones
     /// cannot be read.
     pub async fn initial_state(&self) -> InitialState {
-        let settings = self.history.settings().await.unwrap_or_else(|error| {
+        let settings = self.pools.settings.settings().await.unwrap_or_else(|error| {
             tracing::warn!(
                 error = error_chain(&error),
                 "cannot read settings; using defaults"
@@ -213,9 +247,14 @@ impl App {
         self.tasks.spawn(task);
     }
 
-    /// Closes all sessions and consoles, flushes pending history and closes the database. Guests and agents
-    /// keep running.
+    /// Closes all sessions and consoles, flushes pending history and closes the databases, for this pool and all
+    /// further ones. Guests and agents keep running.
     pub async fn shut_down(&self) {
+        self.pools.shut_down_further().await;
+        self.shut_down_pool().await;
+    }
+
+    pub(crate) async fn shut_down_pool(&self) {
         self.hosts.shut_down().await;
         self.stop.cancel();
         self.tasks.close();

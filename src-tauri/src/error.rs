@@ -85,6 +85,19 @@ pub enum AppError {
     NoPublicAddress,
     #[error("the agent on {host} is too old to import VMs; upgrade it")]
     ImportUnsupported { host: String },
+    #[error("this pool is not in the app; it may have been forgotten")]
+    UnknownPool,
+    #[error("another pool is already named {name}")]
+    PoolNameTaken { name: String },
+    #[error("the first pool cannot be forgotten, because it has this computer; remove its hosts instead")]
+    CannotForgetFirstPool,
+    #[error("a pool's users cannot work with other pools; sign in with a link from `millpond login-link`")]
+    OtherPoolsNotAllowed,
+    #[error("an instance cannot move to this computer, which has no SSH address; choose another host")]
+    MoveToThisComputer,
+    /// One of the two hosts has refused a move between pools.
+    #[error("{0}")]
+    PoolMove(ApiError),
     #[error("no known host has a replica of this instance")]
     NoReplica,
     #[error("this computer cannot be removed from the pool")]
@@ -234,7 +247,12 @@ impl AppError {
             Self::Connection(error) => error.to_api(),
             Self::Provisioning(error) => error.to_api(),
             Self::Agent { err, .. } => err.to_api(),
-            Self::Export(error) => error.clone(),
+            Self::Export(error) | Self::PoolMove(error) => error.clone(),
+            Self::UnknownPool | Self::CannotForgetFirstPool | Self::PoolNameTaken { .. } => {
+                self.with_code(ErrorCode::WrongState).with("why", "pools")
+            }
+            Self::OtherPoolsNotAllowed => self.with_code(ErrorCode::NotAllowed).with("why", "pools"),
+            Self::MoveToThisComputer => self.with_code(ErrorCode::CopyFailed).with("why", "pools"),
             Self::Kubeconfig(error) => error.to_api(),
             Self::OutOfRange {
                 field,

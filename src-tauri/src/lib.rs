@@ -15,6 +15,7 @@ pub mod http;
 pub mod instances;
 mod metrics;
 pub mod pool;
+pub mod pools;
 pub mod recovery;
 mod services;
 mod ssh;

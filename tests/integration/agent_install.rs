@@ -60,9 +60,9 @@ fn rust_files(dir: &str) -> Vec<String> {
 /// Returns the inputs that affect these tests. A test is skipped if it has already passed with the same
 /// inputs.
 fn inputs() -> TestInputs {
-    let scripts =
-        ["leave.sh", "probe.sh"].map(|name| format!("src-tauri/src/hosts/provisioning/{name}"));
-    let packaged = ["install.sh", "postinst", "prerm", "postrm"].map(|name| format!("host-runner/packages/agent/{name}"));
+    let scripts = ["leave.sh", "probe.sh"].map(|name| format!("src-tauri/src/hosts/provisioning/{name}"));
+    let packaged = ["install.sh", "postinst", "prerm", "postrm"]
+        .map(|name| format!("host-runner/packages/agent/{name}"));
     TestInputs::default()
         .programs(AGENT_BINARIES)
         .files([file!()])

@@ -39,6 +39,7 @@ mod migration;
 mod plan_execution;
 mod pool_api;
 mod pool_dump;
+mod pool_move;
 mod pool_network;
 mod real_window;
 mod restore_tests;

@@ -51,14 +51,14 @@ async fn seal(host: &AgentHost, id: Uuid, secret: u32) {
     }
 }
 
-async fn unseal(host: &AgentHost, id: Uuid) -> Option<u32> {
+pub async fn unseal(host: &AgentHost, id: Uuid) -> Option<u32> {
     host.wait_until_ready(id).await;
     let response = tpm_command(host, id, "8002", &format!("0000015e{SEALED}{AUTHORIZATION}")).await?;
     u32::from_str_radix(&response[12..20], 16).ok()
 }
 
 /// Boots a guest with a TPM and a disk, and seals the secret 1.
-async fn create_with_secret(host: &AgentHost, customize: impl FnOnce(&mut InstanceSpec)) -> Uuid {
+pub async fn create_with_secret(host: &AgentHost, customize: impl FnOnce(&mut InstanceSpec)) -> Uuid {
     let with_tpm = |spec: &mut InstanceSpec| {
         spec.disks = vec![DiskSpec::new(Mib(64))];
         spec.hardware_mut().tpm = true;
@@ -70,7 +70,7 @@ async fn create_with_secret(host: &AgentHost, customize: impl FnOnce(&mut Instan
     id
 }
 
-async fn take_snapshot(host: &AgentHost, id: Uuid, memory: bool) -> Uuid {
+pub async fn take_snapshot(host: &AgentHost, id: Uuid, memory: bool) -> Uuid {
     let snapshot = Uuid::now_v7();
     let request = TakeSnapshot {
         name: "sealed".to_owned(),

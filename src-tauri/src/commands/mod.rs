@@ -42,6 +42,7 @@ use crate::instances::snapshot_schedule;
 use crate::instances::snapshots;
 use crate::instances::update;
 use crate::metrics;
+use crate::pools::{FIRST_POOL, across};
 use crate::recovery;
 use crate::services;
 use crate::services::stacks;
@@ -104,6 +105,19 @@ pub async fn dispatch(app: &Arc<App>, request: CommandRequest) -> Result<Value, 
             Err(failure)
         }
     }
+}
+
+/// Returns whether a command reads or changes pools other than the one that it is sent to.
+pub(crate) fn spans_pools(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::PoolsList {}
+            | Command::PoolsPlace { .. }
+            | Command::PoolCreate { .. }
+            | Command::PoolRename { .. }
+            | Command::PoolForget { .. }
+            | Command::PoolMoveStart { .. }
+    )
 }
 
 /// Converts `error` for the UI. `host` is the host that the command targeted; it is used if the error does
@@ -419,6 +433,16 @@ async fn run(app: &Arc<App>, context: &RequestContext, command: Command) -> Resu
         Command::PlanCheck { plan } => to_json(plans::validity(app, plan).await?),
         Command::RecoveryCheck {} => to_json(plans::check_failure_tolerance(app).await?),
         Command::RecoveryReport {} => to_json(recovery::report(app, context).await?),
+        Command::PoolsList {} => to_json(across::list(app)),
+        Command::PoolsPlace { request, is_move } => to_json(across::place(app, request, is_move).await?),
+        Command::PoolCreate { name } => to_json(Box::pin(app.pools().create(&name)).await?),
+        Command::PoolRename { pool, name } => to_json(app.pools().rename(pool, &name).await?),
+        Command::PoolForget { pool } => to_json(Box::pin(app.pools().forget(pool)).await?),
+        Command::PoolMoveStart {
+            host,
+            instance,
+            target,
+        } => to_json(across::start_move(app, context, (host, instance), &target).await?),
         Command::InventorySave {} => to_json(scheduling::save_inventory(app).await?),
         Command::SettingsSet { settings } => to_json(save_settings(app, settings).await?),
         Command::ReleaseCheck { source } => to_json(releases::fetch_newest(&source).await?),
@@ -509,6 +533,8 @@ async fn save_settings(app: &App, settings: Settings) -> Result<Settings, AppErr
     if let Some(size) = settings.console_text_px {
         AppError::check_range("console_text_px", size, CONSOLE_TEXT_PX_MIN, CONSOLE_TEXT_PX_MAX)?;
     }
+    // All pools share the settings, and the SSH aliases are those of the first.
+    let app = &app.pools().get(FIRST_POOL)?;
     let previous = app.history().settings().await.unwrap_or_default();
     if settings.ssh_aliases != previous.ssh_aliases {
         ssh_aliases::set_enabled(app, settings.ssh_aliases).await?;
@@ -647,6 +673,12 @@ fn wire_name(command: &Command) -> &'static str {
         Command::PlanCheck { .. } => "plan_check",
         Command::RecoveryCheck {} => "recovery_check",
         Command::RecoveryReport {} => "recovery_report",
+        Command::PoolsList {} => "pools_list",
+        Command::PoolsPlace { .. } => "pools_place",
+        Command::PoolCreate { .. } => "pool_create",
+        Command::PoolRename { .. } => "pool_rename",
+        Command::PoolForget { .. } => "pool_forget",
+        Command::PoolMoveStart { .. } => "pool_move_start",
         Command::InventorySave {} => "inventory_save",
         Command::SettingsSet { .. } => "settings_set",
         Command::ReleaseCheck { .. } => "versions_look",
@@ -808,6 +840,13 @@ impl CommandTarget {
             | Command::PlanGenerate { .. }
             | Command::PlanCheck { .. }
             | Command::RecoveryCheck {}
+            | Command::PoolsList {}
+            | Command::PoolsPlace { .. }
+            // The first pool's users can read its activity log, which must not name another pool or its hosts.
+            | Command::PoolCreate { .. }
+            | Command::PoolRename { .. }
+            | Command::PoolForget { .. }
+            | Command::PoolMoveStart { .. }
             | Command::RecoveryReport {}
             | Command::PortTunnelOpen { .. }
             | Command::FileUpload { .. }

@@ -10,6 +10,7 @@ mod command;
 mod metrics;
 mod plan;
 mod pool_view;
+mod pools;
 mod portal;
 mod prometheus;
 mod provisioning;
@@ -37,6 +38,7 @@ pub use pool_view::{
     ActivityEntry, ActivityKind, ConnectionState, FileUpload, HostAddress, PlacedInstance, PoolDelta,
     PoolHost, PoolSnapshot, ReleaseInfo, Settings, Template, ThemeChoice, UiEvent, UploadOutcome, ViewMode,
 };
+pub use pools::{PoolMoveTarget, PoolPlacement, PoolPlacementHost, PoolSummary};
 pub use portal::{PortalAction, PortalOverview, SessionGrant, SessionScope};
 pub use prometheus::{HostMetricsListener, MetricsListeners};
 pub use provisioning::{

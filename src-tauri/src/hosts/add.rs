@@ -30,6 +30,7 @@ use crate::contract::{
 use crate::error::AppError;
 use crate::history::{History, SavedHost};
 use crate::hosts::provisioning::{self, InstallConsent};
+use crate::pools::FIRST_POOL;
 
 /// Maximum length of a host name, user name or display name.
 const NAME_BYTES_MAX: usize = 255;
@@ -48,6 +49,9 @@ const SESSION_START_TIMEOUT: Duration = Duration::from_secs(5);
 /// retries or continues the login.
 pub(crate) async fn add(app: &Arc<App>, request: AddHostRequest) -> Result<AddHostOutcome, AppError> {
     validate_request(&request)?;
+    if request.address == HostAddress::Local && app.pool_id() != FIRST_POOL {
+        return Err(ConnectionError::InOtherPool.into());
+    }
     let existing_id = check_duplicate_address(app.hosts(), &request.address)?;
     let (prompter, sender, events) = login_channel();
     let task_app = Arc::clone(app);
@@ -275,11 +279,12 @@ async fn register_host(
     established: EstablishedConnection,
     credentials: DialCredentials,
 ) -> Result<PoolHost, AppError> {
-    let _guard = hosts.membership_lock.lock().await;
+    let _guard = hosts.shared.boundaries.membership_lock.lock().await;
     check_duplicate_address(hosts, &address)?;
     let id = Uuid::now_v7();
     let pool = &hosts.shared.pool;
     let info = &established.snapshot.host;
+    hosts.shared.boundaries.check(pool, info)?;
     if let Some(duplicate) = pool.read(|view| view.find_duplicate_host(id, info.id)) {
         return Err(AppError::DuplicateHost {
             address: display_address(&address),
@@ -437,7 +442,7 @@ pub(crate) async fn remove(
     id: Uuid,
     name: &str,
 ) -> Result<(), AppError> {
-    let _guard = hosts.membership_lock.lock().await;
+    let _guard = hosts.shared.boundaries.membership_lock.lock().await;
     history.remove_host(id).await?;
     hosts.stop_session(id);
     hosts

@@ -84,6 +84,12 @@ pub enum ConnectionError {
     /// The host is already in the pool under another address.
     #[error(transparent)]
     DuplicateHost(#[from] DuplicateHostError),
+    /// The message does not name that pool, because this pool's users may read it.
+    #[error(
+        "this host, or its cluster, is in another pool of this app; to add it here, first remove it from that \
+         cluster with `host-runner host remove`"
+    )]
+    InOtherPool,
     /// The agent's id differs from the one previously seen on this host.
     #[error(
         "the host-runner on this host is not the one seen before; the previous one's instances keep running but are not shown. \
@@ -109,7 +115,7 @@ impl ConnectionError {
         match self {
             Self::Ssh(err) => err.needs_user_action(),
             Self::Client(err) => err.needs_user_action(),
-            Self::DuplicateHost(_) | Self::AgentChanged { .. } => true,
+            Self::DuplicateHost(_) | Self::InOtherPool | Self::AgentChanged { .. } => true,
             Self::Local(_) | Self::Closed(_) | Self::EventsLostRepeatedly { .. } => false,
         }
     }
@@ -136,6 +142,9 @@ impl ConnectionError {
             Self::AgentChanged { known, found } => ApiError::new(ErrorCode::AnotherAgent, self.to_string())
                 .with("known", known.to_string())
                 .with("found", found.to_string()),
+            Self::InOtherPool => {
+                ApiError::new(ErrorCode::WrongState, self.to_string()).with("why", "in_other_pool")
+            }
             Self::Closed(error) => error.clone(),
             Self::EventsLostRepeatedly { .. } => ApiError::new(ErrorCode::EventsLost, self.to_string()),
         }

@@ -3,6 +3,7 @@
 
 mod add;
 mod authorize;
+mod boundaries;
 mod dial;
 pub(crate) mod discovery;
 mod installation;
@@ -25,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
+pub use boundaries::PoolBoundaries;
 pub use dial::{AgentConnection, ConnectionError, DialCredentials, Dialer, SshAccess, SystemDialer};
 #[cfg(target_os = "linux")]
 pub use local::LocalAgentPaths;
@@ -54,8 +56,6 @@ pub struct HostSessions {
     sessions: Mutex<HashMap<Uuid, SessionHandle>>,
     tasks: TaskTracker,
     stop: CancellationToken,
-    /// Serializes adding and removing hosts, so that two hosts cannot get the same name or address.
-    membership_lock: tokio::sync::Mutex<()>,
     pending_prompts: prompts::PendingPrompts,
     installations: installation::Installations,
 }
@@ -68,18 +68,24 @@ struct SessionHandle {
 
 impl HostSessions {
     /// Creates an empty set of sessions.
-    pub fn new(pool: Arc<Pool>, recorder: Recorder, dialer: Arc<dyn Dialer>) -> Self {
+    pub fn new(
+        pool: Arc<Pool>,
+        recorder: Recorder,
+        dialer: Arc<dyn Dialer>,
+        boundaries: Arc<PoolBoundaries>,
+    ) -> Self {
+        boundaries.insert(&pool);
         Self {
             shared: Arc::new(SessionContext {
                 pool,
                 recorder,
                 dialer,
+                boundaries,
                 dial_permits: Semaphore::new(CONCURRENT_DIALS_MAX),
             }),
             sessions: Mutex::default(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
-            membership_lock: tokio::sync::Mutex::default(),
             pending_prompts: prompts::PendingPrompts::default(),
             installations: installation::Installations::default(),
         }
@@ -258,6 +264,7 @@ impl HostSessions {
         self.tasks.close();
         self.tasks.wait().await;
         self.lock().clear();
+        self.shared.boundaries.remove(&self.shared.pool);
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Uuid, SessionHandle>> {

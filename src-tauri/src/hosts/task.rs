@@ -10,6 +10,7 @@ use api::{ErrorCode, Event, EventBody, EventCursor, HostInfo, HostSnapshot};
 use futures::StreamExt as _;
 use tokio::sync::{Semaphore, mpsc, watch};
 
+use super::boundaries::PoolBoundaries;
 use super::dial::{AgentConnection, ConnectionError, DialCredentials, Dialer, SshAccess};
 use super::session::{SessionAction, SessionInput, SessionState};
 use crate::clock::now;
@@ -28,6 +29,7 @@ pub(super) struct SessionContext {
     pub(super) pool: Arc<Pool>,
     pub(super) recorder: Recorder,
     pub(super) dialer: Arc<dyn Dialer>,
+    pub(super) boundaries: Arc<PoolBoundaries>,
     /// Limits concurrent connection attempts. Key exchanges are CPU-intensive, and the app may start with 200
     /// hosts.
     pub(super) dial_permits: Semaphore,
@@ -211,6 +213,7 @@ impl SessionTask {
             connection,
             mut snapshot,
         } = established;
+        self.shared.boundaries.check(&self.shared.pool, &snapshot.host)?;
         let cursor = snapshot.cursor;
         self.sync_draining(&connection.client, &mut snapshot.host).await;
         let before = session.connection_state();
@@ -292,6 +295,12 @@ impl SessionTask {
                         None => break stream_closed_error(),
                         Some(Err(error)) => break error,
                         Some(Ok(event)) => {
+                            // The host may have been joined to another pool's cluster from outside the app.
+                            if let EventBody::HostChanged { host } = &event.body
+                                && let Err(error) = self.shared.boundaries.check(&self.shared.pool, host)
+                            {
+                                return error;
+                            }
                             lost = 0;
                             *cursor = event.cursor;
                             self.apply_event(event).await;
@@ -316,6 +325,7 @@ impl SessionTask {
 
     async fn resync(&self, client: &Client) -> Result<EventCursor, ConnectionError> {
         let snapshot = client.snapshot(&RequestContext::generate()).await?;
+        self.shared.boundaries.check(&self.shared.pool, &snapshot.host)?;
         let cursor = snapshot.cursor;
         let id = self.host.id;
         let (observed, locations) = self.shared.pool.modify(|view| {

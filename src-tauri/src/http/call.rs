@@ -2,20 +2,23 @@
 
 use std::sync::Arc;
 
+use api::client::RequestContext;
 use api::{ApiError, ErrorCode};
-use axum::Json;
 use axum::body::Bytes;
-use axum::extract::State;
 use axum::extract::rejection::BytesRejection;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
+use axum::{Extension, Json};
 
+use super::sessions::Session;
 use crate::app::App;
-use crate::commands::{dispatch, malformed_request};
-use crate::contract::CommandError;
+use crate::commands::{command_error, dispatch, malformed_request, spans_pools};
+use crate::contract::{CommandError, CommandRequest};
+use crate::error::AppError;
 
 pub(super) async fn call(
-    State(app): State<Arc<App>>,
+    Extension(app): Extension<Arc<App>>,
+    Extension(session): Extension<Session>,
     headers: HeaderMap,
     body: Result<Bytes, BytesRejection>,
 ) -> Response {
@@ -35,10 +38,17 @@ pub(super) async fn call(
     if !is_json {
         return error_response(malformed_request("the content type must be application/json"));
     }
-    let request = match serde_json::from_slice(&body) {
+    let request: CommandRequest = match serde_json::from_slice(&body) {
         Ok(request) => request,
         Err(error) => return error_response(malformed_request(&error.to_string())),
     };
+    if session.belongs_to_user() && spans_pools(&request.command) {
+        return error_response(command_error(
+            &AppError::OtherPoolsNotAllowed,
+            None,
+            &RequestContext::generate(),
+        ));
+    }
     match dispatch(&app, request).await {
         Ok(result) => Json(result).into_response(),
         Err(error) => error_response(error),

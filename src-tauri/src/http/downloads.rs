@@ -26,14 +26,12 @@ const TICKET_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The tickets that have not been used yet.
 pub(super) struct Downloads {
-    app: Arc<App>,
     tickets: Sessions<Ticket>,
 }
 
 impl Downloads {
-    pub(super) fn new(app: Arc<App>) -> Arc<Self> {
+    pub(super) fn new() -> Arc<Self> {
         Arc::new(Self {
-            app,
             tickets: Sessions::new(),
         })
     }
@@ -64,10 +62,11 @@ impl AsRef<Session> for Ticket {
 /// `POST /api/downloads`: returns a ticket for a download that has been started on its host.
 pub(super) async fn issue_ticket(
     State(downloads): State<Arc<Downloads>>,
+    Extension(app): Extension<Arc<App>>,
     Extension(issuer): Extension<Session>,
     Json(request): Json<TicketRequest>,
 ) -> Response {
-    let client = match downloads.app.hosts().client(request.session.host) {
+    let client = match app.hosts().client(request.session.host) {
         Ok(client) => client,
         Err(error) => return error_response(command_error(&error, None, &RequestContext::generate())),
     };

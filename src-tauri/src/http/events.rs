@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
-use axum::extract::State;
 use axum::response::Sse;
 use axum::response::sse::{Event, KeepAlive};
 use futures::{Stream, StreamExt as _};
@@ -17,7 +16,7 @@ use crate::app::App;
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) async fn events(
-    State(app): State<Arc<App>>,
+    Extension(app): Extension<Arc<App>>,
     Extension(session): Extension<Session>,
 ) -> Sse<impl Stream<Item = Result<Event, Infallible>>> {
     let stopping = app.shutdown_token().clone();

@@ -9,6 +9,8 @@
 //! - `/api/portal` has the only routes that a user without the admin role can reach.
 //! - All other paths serve the UI's files.
 //!
+//! The console's routes take the query parameter `pool`, which defaults to the first pool.
+//!
 //! A console session can do anything that the server's user can, so every request passes the checks of the `auth`
 //! module.
 
@@ -23,6 +25,7 @@ mod key_filter;
 mod listener;
 mod login_links;
 mod origin;
+mod pool_selection;
 mod portal;
 mod rejection;
 mod secret;
@@ -62,7 +65,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 pub fn router(app: Arc<App>, ui_files: Router, access: ServerAccess) -> Router {
     let access = Arc::new(access);
     let sign_in = Arc::new(SignIn::new(Arc::clone(&app), Arc::clone(&access)));
-    let downloads = Downloads::new(Arc::clone(&app));
+    let downloads = Downloads::new();
     let portal = portal::router().layer(from_fn_with_state(
         Arc::clone(&access),
         auth::require_user_session,
@@ -79,6 +82,7 @@ pub fn router(app: Arc<App>, ui_files: Router, access: ServerAccess) -> Router {
         )
         .route("/logout", post(auth::logout))
         .fallback(call::no_such_endpoint)
+        .layer(from_fn_with_state(Arc::clone(&app), pool_selection::select_pool))
         .layer(from_fn_with_state(
             Arc::clone(&access),
             auth::require_console_session,

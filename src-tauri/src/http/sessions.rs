@@ -27,9 +27,15 @@ pub(super) struct Session {
     /// `None` for the development server's token, which lasts as long as the process.
     expiry: Option<Expiry>,
     signed_out: CancellationToken,
+    /// The pool's user who has signed in. `None` after a login link.
+    user: Option<Uuid>,
 }
 
 impl Session {
+    pub(super) fn belongs_to_user(&self) -> bool {
+        self.user.is_some()
+    }
+
     pub(super) fn sign_out(&self) {
         self.signed_out.cancel();
     }
@@ -91,6 +97,7 @@ impl<S: AsRef<Session> + Clone> Sessions<S> {
                 wall: now + lifetime,
             }),
             signed_out: CancellationToken::new(),
+            user,
         };
         let mut entries = self.lock();
         entries.retain(|_, entry| entry.session.as_ref().check_active(now));

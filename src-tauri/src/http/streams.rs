@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::client::RequestContext;
 use axum::Extension;
 use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade};
-use axum::extract::{Path, Query, State};
+use axum::extract::{Path, Query};
 use axum::response::Response;
 use serde::Deserialize;
 use tokio::sync::OwnedSemaphorePermit;
@@ -39,7 +39,7 @@ pub(super) struct StreamQuery {
 
 /// Opens an instance's serial console.
 pub(super) async fn console(
-    app: State<Arc<App>>,
+    app: Extension<Arc<App>>,
     session: Extension<Session>,
     Path((host, instance)): Path<(Uuid, Uuid)>,
     query: Query<StreamQuery>,
@@ -57,7 +57,7 @@ pub(super) async fn console(
 
 /// Opens an instance's screen.
 pub(super) async fn screen(
-    app: State<Arc<App>>,
+    app: Extension<Arc<App>>,
     session: Extension<Session>,
     Path((host, instance)): Path<(Uuid, Uuid)>,
     query: Query<StreamQuery>,
@@ -75,7 +75,7 @@ pub(super) async fn screen(
 
 /// Opens a shell on a host.
 pub(super) async fn shell(
-    app: State<Arc<App>>,
+    app: Extension<Arc<App>>,
     session: Extension<Session>,
     Path(host): Path<Uuid>,
     query: Query<StreamQuery>,
@@ -85,7 +85,7 @@ pub(super) async fn shell(
 }
 
 fn serve_stream(
-    State(app): State<Arc<App>>,
+    Extension(app): Extension<Arc<App>>,
     Extension(session): Extension<Session>,
     host: Uuid,
     Query(query): Query<StreamQuery>,

@@ -58,7 +58,7 @@ pub(crate) async fn preview(
 
 /// Returns the placement policy from the user's settings.
 pub(crate) async fn placement_policy(app: &App) -> Result<Policy, AppError> {
-    Ok(app.history().settings().await?.placement.into())
+    Ok(app.pools().settings.settings().await?.placement.into())
 }
 
 pub(crate) fn spec_with_name(request: &InstanceRequest, name: String) -> InstanceSpec {

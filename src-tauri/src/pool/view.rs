@@ -231,6 +231,10 @@ impl LivePoolView {
         self.instances.get(&id)
     }
 
+    pub(crate) fn instance_count(&self) -> usize {
+        self.instances.len()
+    }
+
     /// Returns the version under which the current state has been published, or will be by the next delta.
     pub(super) fn current_version(&self) -> u32 {
         match self.urgency() {

@@ -20,6 +20,7 @@ use millpond::cli::shutdown_signal;
 use millpond::commands::{command_error, dispatch, malformed_request};
 use millpond::contract::{CommandError, CommandRequest, UiEvent};
 use millpond::hosts::streams::{self, CHUNK_BYTES_MAX, StreamInput, StreamOutput, StreamTarget};
+use millpond::pools::FIRST_POOL;
 use notify_rust::NotificationHandle;
 use serde_json::Value;
 use tauri::http::Response;
@@ -141,6 +142,12 @@ struct OpenStream {
 }
 
 impl WindowState {
+    /// Returns the backend of a pool, by default the first.
+    fn pool(&self, id: Option<Uuid>) -> Result<Arc<App>, CommandError> {
+        let found = self.app.pools().get(id.unwrap_or(FIRST_POOL));
+        found.map_err(|error| command_error(&error, None, &RequestContext::generate()))
+    }
+
     /// Notifies the UI of a file dropped from the file manager. Only the first of several files is reported.
     fn on_files_dropped(&self, paths: &[PathBuf], position: LogicalPosition<f64>) {
         let (Some(path), Some(events)) = (paths.first(), self.page().events.clone()) else {
@@ -169,18 +176,27 @@ impl WindowState {
 
 /// Executes a command. `call` must deserialize to a `CommandRequest`.
 #[tauri::command]
-async fn call(window: State<'_, WindowState>, call: Value) -> Result<Value, CommandError> {
+async fn call(
+    window: State<'_, WindowState>,
+    call: Value,
+    pool: Option<Uuid>,
+) -> Result<Value, CommandError> {
     let call: CommandRequest =
         serde_json::from_value(call).map_err(|error| malformed_request(&error.to_string()))?;
-    dispatch(&window.app, call).await
+    dispatch(&window.pool(pool)?, call).await
 }
 
-/// Streams all further events to the UI. Each page subscribes once, so this also releases the previous page's
-/// resources.
+/// Streams all further events to the UI. The UI subscribes once for each page load and each change of pool, so
+/// this also releases the resources from before.
 #[tauri::command]
-async fn subscribe(window: State<'_, WindowState>, channel: Channel<UiEvent>) -> Result<(), CommandError> {
-    let mut subscription = window.app.pool().subscribe();
-    let closed = window.app.shutdown_token().child_token();
+async fn subscribe(
+    window: State<'_, WindowState>,
+    channel: Channel<UiEvent>,
+    pool: Option<Uuid>,
+) -> Result<(), CommandError> {
+    let app = window.pool(pool)?;
+    let mut subscription = app.pool().subscribe();
+    let closed = app.shutdown_token().child_token();
     *window.page() = PageState {
         events: Some(channel.clone()),
         _events_guard: Some(closed.clone().drop_guard()),
@@ -211,9 +227,11 @@ async fn stream_open(
     machine: Uuid,
     request_id: String,
     channel: Channel<InvokeResponseBody>,
+    pool: Option<Uuid>,
 ) -> Result<u32, CommandError> {
+    let app = window.pool(pool)?;
     let context = RequestContext::new(request_id);
-    let stream = streams::open(&window.app, &context, machine, shown)
+    let stream = streams::open(&app, &context, machine, shown)
         .await
         .map_err(|error| command_error(&error, None, &context))?;
     let closed = CancellationToken::new();

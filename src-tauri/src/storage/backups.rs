@@ -372,7 +372,8 @@ async fn push_templates(app: &App, context: &RequestContext, host: Uuid) {
 }
 
 async fn user_templates(app: &App) -> Result<DesktopTemplates, AppError> {
-    // Each desktop app lists its local host under a unique id, which therefore identifies the app.
+    // Each desktop app lists its local host under a unique id, which therefore identifies the app. A further
+    // pool has no local host, but a unique id of its own.
     let desktop_id = app.pool().read(|view| {
         let mut hosts = view.hosts();
         hosts
@@ -382,7 +383,7 @@ async fn user_templates(app: &App) -> Result<DesktopTemplates, AppError> {
     let local = app.history().templates().await?;
     let templates: Result<Vec<Value>, _> = local.iter().map(serde_json::to_value).collect();
     Ok(DesktopTemplates {
-        desktop: desktop_id.unwrap_or_default(),
+        desktop: desktop_id.unwrap_or(app.pool_id()),
         templates: templates?,
     })
 }

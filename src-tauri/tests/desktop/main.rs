@@ -24,6 +24,7 @@ mod mock_imports;
 mod mock_pool_api;
 mod plans;
 mod pool;
+mod pools;
 mod portal;
 mod prometheus;
 mod recovery;

@@ -354,6 +354,42 @@ async fn administrator_loses_the_console_and_its_streams_with_their_role() {
 }
 
 #[tokio::test]
+async fn only_a_login_link_reaches_other_pools() {
+    let server = start_portal().await;
+    let lab = crate::pools::create_pool(&server.fixture.desktop, "Lab").await;
+    add_user(&server.fixture.agent, "omar", UserRole::Admin);
+    let admin = server.sign_in("omar", SessionScope::Console).await;
+    let call = async |token: &str, query: &str, name: &str| {
+        let body = json!({ "request_id": "1", "command": { "name": name, "args": {} } });
+        read_json(
+            server
+                .send_as(token, post(&format!("/api/call{query}")), &body)
+                .await,
+        )
+        .await
+    };
+    let in_lab = format!("?pool={lab}");
+    assert_eq!(
+        call(&server.token, &in_lab, "pool_get").await.1["machines"],
+        json!([])
+    );
+    assert_eq!(call(&server.token, "", "pools_list").await.1[1]["name"], "Lab");
+
+    assert_eq!(call(&admin, "", "pool_get").await.0, 200);
+    assert_eq!(call(&admin, "", "pools_list").await.0, 403);
+    let unknown = call(&admin, &format!("?pool={}", Uuid::now_v7()), "pool_get").await;
+    assert_eq!(
+        call(&admin, &in_lab, "pool_get").await.1["error"],
+        unknown.1["error"]
+    );
+    let events = Request::get(format!("/api/events{in_lab}"));
+    assert_eq!(
+        server.send_as(&admin, events, &Value::Null).await.status(),
+        StatusCode::CONFLICT
+    );
+}
+
+#[tokio::test]
 async fn administrator_of_only_one_host_does_not_get_the_console() {
     let server = start_portal().await;
     let boreas = server.fixture.add_boreas().await;

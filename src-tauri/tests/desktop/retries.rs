@@ -44,7 +44,7 @@ async fn dial_for_an_hour(error: fn() -> ConnectionError) -> (u32, ConnectionSta
         attempts: AtomicU32::new(0),
         error,
     });
-    let sessions = HostSessions::new(Arc::clone(&pool), recorder, dialer.clone());
+    let sessions = HostSessions::new(Arc::clone(&pool), recorder, dialer.clone(), Arc::default());
     tokio::time::pause();
     let id = Uuid::from_u128(1);
     let host = SavedHost {
