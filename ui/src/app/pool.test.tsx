@@ -108,6 +108,6 @@ describe('the template dock', () => {
     const { user } = setup('one', { pool, templates: [...TEMPLATES, custom, popular] });
     await waitFor(() => expect(cardIds()).toEqual(['popular', 'custom', 'tiny-linux', 'tiny-linux-large']));
     await user.click(await screen.findByRole('button', { name: 'All 8' }));
-    expect(cardIds()).toEqual([...TEMPLATES.map(({ id }) => id), 'custom', 'popular', 'postgresql', 'spark']);
+    expect(cardIds()).toEqual([...TEMPLATES.map(({ id }) => id), 'custom', 'popular', 'postgresql', 'spark', 'kubernetes']);
   });
 });

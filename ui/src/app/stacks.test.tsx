@@ -2,7 +2,7 @@
 
 import { act, screen, waitFor, within } from '@testing-library/react';
 import type { UserEvent } from '@testing-library/user-event';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 
 // Preload the on-demand pages, so that queries do not time out on a busy computer.
 import './pages/InstancePage';
@@ -11,9 +11,12 @@ import type { ApiError, ServiceState } from '../api/generated/contract';
 import { initI18n } from '../i18n';
 import { fixtureId } from '../platform/testing/scenes';
 import type { Script, ScriptedPlatform } from '../platform/testing/scripted';
-import { withServices } from '../platform/testing/stacks';
+import { buildRoleService, KUBERNETES, withServices } from '../platform/testing/stacks';
 import type { Session } from '../session';
+import { downloadFile } from '../session/download';
 import { openScene } from '../testing/openScene';
+
+vi.mock('../session/download', () => ({ downloadFile: vi.fn() }));
 
 const [ATLAS, BOREA, LOFT] = [fixtureId(2), fixtureId(3), fixtureId(5)];
 
@@ -207,6 +210,19 @@ describe('a stack on the Services page', () => {
     expect(argsOf('stack_secrets')).toEqual([]);
     await user.click((await stackCard('postgresql')).getByRole('button', { name: 'Passwords…' }));
     expect(await screen.findByRole('group', { name: 'User postgres' })).toHaveTextContent('k7mpx3rq9tdw4hzn8bvc2fjsCopy');
+  });
+
+  it('offers a kubeconfig for the load balancer in place of passwords if it runs Kubernetes', async () => {
+    const user = setup('stacks');
+    expect((await stackCard('postgresql')).queryByRole('button', { name: 'Download kubeconfig' })).toBeNull();
+    const clustered = [...session.pool.getState().pool.hosts.values()].filter(({ host }) => host?.links);
+    act(() => platform.updatePool({ hosts: withServices(clustered, () => KUBERNETES.roles.map((role) => buildRoleService('shop', role))) }));
+    await waitFor(() => expect(screen.queryByRole('region', { name: 'postgresql' })).toBeNull());
+    const card = await stackCard('shop');
+    expect(card.queryByRole('button', { name: 'Passwords…' })).toBeNull();
+    await user.click(card.getByRole('button', { name: 'Download kubeconfig' }));
+    expect(argsOf('stack_kubeconfig')).toEqual([{ machine: ATLAS, stack: 'shop', server: '192.168.1.11' }]);
+    await waitFor(() => expect(downloadFile).toHaveBeenCalledWith(session.toasts, 'shop-kubeconfig.yaml', 'application/yaml', 'server: https://192.168.1.11:6443'));
   });
 
   it('scales only roles that no other role depends on, and asks before removing a stateful member', async () => {

@@ -4,7 +4,7 @@ import type { PoolHost } from '../api/generated/contract';
 import { joinStateOf } from './clusterNetwork';
 import { hostLanAddress } from './displayNames';
 import type { Pool } from './pool';
-import { poolAutomationOf } from './services';
+import { hostsServing, poolAutomationOf } from './services';
 
 type PoolHosts = Pick<Pool, 'hosts'>;
 
@@ -16,6 +16,12 @@ export function virtualIpHosts(pool: PoolHosts): readonly PoolHost[] {
 /** Returns the virtual IP, or undefined if none is configured or no host can hold it. */
 export function activeVirtualIp(pool: PoolHosts): string | undefined {
   return virtualIpHosts(pool).some(({ host }) => host?.pool_address?.trouble === undefined) ? poolAutomationOf(pool)?.address : undefined;
+}
+
+/** The best address at which this computer reaches a service: the virtual IP, or else that of a host that serves it. */
+export function loadBalancerAddress(pool: PoolHosts, serviceId: string): string | undefined {
+  const [host] = hostsServing(pool, serviceId);
+  return activeVirtualIp(pool) ?? (host && (hostLanAddress(host) ?? 'localhost'));
 }
 
 /** Whether a virtual IP is useful, that is, whether instances can migrate between hosts. */

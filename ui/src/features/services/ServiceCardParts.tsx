@@ -4,7 +4,7 @@ import type { ReactNode } from 'react';
 
 import type { ServiceMember, ServiceScale, ServiceState } from '../../api/generated/contract';
 import { Link } from '../../components/Link';
-import { activeVirtualIp } from '../../domain/virtualIp';
+import { activeVirtualIp, loadBalancerAddress } from '../../domain/virtualIp';
 import { formatList } from '../../domain/format';
 import { describeErrorCause, lacksPrimary, type MemberStatus, memberStatusOf, describeServiceProblem } from '../../domain/serviceMembers';
 import { findHostByAgentId } from '../../domain/migration';
@@ -76,7 +76,7 @@ export function ServiceEndpoints({ reported: { service }, ingress }: { reported:
   if (port === undefined) return null;
   const addresses = hostsServing(pool, id).map((balancerHost) => hostLanAddress(balancerHost) ?? 'localhost');
   const virtualIp = activeVirtualIp(pool);
-  const primaryAddress = virtualIp ?? addresses[0];
+  const primaryAddress = loadBalancerAddress(pool, id);
   const login = role && roleLogin(role);
   const withPort = (address: string) => `${address}:${String(port)}`;
   const describeEndpoints = () => {

@@ -6,6 +6,7 @@ import { Button } from '../../primitives/Button';
 import { Card } from '../../primitives/Page';
 import { Actions, Fact, Facts } from '../../primitives/Panel';
 import { useSession } from '../../session';
+import { DownloadKubeconfigButton } from './DownloadKubeconfigButton';
 import { CloudBurstingSummary, MemberCountButtons, MemberList, ServiceEndpoints, ServiceWarnings, useCloudBurstingAction } from './ServiceCardParts';
 import styles from './Services.module.css';
 
@@ -14,9 +15,12 @@ export function StackDetails({ stack, renderIngress }: { stack: Stack; renderIng
   const i18n = useI18n();
   const { openDialog } = useSession().view.getState();
   const { id } = stack.roles[0].service;
+  const controlPlane = stack.roles.find(({ role }) => role.has_kubeconfig);
   const actions = (
     <>
-      {stack.roles.some(({ role }) => role.has_secrets) && (
+      {controlPlane && <DownloadKubeconfigButton controlPlane={controlPlane} />}
+      {/* A control plane's secrets are key material, which nobody types in. */}
+      {stack.roles.some(({ role }) => role.has_secrets && !role.has_kubeconfig) && (
         <Button icon="key" onClick={() => openDialog({ kind: 'stack_passwords', id })}>
           {i18n.t('stacks.passwords')}
         </Button>

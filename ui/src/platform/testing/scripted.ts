@@ -369,6 +369,8 @@ export class ScriptedPlatform implements Platform {
         return this.startStack(command.args);
       case 'stack_secrets':
         return buildStackSecrets(command.args.stack);
+      case 'stack_kubeconfig':
+        return `server: https://${command.args.server}:6443`;
       case 'stack_end':
         return this.deleteStack(command.args);
       case 'upkeep_set':

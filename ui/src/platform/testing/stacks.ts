@@ -47,7 +47,19 @@ export const SPARK: StackTemplate = {
   ],
 };
 
-export const STACK_TEMPLATES: readonly StackTemplate[] = [POSTGRESQL, SPARK];
+const CA_SECRET = 'unshared-kubernetes-ca';
+
+export const KUBERNETES: StackTemplate = {
+  version: 1,
+  name: 'kubernetes',
+  title: 'Kubernetes',
+  roles: [
+    { ...ROLE_DEFAULTS, name: 'control', members: 1, memory_mib: 2048, keeps_data: true, port: 6443, member_port: 6443, secrets: ['join', CA_SECRET] },
+    { ...ROLE_DEFAULTS, name: 'worker', members: 2, after: ['control'], memory_mib: 2048, keeps_data: true, port: 30_080, member_port: 30_080 },
+  ],
+};
+
+export const STACK_TEMPLATES: readonly StackTemplate[] = [POSTGRESQL, SPARK, KUBERNETES];
 
 /**
  * Returns the connected hosts that share state with the given host: its cluster network, or only itself if
@@ -95,7 +107,7 @@ export function buildRoleService(stack: string, role: RoleTemplate, count = role
     name: `${stack}-${name}`,
     ...(port !== undefined && { port }),
     keeps_data,
-    role: { stack, name, after, waits_for: after, has_secrets: role.secrets !== undefined },
+    role: { stack, name, after, waits_for: after, has_secrets: role.secrets !== undefined, ...(role.secrets?.includes(CA_SECRET) && { has_kubeconfig: true }) },
     is_http: role.check_path !== undefined,
     scale: { members_min: count, members_max: count },
     members: [],
