@@ -268,6 +268,21 @@ if [ "$goal" = test-long ] && [ -z "${MILLPOND_TEST_RCLONE:-}" ] && [ ! -x "$RCL
   fi
 fi
 
+# The programs that the test of the Kubernetes stack serves to its guests, in the version that the template installs.
+readonly KUBERNETES_VERSION=1.34.3
+readonly KUBERNETES=${CARGO_TARGET_DIR:-target}/tools/kubernetes-v$KUBERNETES_VERSION
+if [ "$goal" = test-long ] && [ -z "${MILLPOND_TEST_KUBERNETES:-}" ] && [ ! -x "$KUBERNETES/bin/kubeadm" ]; then
+  if has micromamba; then
+    say "installing Kubernetes from conda-forge into $KUBERNETES with micromamba"
+    mkdir -p "$(dirname "$KUBERNETES")"
+    micromamba create --yes --quiet --prefix "$(realpath -m "$KUBERNETES")" --channel conda-forge \
+      kubernetes-{server,node,client}=$KUBERNETES_VERSION
+  else
+    say "warning: the test of the Kubernetes stack will fail, because it needs Kubernetes $KUBERNETES_VERSION and micromamba is missing." \
+      'Install micromamba and run this again, or set MILLPOND_TEST_KUBERNETES to a directory with the Kubernetes programs.'
+  fi
+fi
+
 # --- npm --------------------------------------------------------------------------------------------------------------------
 
 install_modules() {

@@ -5,6 +5,8 @@
 //! image, and etcd has one member.
 
 mod long {
+    mod kubernetes;
+
     use std::collections::BTreeMap;
     use std::process::Command;
     use std::time::Duration;
@@ -37,19 +39,22 @@ mod long {
             .computed("Debian 12", || debian_release_of(SUITE))
     }
 
-    /// Imports a Debian image with cloud-init and all the packages that the stack scripts install.
-    fn import_image(host: &AgentHost) -> Result<(), TestError> {
+    /// Returns a Debian system with cloud-init and all the packages that PostgreSQL and Spark need.
+    fn recipe() -> DebianRecipe {
         let changes = include_str!("stack_guests/image.sh");
-        let recipe = DebianRecipe {
+        DebianRecipe {
             name: "stacks",
             suite: SUITE,
             packages: "iproute2,openssh-server,sudo,systemd-resolved",
             customize_script: format!("WHEELS='{}'\n{changes}", wheels_dir().display()).leak(),
             disk_size: "3G",
-        };
+        }
+    }
+
+    fn import_image(host: &AgentHost, name: &str, recipe: &DebianRecipe) -> Result<(), TestError> {
         let debian_dir = recipe.build()?;
         let mut import = Command::new(host_runner()?);
-        import.args(["image", "import", "--name", IMAGE]);
+        import.args(["image", "import", "--name", name]);
         import.args([
             "--command-line",
             "root=/dev/vda ro console=ttyS0 quiet mitigations=off",
@@ -73,11 +78,18 @@ mod long {
     impl DeployedStack {
         async fn deploy(mut template: StackTemplate) -> Self {
             let host = AgentHost::new();
-            import_image(&host).expect("import the image");
+            import_image(&host, IMAGE, &recipe()).expect("import the image");
+            for role in &mut template.roles {
+                IMAGE.clone_into(&mut role.image);
+            }
+            Self::deploy_on(host, template).await
+        }
+
+        /// Deploys a stack with small members, on a host that has their image.
+        async fn deploy_on(host: AgentHost, mut template: StackTemplate) -> Self {
             let key = SshKey::generate(&host.netns.dir().join("key"), KeyKind::Ed25519, "")
                 .expect("generate an SSH key");
             for role in &mut template.roles {
-                IMAGE.clone_into(&mut role.image);
                 (role.vcpus, role.disk_mib, role.members_if_room) = (1, Mib(4096), None);
             }
             let login = CloudInitSettings {
