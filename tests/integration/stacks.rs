@@ -46,7 +46,7 @@ member_port = 80
 check_port = 80
 check_path = "/"
 primary_path = "/primary"
-secrets = ["password"]
+secrets = ["password", "unshared-kubernetes-ca"]
 script = "true"
 "#;
 
@@ -132,6 +132,8 @@ async fn stack_orders_roles_routes_to_primary_and_keeps_stateful_members() {
         wait_for_peers(host, 1).await;
     }
     check_oversized_stack_is_refused(&atlas).await;
+    let report = run_stack_command(&atlas, "apply - --set mirror=x", TEMPLATE);
+    assert!(report.contains("has no parameter \"mirror\""), "{report}");
 
     let report = run_stack_command(&atlas, "apply -", TEMPLATE);
     assert!(
@@ -164,6 +166,7 @@ async fn stack_orders_roles_routes_to_primary_and_keeps_stateful_members() {
         "roles must reach each other: {fetched}"
     );
     check_secrets_need_write_access(member_host).await;
+    check_kubeconfig_points_at_host(member_host).await;
     check_desktop_stack_commands(member_host).await;
 
     promote(pool, first).await;
@@ -262,7 +265,8 @@ async fn check_secrets_need_write_access(host: &AgentHost) {
     let output = run_stack_command(host, "secrets shop", "");
     let password = output
         .split_whitespace()
-        .last()
+        .skip_while(|word| *word != "password")
+        .nth(1)
         .expect("output contains a password");
     assert_eq!(password.len(), 24, "{output}");
     let read_token = create_token(host, &[TokenRight::Look], &[]).await;
@@ -278,8 +282,14 @@ async fn check_secrets_need_write_access(host: &AgentHost) {
     }
 }
 
+async fn check_kubeconfig_points_at_host(host: &AgentHost) {
+    let kubeconfig = run_stack_command(host, "kubeconfig shop", "");
+    let server = format!("https://{}:8080", host.info().await.addresses[0]);
+    assert!(kubeconfig.contains(&server), "{kubeconfig}");
+}
+
 /// Checks that the desktop app gives a second stack from the same template a new name, and can show the first
-/// stack's password.
+/// stack's password and kubeconfig.
 async fn check_desktop_stack_commands(host: &AgentHost) {
     let desktop = SshClientHome::new().expect("desktop home is created");
     let user = DesktopUser::start(host.netns.run_path("host-runner/api.sock"), desktop.ssh_options()).await;
@@ -313,4 +323,11 @@ async fn check_desktop_stack_commands(host: &AgentHost) {
         roles.iter().any(|role| role.secrets.contains_key("password")),
         "{roles:?}"
     );
+    let command = Command::StackKubeconfig {
+        host: host_id,
+        stack: "shop".to_owned(),
+        server: "atlas".to_owned(),
+    };
+    let kubeconfig: String = (user.invoke("kubeconfig", command).await).expect("kubeconfig is issued");
+    assert!(kubeconfig.contains("https://atlas:8080"), "{kubeconfig}");
 }

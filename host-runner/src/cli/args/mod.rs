@@ -71,7 +71,7 @@ pub use simulate::{
     SimulatedPolicy,
 };
 pub use snapshot_schedule::SnapshotScheduleCommand;
-pub use stack::{StackApplyArgs, StackCommand, StackNameArgs, StackTemplateArgs};
+pub use stack::{StackApplyArgs, StackCommand, StackKubeconfigArgs, StackNameArgs, StackTemplateArgs};
 pub use storage::{ShareArgs, StorageAddCommand, StorageCommand};
 pub use task::{TaskCommand, TaskIdArgs, TaskListArgs, TaskShowArgs};
 pub use token::{TokenCommand, TokenCreateArgs, TokenListArgs, TokenPermission, TokenRevokeArgs};

@@ -19,6 +19,8 @@ pub enum StackCommand {
     Apply(StackApplyArgs),
     /// Print a stack's passwords
     Secrets(StackNameArgs),
+    /// Print a kubeconfig with full access to a Kubernetes stack, valid for one year
+    Kubeconfig(StackKubeconfigArgs),
     /// Delete a stack and its members; stateful members can be restored for seven days
     #[command(alias = "end")]
     Delete(StackNameArgs),
@@ -46,9 +48,37 @@ pub struct StackApplyArgs {
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
 
+    /// Override a parameter of the template; may be repeated
+    #[arg(long = "set", value_name = "NAME=VALUE", value_parser = parse_parameter)]
+    pub parameters: Vec<(String, String)>,
+
     /// Show where the members would be placed, without changing anything
     #[arg(long)]
     pub dry_run: bool,
+}
+
+fn parse_parameter(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+/// Options of `stack kubeconfig`.
+#[derive(Debug, Args)]
+pub struct StackKubeconfigArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    /// Stack name
+    #[arg(value_name = "NAME")]
+    pub name: String,
+
+    /// Name or IP address at which kubectl reaches the pool [default: the virtual IP, or else the host's address]
+    #[arg(long, value_name = "ADDRESS")]
+    pub server: Option<String>,
+
+    /// Save to a new file that only you can read, instead of printing
+    #[arg(long, value_name = "FILE")]
+    pub output: Option<PathBuf>,
 }
 
 /// Options of `stack secrets` and `stack delete`.

@@ -17,6 +17,7 @@ mod image;
 mod import;
 mod instance;
 mod instances;
+mod kubeconfig;
 mod lesson;
 mod lookup;
 mod metrics;

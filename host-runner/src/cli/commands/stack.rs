@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use api::client::ssh::{SshOptions, default_login};
-use api::{ClusterConfig, HostInfo, Role, SetStack, StackPlan};
+use api::{ApiError, ClusterConfig, ErrorCode, HostInfo, Role, SetStack, StackPlan};
 use catalogue::stacks;
 
 use super::client::{AgentClient, RequestError};
@@ -20,6 +20,7 @@ pub async fn run(common: &CommonArgs, command: StackCommand) -> Result<ExitCode,
         }
         StackCommand::Apply(args) => apply(common, args).await?,
         StackCommand::Secrets(args) => print_secrets(common, &args).await?,
+        StackCommand::Kubeconfig(args) => super::kubeconfig::run(common, args).await?,
         StackCommand::Delete(args) => delete(common, &args).await?,
     }
     Ok(ExitCode::SUCCESS)
@@ -27,7 +28,15 @@ pub async fn run(common: &CommonArgs, command: StackCommand) -> Result<ExitCode,
 
 async fn apply(common: &CommonArgs, args: StackApplyArgs) -> Result<(), CommandError> {
     let text = text_file::read(&args.file, FILE_BYTES_MAX).map_err(RequestError::File)?;
-    let template = stacks::parse(&text).map_err(RequestError::InvalidTemplate)?;
+    let mut file = stacks::TemplateFile::parse(&text).map_err(RequestError::InvalidTemplate)?;
+    for (name, value) in &args.parameters {
+        let unknown =
+            |error: stacks::UnknownParameter| ApiError::new(ErrorCode::InvalidName, error.to_string());
+        file.set(name, value)
+            .map_err(unknown)
+            .map_err(RequestError::Failed)?;
+    }
+    let template = file.into_template();
     let agent = AgentClient::connect(common, &args.target).await?;
     let options = SshOptions::from_environment();
     let login = default_login(&options.home.clone().unwrap_or_default(), &options).await;
