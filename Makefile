@@ -49,6 +49,8 @@ for program in host-runner microvm; do
 	strip -o "$(BUILT)/packages/programs/$$program" "$(BUILT)/x86_64-unknown-linux-gnu/release/$$program"
 done
 node host-runner/packages/notices.mjs $(BUILT)/packages/programs/third-party.txt
+rm -rf $(BUILT)/packages/programs/man
+$(BUILT)/packages/programs/host-runner man $(BUILT)/packages/programs/man
 endef
 
 help: ## List the targets
@@ -93,7 +95,7 @@ package-windows: practice ## Cross-build the Windows installer in target/package
 	host-runner/packages/build-for-windows.sh
 	programs=$$(realpath $(BUILT))/packages/windows
 	mkdir -p "$$programs/agent"
-	cp $(BUILT)/packages/programs/{host-runner,microvm,third-party.txt} "$$programs/agent"
+	cp -r $(BUILT)/packages/programs/{host-runner,microvm,man,third-party.txt} "$$programs/agent"
 	cp LICENSE "$$programs/LICENSE.txt"
 	cp target/practice/millpond-practice.html "$$programs"
 	release=$(BUILT)/x86_64-pc-windows-gnu/release

@@ -7,13 +7,13 @@
 //! to route packets, and the pool's hosts decide for themselves which packets to accept.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use uuid::Uuid;
 
 use crate::{
-    ClusterConfig, INGRESS_GATEWAYS_MAX, INGRESS_PORTS_MAX, IngressBackend, IngressConfig, IngressGateway,
-    MEMBER_ADDRESSES_MAX, POOL_TEXT_CHARS_MAX,
+    ClusterConfig, HostInfo, INGRESS_GATEWAYS_MAX, INGRESS_PORTS_MAX, IngressBackend, IngressConfig,
+    IngressGateway, MEMBER_ADDRESSES_MAX, POOL_TEXT_CHARS_MAX,
 };
 
 #[doc(hidden)]
@@ -109,6 +109,25 @@ impl ClusterConfig {
                 gateway.ports.iter().map(|port| port.port).collect()
             }),
         })
+    }
+}
+
+impl HostInfo {
+    /// Returns the addresses at which a pool's hosts can reach this host as their gateway: `ssh_endpoint`, then its
+    /// public IPv4 addresses.
+    pub fn gateway_endpoints(&self, ssh_endpoint: Option<String>) -> Vec<String> {
+        let is_public = |address: &&IpAddr| match address {
+            IpAddr::V4(address) => {
+                !address.is_private() && !address.is_loopback() && !address.is_link_local()
+            }
+            IpAddr::V6(_) => false,
+        };
+        let public_addresses = self.addresses.iter().filter(is_public).map(IpAddr::to_string);
+        let mut seen = BTreeSet::new();
+        let endpoints = ssh_endpoint.into_iter().chain(public_addresses);
+        endpoints
+            .filter(|endpoint| seen.insert(endpoint.clone()))
+            .collect()
     }
 }
 

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use crate::debian::DebianPackage;
+use crate::manual::Manual;
 use crate::tree::FileTree;
 use crate::{LibcVersion, PackageError, required_libc};
 
@@ -74,6 +75,7 @@ pub struct AgentBinaries {
     microvm: Vec<u8>,
     /// Third-party licences. Empty for a plain build directory.
     notices: Vec<u8>,
+    pub(crate) manual: Manual,
     libc: LibcVersion,
 }
 
@@ -90,6 +92,7 @@ impl AgentBinaries {
             host_runner,
             microvm,
             notices: std::fs::read(dir.join(NOTICES)).unwrap_or_default(),
+            manual: Manual::read(dir)?,
             libc,
         })
     }
@@ -155,6 +158,7 @@ impl AgentBinaries {
                 LICENSE.as_bytes(),
             );
         let files = self.add_notices(files, "usr/share/doc/millpond-agent");
+        let files = self.manual.install(files, "usr/share")?;
         // virtiofsd is not a runtime dependency, because Debian 12 has no such package for provisioning to install.
         let control = format!(
             "Depends: libc6 (>= {}), passwd\nRecommends: {}\nSuggests: virtiofsd\n\
@@ -191,6 +195,7 @@ impl AgentBinaries {
                 relocate_unit(GUESTS_UNIT).into_bytes(),
             )
             .file("LICENSE", 0o644, LICENSE.as_bytes());
+        let files = self.manual.install(files, "share")?;
         Ok(self.add_notices(files, "").to_tar_gz()?)
     }
 }

@@ -50,7 +50,8 @@ pub fn app_package(dir: &Path, agent: &AgentBinaries, version: &str) -> Result<V
             read_binary(dir, PRACTICE_FILE)?,
         )
         .file("usr/share/doc/millpond/copyright", 0o644, LICENSE.as_bytes());
-    // Next to the agent's binaries, so that the licences are installed on other hosts with them.
+    // Next to the agent's binaries, so that the licences and the manual are installed on other hosts with them.
+    let files = agent.manual.add_sources(files, "usr/lib/millpond");
     let files = agent.add_notices(files, "usr/lib/millpond");
     let files = ICONS.into_iter().fold(files, |files, (size, icon)| {
         files.file(

@@ -7,13 +7,16 @@ mod agent;
 mod app;
 mod debian;
 mod libc;
+mod manual;
 mod tree;
 mod version;
 
 use std::io;
 use std::path::PathBuf;
 
-pub use agent::{AGENT_PACKAGE, AgentBinaries, INSTALL_DIR, INSTALL_SCRIPT, RUNTIME_DEPENDENCIES, RuntimeDependency};
+pub use agent::{
+    AGENT_PACKAGE, AgentBinaries, INSTALL_DIR, INSTALL_SCRIPT, RUNTIME_DEPENDENCIES, RuntimeDependency,
+};
 pub use app::app_package;
 pub use libc::{LibcVersion, required_libc};
 pub use version::{is_older, parse_version};

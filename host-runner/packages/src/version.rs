@@ -10,4 +10,3 @@ pub fn parse_version(version: &str) -> Option<Vec<u32>> {
     let release = version.split(['-', '+']).next()?;
     release.split('.').map(|part| part.parse().ok()).collect()
 }
-

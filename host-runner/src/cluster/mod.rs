@@ -3,6 +3,7 @@
 pub(crate) mod etcd;
 pub(crate) mod mesh;
 pub(crate) mod pool_scope;
+pub(crate) mod removal;
 pub(crate) mod service_registry;
 pub(crate) mod view;
 pub(crate) mod wake_on_lan;

@@ -64,7 +64,7 @@ pub async fn record_request(State(api): State<ApiState>, request: Request, next:
         .uri()
         .path()
         .split('/')
-        .nth(3)
+        .nth(subject_segment(action))
         .filter(|_| {
             !matches!(
                 action,
@@ -98,6 +98,14 @@ pub async fn record_request(State(api): State<ApiState>, request: Request, next:
     response
 }
 
+/// Returns the position of the segment that names the subject, as in `/v1/instances/{id}`.
+fn subject_segment(action: AuditAction) -> usize {
+    match action {
+        AuditAction::PoolJoin | AuditAction::MemberAdd | AuditAction::MemberRemove => 4,
+        _ => 3,
+    }
+}
+
 async fn write(log: &AuditLog, entry: AuditEntry) {
     let log = log.clone();
     let written = tokio::task::spawn_blocking(move || log.append(&entry)).await;
@@ -107,7 +115,7 @@ async fn write(log: &AuditLog, entry: AuditEntry) {
     }
 }
 
-/// Returns the name of the instance, task target, service, user or token that a path segment refers to. A segment
+/// Returns the name of the instance, task target, service, user, host or token that a path segment refers to. A segment
 /// that is not a UUID is already a name.
 async fn subject_name(api: &ApiState, name_or_id: &str) -> Option<String> {
     let Ok(id) = Uuid::parse_str(name_or_id) else {
@@ -138,8 +146,11 @@ async fn subject_name(api: &ApiState, name_or_id: &str) -> Option<String> {
     if let Some(user) = api.users.registry.filter(|user| user.id == id).pop() {
         return Some(user.spec.name);
     }
-    let tokens = api.instances.admission.facts.cluster_config().ok()?.tokens;
-    let token = tokens.into_iter().find(|token| token.id == id)?;
+    let pool = api.instances.admission.facts.cluster_config().ok()?;
+    if let Some(member) = pool.member(id) {
+        return Some(member.name.clone());
+    }
+    let token = pool.tokens.into_iter().find(|token| token.id == id)?;
     Some(token.name)
 }
 
@@ -234,6 +245,9 @@ fn audit_action(method: &Method, route: &str) -> Option<AuditAction> {
         ("PUT", "imports/{id}") => AuditAction::ImportStart,
         ("PUT", "door") => AuditAction::DoorOpen,
         ("DELETE", "door") => AuditAction::DoorClose,
+        ("POST", "pool/join") => AuditAction::PoolJoin,
+        ("PUT", "pool/members/{id}") => AuditAction::MemberAdd,
+        ("DELETE", "pool/members/{id}") => AuditAction::MemberRemove,
         ("PUT", "link") => AuditAction::HostLink,
         ("DELETE", "link") => AuditAction::HostUnlink,
         ("PUT", "notifications") => AuditAction::NotificationsSet,

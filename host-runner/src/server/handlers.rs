@@ -1,11 +1,10 @@
-//! Endpoints for the host, the cluster configuration, images, the instance lifecycle and the recycle bin.
+//! Endpoints for the host, images, the instance lifecycle and the recycle bin.
 
 use std::sync::Arc;
 
 use api::{
-    ApiError, ClusterConfig, ConsoleLogin, CreateInstance, DeletedInstance, ErrorCode, HostInfo,
-    HostSnapshot, HostUsage, Image, Instance, JoinPool, ReinstallInstance, RestoreInstance, StopInstance,
-    UpdateHost,
+    ApiError, ConsoleLogin, CreateInstance, DeletedInstance, ErrorCode, HostInfo, HostSnapshot, HostUsage,
+    Image, Instance, ReinstallInstance, RestoreInstance, StopInstance, UpdateHost,
 };
 use axum::Extension;
 use axum::extract::State;
@@ -118,42 +117,6 @@ pub async fn update_host(
         None => host_info.current(),
     };
     Ok(JsonResponse(HostInfo::clone(&info)))
-}
-
-/// Returns the host's copy of the cluster configuration.
-#[utoipa::path(get, path = "/v1/pool", responses((status = 200, body = ClusterConfig)))]
-pub async fn pool(State(api): State<ApiState>) -> JsonResult<ClusterConfig> {
-    Ok(JsonResponse(api.instances.admission.facts.cluster_config()?))
-}
-
-/// Merges a cluster configuration, or joins the host to another pool.
-///
-/// A configuration of the host's current pool is merged into its own copy. The host changes pools only if it
-/// is the sole member of its current one. Returns the resulting configuration. Idempotent.
-#[utoipa::path(
-    put, path = "/v1/pool",
-    request_body = JoinPool,
-    responses(
-        (status = 200, body = ClusterConfig),
-        (status = 409, body = ApiError, description = "The host belongs to another pool that has other members"),
-        (status = 422, body = ApiError, description = "The configuration is invalid, or does not list the host as a member"),
-    )
-)]
-pub async fn join_pool(
-    State(api): State<ApiState>,
-    JsonBody(request): JsonBody<JoinPool>,
-) -> JsonResult<ClusterConfig> {
-    let host_info = &api.instances.admission.facts;
-    let previous_id = host_info.cluster_config()?.id;
-    let config = host_info.merge_cluster_config(&request.pool)?;
-    api.backups.follow_pool();
-    api.users.follow_pool();
-    if config.id != previous_id {
-        // The new pool's notification target must win, however high this host's own generation is.
-        api.notifier.reset_generation()?;
-        api.publish_notification_status();
-    }
-    Ok(JsonResponse(config))
 }
 
 /// Returns the host's resource usage.

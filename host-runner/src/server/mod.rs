@@ -34,6 +34,7 @@ mod instance_change;
 mod listener;
 mod live_migration;
 mod log;
+mod membership;
 mod metrics;
 mod mirrors;
 mod negotiation;
@@ -165,7 +166,9 @@ impl ApiState {
 fn endpoints() -> OpenApiRouter<ApiState> {
     openapi::base_router()
         .routes(routes!(handlers::host, handlers::update_host))
-        .routes(routes!(handlers::pool, handlers::join_pool))
+        .routes(routes!(membership::pool, membership::join_pool))
+        .routes(routes!(membership::enter))
+        .routes(routes!(membership::add, membership::remove))
         .routes(routes!(cluster_network::join, cluster_network::leave))
         .routes(routes!(
             cluster_network::enable_ingress,

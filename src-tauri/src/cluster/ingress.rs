@@ -5,7 +5,6 @@
 //! needs, from any desktop app that can reach both it and the pool.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
 use api::client::RequestContext;
 use api::{ClusterConfig, HostInfo, IngressConfig, IngressGateway, IngressPort, NetworkMode};
@@ -31,7 +30,7 @@ pub(crate) async fn enable(app: &App, context: &RequestContext, host_id: Uuid) -
         Some((peer, _)) => peer,
         None => join_other_hosts(app, context, host_id).await?,
     };
-    let endpoints = gateway_endpoints(&gateway_host, &info);
+    let endpoints = info.gateway_endpoints(shareable_endpoint(&gateway_host.address));
     if endpoints.is_empty() {
         return Err(AppError::NoPublicAddress);
     }
@@ -218,21 +217,4 @@ async fn fetch_cluster_config(
 ) -> Result<ClusterConfig, AppError> {
     let result = app.hosts().client(host)?.pool(context).await;
     result.map_err(|err| app.agent_error(host, err))
-}
-
-/// Returns the addresses at which the pool's hosts can reach a gateway: the one this app uses, then its
-/// public IPv4 addresses.
-fn gateway_endpoints(host: &PoolHost, info: &HostInfo) -> Vec<String> {
-    let is_public = |address: &&IpAddr| match address {
-        IpAddr::V4(address) => !address.is_private() && !address.is_loopback() && !address.is_link_local(),
-        IpAddr::V6(_) => false,
-    };
-    let public_addresses = info.addresses.iter().filter(is_public).map(IpAddr::to_string);
-    let mut endpoints: Vec<String> = shareable_endpoint(&host.address)
-        .into_iter()
-        .chain(public_addresses)
-        .collect();
-    let mut seen = BTreeSet::new();
-    endpoints.retain(|endpoint| seen.insert(endpoint.clone()));
-    endpoints
 }

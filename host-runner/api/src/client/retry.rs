@@ -20,7 +20,7 @@ enum Limit {
 
 impl Retry {
     /// Gives up after `count` attempts, including the first.
-    pub fn attempts(count: u32, delay: Duration) -> Self {
+    pub const fn attempts(count: u32, delay: Duration) -> Self {
         Self {
             limit: Limit::Attempts(count),
             delay,

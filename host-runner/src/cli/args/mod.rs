@@ -5,7 +5,9 @@
 mod backup;
 mod backup_target;
 mod device;
+mod ha;
 mod hardware;
+mod host;
 mod import;
 mod instance;
 mod lesson;
@@ -13,6 +15,7 @@ mod metrics;
 mod plan;
 mod pool;
 mod pool_move;
+mod pool_settings;
 mod prometheus;
 #[cfg(test)]
 mod reference;
@@ -46,7 +49,9 @@ pub use backup_target::{
     BackupTargetCommand, OffsiteCommand, SetOffsiteArgs, SetS3TargetArgs, SetSftpTargetArgs,
 };
 pub use device::{DeviceCommand, FolderCommand};
+pub use ha::HaCommand;
 pub use hardware::{HardwareCommand, HardwareInstanceArgs, HardwareSetting};
+pub use host::{HostAddArgs, HostCommand, HostDrainArgs, HostNameArgs, HostPowerArgs, OptionalHostArgs};
 pub use import::{
     ImportCommand, ImportListArgs, ImportNetwork, ImportSourceArgs, ImportStartArgs, SourceAddress,
 };
@@ -62,6 +67,10 @@ pub use plan::{
 };
 pub use pool::{PoolCommand, PoolDumpArgs};
 pub use pool_move::{PoolMoveAbandonArgs, PoolMoveCommand, PoolMoveStartArgs, ReceiveArgs};
+pub use pool_settings::{
+    GatewayArgs, GatewayCommand, NetworkCommand, NotificationsCommand, PlanIdArgs, PlansCommand,
+    PoolQueryArgs, PoolSetArgs,
+};
 pub use prometheus::{PrometheusCommand, PrometheusEnableArgs, PrometheusStatusArgs};
 pub use restore_test::{RestoreTestCommand, RestoreTestJobArgs};
 pub use service::{ServiceApplyArgs, ServiceCommand, ServiceDeleteArgs, ServiceListArgs};
@@ -276,7 +285,27 @@ pub enum Command {
     },
     /// Print the OpenAPI document of the REST API
     Openapi,
-    /// Export the pool (cluster) inventory as JSON, for `plan` and other tools
+    /// Print the completion script for a shell
+    Completions {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
+    /// Write the manual pages to a directory
+    Man {
+        /// The directory, such as ~/.local/share/man/man1
+        dir: PathBuf,
+    },
+    /// List, add, remove, drain and reboot the hosts of the pool
+    Host {
+        #[command(subcommand)]
+        command: HostCommand,
+    },
+    /// Manage high availability (HA)
+    Ha {
+        #[command(subcommand)]
+        command: HaCommand,
+    },
+    /// Manage the pool (cluster): its settings, network, gateways, notifications and running plans
     Pool {
         #[command(subcommand)]
         command: PoolCommand,

@@ -5,9 +5,37 @@ use std::path::PathBuf;
 use api::client::ssh::SshAddress;
 use clap::{Args, Subcommand};
 
+use super::pool_settings::{
+    GatewayCommand, NetworkCommand, NotificationsCommand, PlansCommand, PoolQueryArgs, PoolSetArgs,
+};
+
 /// Subcommands of `pool`.
 #[derive(Debug, Subcommand)]
 pub enum PoolCommand {
+    /// Show the state and the settings of the pool
+    Status(PoolQueryArgs),
+    /// Change automatic rebalancing, power saving or the virtual IP
+    Set(PoolSetArgs),
+    /// Manage the cluster network (WireGuard) between the hosts
+    Network {
+        #[command(subcommand)]
+        command: NetworkCommand,
+    },
+    /// Manage the ingress gateways, which expose instances and services to the Internet
+    Gateway {
+        #[command(subcommand)]
+        command: GatewayCommand,
+    },
+    /// Manage where the hosts report their problems
+    Notifications {
+        #[command(subcommand)]
+        command: NotificationsCommand,
+    },
+    /// List, pause, resume and cancel the plans that are being executed
+    Plans {
+        #[command(subcommand)]
+        command: PlansCommand,
+    },
     /// Export the current hosts and instances as a JSON inventory
     ///
     /// Queries the local agent, or the hosts given with --host over SSH. The inventory is the input of
@@ -30,6 +58,10 @@ pub struct PoolDumpArgs {
     /// Also query the local agent (with --host)
     #[arg(long, requires = "hosts")]
     pub local: bool,
+
+    /// Also query every host that these hosts reach over the cluster network
+    #[arg(long)]
+    pub all: bool,
 
     /// Omit unreachable hosts instead of failing
     #[arg(long)]

@@ -82,3 +82,16 @@ pub(super) fn partition<T>(results: Vec<HostResult<T>>) -> (Vec<(AgentClient, T)
 pub(super) fn warn_skipped(error: &RequestError) {
     print_notice(&format!("warning: skipping {}", error_chain(error)));
 }
+
+/// Fails unless a change has reached every host. All failures are reported.
+pub(super) fn require_all<T>(results: Vec<HostResult<T>>) -> Result<(), RequestError> {
+    let (_, mut failures) = partition(results);
+    let Some(last) = failures.pop() else {
+        return Ok(());
+    };
+    print_notice("the command failed on some hosts and took effect on the others; repeat it later");
+    for failure in &failures {
+        print_notice(&error_chain(failure));
+    }
+    Err(last)
+}

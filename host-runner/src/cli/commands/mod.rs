@@ -6,12 +6,15 @@ mod client;
 mod connect;
 mod device;
 mod doctor;
+mod executions;
 mod exit;
 mod export;
 mod folder;
 mod formatting;
 mod guests;
+mod ha;
 mod hardware;
+mod host;
 mod hosts;
 mod image;
 mod import;
@@ -20,10 +23,12 @@ mod instances;
 mod kubeconfig;
 mod lesson;
 mod lookup;
+mod manual;
 mod metrics;
 mod output;
 mod plan;
 mod pool;
+mod pool_config;
 mod pool_move;
 mod progress;
 mod prometheus;
@@ -51,9 +56,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::agent::{self, AgentError};
-use crate::cli::args::{
-    Cli, Command, CommonArgs, GuestsCommand, ImageCommand, LogFormat, PoolCommand, ServeArgs,
-};
+use crate::cli::args::{Cli, Command, CommonArgs, GuestsCommand, ImageCommand, LogFormat, ServeArgs};
 use crate::compute::fencing::guard::{self, GuardArgs};
 use crate::compute::fencing::watchdog::{self, WatchdogArgs};
 use crate::hypervisor::passthrough::FolderError;
@@ -152,12 +155,11 @@ pub async fn run(cli: Cli) -> ExitCode {
             command: ImageCommand::List,
         } => image::list(&cli.common).await,
         Command::Openapi => openapi(),
-        Command::Pool {
-            command: PoolCommand::Dump(options),
-        } => pool::dump(&cli.common, &options).await,
-        Command::Pool {
-            command: PoolCommand::Schema,
-        } => pool::print_schema(),
+        Command::Completions { shell } => manual::completions(shell),
+        Command::Man { dir } => manual::man(&dir),
+        Command::Host { command } => Box::pin(host::run(&cli.common, command)).await,
+        Command::Ha { command } => Box::pin(ha::run(&cli.common, command)).await,
+        Command::Pool { command } => Box::pin(pool::run(&cli.common, command)).await,
         Command::Plan { command } => plan::run(&cli.common, &command).await,
         Command::Simulate(args) => simulate::run(&args),
         Command::Lesson { command } => lesson::run(&command),

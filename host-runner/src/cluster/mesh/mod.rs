@@ -149,15 +149,7 @@ impl ClusterNetwork {
     /// # Errors
     /// Fails without changing anything if the host lacks a prerequisite.
     pub async fn join(&self, hostnames: Vec<String>) -> Result<ClusterConfig, ClusterNetworkError> {
-        if self.host_info.current().network != NetworkMode::Pool {
-            return Err(ClusterNetworkError::NoPoolNetworking);
-        }
-        if self.host_info.current().door.is_some() {
-            return Err(ClusterNetworkError::IsIngressGateway);
-        }
-        let hostnames = validate_hostnames(hostnames)?;
-        // Creating the interface is the only reliable test for WireGuard support.
-        wireguard::create().await?;
+        let hostnames = self.check_prerequisites(hostnames).await?;
         let pool = self.host_info.cluster_config()?.id;
         let keys = match MeshKeys::load(&self.state_dir) {
             Ok(Some(keys)) if keys.pool() == pool => keys,
@@ -168,6 +160,23 @@ impl ClusterNetwork {
         let pool = self.publish_local_member()?;
         self.wake.notify_one();
         Ok(pool)
+    }
+
+    /// Checks that this host can join the cluster network. Returns the `hostnames` that it would publish.
+    pub async fn check_prerequisites(
+        &self,
+        hostnames: Vec<String>,
+    ) -> Result<Vec<String>, ClusterNetworkError> {
+        if self.host_info.current().network != NetworkMode::Pool {
+            return Err(ClusterNetworkError::NoPoolNetworking);
+        }
+        if self.host_info.current().door.is_some() {
+            return Err(ClusterNetworkError::IsIngressGateway);
+        }
+        let hostnames = validate_hostnames(hostnames)?;
+        // Creating the interface is the only reliable test for WireGuard support.
+        wireguard::create().await?;
+        Ok(hostnames)
     }
 
     /// Leaves the cluster network and deletes this host's keys.

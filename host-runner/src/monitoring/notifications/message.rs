@@ -156,7 +156,7 @@ fn summary(problem: &Problem) -> String {
 }
 
 /// Returns the summary followed by the details and the remedy.
-fn describe_problem(problem: &Problem) -> String {
+pub fn describe_problem(problem: &Problem) -> String {
     let heading = match problem {
         // These summaries start with a name, which must not be capitalized.
         Problem::InstanceFailed { .. } | Problem::MachineSilent { .. } => summary(problem),

@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use self::alerts::{AlertChanges, SentAlert};
 use self::deliver::{DeliveryError, deliver};
 use self::message::NotificationMessage;
+pub use self::message::describe_problem;
 use self::target::{DeliveryTarget, ParseTargetError};
 use crate::sys::clock::now;
 use crate::sys::fs::FileError;

@@ -1,5 +1,6 @@
 //! Queries agents concurrently for `pool dump`.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -22,6 +23,11 @@ pub(super) enum AgentLocation {
     /// The local agent, at this socket.
     Local(PathBuf),
     Ssh(SshAddress),
+    /// An agent that another one forwards to.
+    Peer {
+        name: String,
+        client: Client,
+    },
 }
 
 impl AgentLocation {
@@ -29,13 +35,14 @@ impl AgentLocation {
         match self {
             Self::Local(_) => "local host".to_owned(),
             Self::Ssh(address) => address.to_string(),
+            Self::Peer { name, .. } => name.clone(),
         }
     }
 
-    /// Returns the SSH host name, or `None` for the local agent.
+    /// Returns the SSH host name, if the agent is reached over SSH.
     fn ssh_host(&self) -> Option<&str> {
         match self {
-            Self::Local(_) => None,
+            Self::Local(_) | Self::Peer { .. } => None,
             Self::Ssh(address) => Some(&address.host),
         }
     }
@@ -100,13 +107,45 @@ pub(super) async fn query_all(
         .await
 }
 
-async fn query(source: &AgentLocation, options: &SshOptions) -> Result<AgentReport, ClientError> {
-    let client = match source {
-        AgentLocation::Local(socket) => Client::new(Arc::new(LocalConnector {
+/// Appends the peers that `sources` reach over the cluster network. A source that fails is reported when it is
+/// queried.
+pub(super) async fn with_peers(mut sources: Vec<AgentLocation>) -> Vec<AgentLocation> {
+    let options = SshOptions::from_environment();
+    let mut hosts = Vec::new();
+    for source in &sources {
+        if let Ok(client) = connect(source, &options).await
+            && let Ok(info) = client.host(&RequestContext::generate()).await
+        {
+            hosts.push((client, info));
+        }
+    }
+    let mut known: BTreeSet<_> = hosts.iter().map(|(_, info)| info.id).collect();
+    for (client, info) in hosts {
+        let peers = info.links.into_iter().flat_map(|status| status.machines);
+        sources.extend(
+            peers
+                .filter(|peer| known.insert(peer.machine))
+                .map(|peer| AgentLocation::Peer {
+                    client: client.for_host(peer.machine),
+                    name: peer.name,
+                }),
+        );
+    }
+    sources
+}
+
+async fn connect(source: &AgentLocation, options: &SshOptions) -> Result<Client, ClientError> {
+    match source {
+        AgentLocation::Local(socket) => Ok(Client::new(Arc::new(LocalConnector {
             socket: socket.clone(),
-        })),
-        AgentLocation::Ssh(address) => connect_ssh(address, options).await?,
-    };
+        }))),
+        AgentLocation::Ssh(address) => connect_ssh(address, options).await,
+        AgentLocation::Peer { client, .. } => Ok(client.clone()),
+    }
+}
+
+async fn query(source: &AgentLocation, options: &SshOptions) -> Result<AgentReport, ClientError> {
+    let client = connect(source, options).await?;
     let context = RequestContext::generate();
     let snapshot = client.snapshot(&context).await?;
     // The agent samples every two seconds, so its latest sample approximates its current time.

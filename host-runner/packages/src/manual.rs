@@ -1,0 +1,97 @@
+//! The manual pages and shell completions of `host-runner`.
+
+use std::io::{self, Write as _};
+use std::path::Path;
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+
+use crate::PackageError;
+use crate::tree::FileTree;
+
+/// Directory next to the binaries that holds the output of `host-runner man`. The packages are also built where
+/// the agent cannot run, so they cannot generate the pages themselves.
+const PAGES_DIR: &str = "man";
+const COMPLETIONS: [(&str, &str); 3] = [
+    (
+        "bash-completion/completions/host-runner",
+        include_str!("../agent/completion.bash"),
+    ),
+    (
+        "fish/vendor_completions.d/host-runner.fish",
+        include_str!("../agent/completion.fish"),
+    ),
+    (
+        "zsh/vendor-completions/_host-runner",
+        include_str!("../agent/completion.zsh"),
+    ),
+];
+
+/// The manual pages, by file name. Empty for a plain build directory.
+pub(crate) struct Manual(Vec<(String, Vec<u8>)>);
+
+impl Manual {
+    /// Reads the pages next to the binaries in `dir`.
+    pub(crate) fn read(dir: &Path) -> Result<Self, PackageError> {
+        let path = dir.join(PAGES_DIR);
+        let read_page = |entry: io::Result<std::fs::DirEntry>| -> io::Result<_> {
+            let entry = entry?;
+            Ok((
+                entry.file_name().to_string_lossy().into_owned(),
+                std::fs::read(entry.path())?,
+            ))
+        };
+        let pages: io::Result<_> =
+            std::fs::read_dir(&path).and_then(|entries| entries.map(read_page).collect());
+        match pages {
+            Ok(pages) => Ok(Self(pages)),
+            Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(Self(Vec::new())),
+            Err(err) => Err(PackageError::Read { path, err }),
+        }
+    }
+
+    /// Adds the pages next to the binaries in `dir`, where [`read`](Self::read) finds them again.
+    pub(crate) fn add_sources<'a>(&'a self, files: FileTree<'a>, dir: &str) -> FileTree<'a> {
+        self.0.iter().fold(files, |files, (name, page)| {
+            files.file(&format!("{dir}/{PAGES_DIR}/{name}"), 0o644, page)
+        })
+    }
+
+    /// Installs the pages and the completions below `share`, such as `usr/share`.
+    pub(crate) fn install<'a>(&self, mut files: FileTree<'a>, share: &str) -> io::Result<FileTree<'a>> {
+        for (path, script) in COMPLETIONS {
+            files = files.file(&format!("{share}/{path}"), 0o644, script.as_bytes());
+        }
+        for (name, page) in &self.0 {
+            let mut compressed = GzEncoder::new(Vec::new(), Compression::best());
+            compressed.write_all(page)?;
+            files = files.file(
+                &format!("{share}/man/man1/{name}.gz"),
+                0o644,
+                compressed.finish()?,
+            );
+        }
+        Ok(files)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pages_next_to_the_binaries_are_installed_with_the_completions() {
+        let dir = tempfile::tempdir().unwrap();
+        let installed = || {
+            let manual = Manual::read(dir.path()).unwrap();
+            manual
+                .install(FileTree::default(), "usr/share")
+                .unwrap()
+                .md5_sums()
+        };
+        assert!(installed().contains("usr/share/bash-completion/completions/host-runner\n"));
+        std::fs::create_dir(dir.path().join(PAGES_DIR)).unwrap();
+        std::fs::write(dir.path().join("man/host-runner.1"), ".TH host-runner 1").unwrap();
+        assert!(installed().contains("usr/share/man/man1/host-runner.1.gz\n"));
+    }
+}

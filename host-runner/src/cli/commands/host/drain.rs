@@ -1,0 +1,174 @@
+//! `host drain` and `host undrain`: maintenance mode.
+
+use std::collections::BTreeSet;
+
+use api::plan_execution::execution_request;
+use api::{ApiError, ErrorCode, ExecutePlan, HostSnapshot, MigrationReason, PlanExecution};
+use planner::plans::StrandedInstance;
+use planner::plans::request::{PlanRequest, create_plan};
+use uuid::Uuid;
+
+use crate::cli::args::HostDrainArgs;
+use crate::cli::commands::client::{AgentClient, RequestError};
+use crate::cli::commands::lookup::find_by_name_or_id;
+use crate::cli::commands::table::{Align, Table};
+use crate::cli::commands::wait::Waiter;
+use crate::cli::commands::{CommandError, error_chain, executions, print, print_notice};
+use crate::cluster::view::inventory;
+
+/// Closes the host to new instances and executes its drain plan. The host is closed first, so that nothing is
+/// placed on it while it empties, and is opened again if the plan cannot start.
+pub(super) async fn drain(host: &AgentClient, args: &HostDrainArgs) -> Result<(), CommandError> {
+    let was_draining = host.fetch_info().await?.draining == Some(true);
+    let running = if args.dry_run {
+        None
+    } else {
+        find_drain(host).await?
+    };
+    let execution = if let Some((executor, plan)) = running {
+        Some((executor, plan.id))
+    } else {
+        let (request, executor) = plan(host, args).await?;
+        if args.dry_run {
+            return Ok(print(&format_migrations(host, &request))?);
+        }
+        set_draining(host, true).await?;
+        let started = start(executor, &request).await;
+        if started.is_err()
+            && !was_draining
+            && let Err(error) = set_draining(host, false).await
+        {
+            print_notice(&format!("cannot exit maintenance again: {}", error_chain(&error)));
+        }
+        started?
+    };
+    let name = host.host_name();
+    match (execution, Waiter::if_requested(args.wait)) {
+        (Some((_, id)), None) => {
+            print_notice(&format!("draining host {name} with plan {id}"));
+            return Ok(());
+        }
+        (Some((executor, id)), Some(waiter)) => executions::follow(waiter, &executor, id).await?,
+        (None, _) => {}
+    }
+    print_notice(&format!("host {name} is drained and in maintenance"));
+    Ok(())
+}
+
+pub(super) async fn undrain(host: &AgentClient) -> Result<(), RequestError> {
+    if let Some((executor, plan)) = find_drain(host).await? {
+        let cancelled = executor.client.cancel_plan(&executor.context, plan.id).await;
+        cancelled.map_err(|err| executor.wrap_error(err))?;
+    }
+    set_draining(host, false).await?;
+    print_notice(&format!("host {} accepts instances again", host.host_name()));
+    Ok(())
+}
+
+/// Plans the drain, and chooses the host that executes it. That is preferably not the drained one, which is about
+/// to go down.
+async fn plan(host: &AgentClient, args: &HostDrainArgs) -> Result<(ExecutePlan, AgentClient), RequestError> {
+    let hosts = host.on_each_host(async |host| host.client.snapshot(&host.context).await);
+    let (agents, snapshots): (Vec<AgentClient>, Vec<HostSnapshot>) = hosts.await?.into_iter().unzip();
+    let own = snapshots
+        .iter()
+        .filter(|snapshot| snapshot.host.id == host.host_id());
+    let candidates = own.flat_map(|snapshot| &snapshot.instances);
+    let candidates = candidates.map(|instance| (instance.id, instance.spec.name.as_str(), instance.id));
+    let excluded = (args.excluded.iter())
+        .map(|name| find_by_name_or_id("instance", "on this host", candidates.clone(), name));
+    let request = PlanRequest::Drain {
+        host: host.host_id(),
+        overcommit_cpu: args.overcommit_cpu,
+        excluded: excluded.collect::<Result<_, _>>()?,
+    };
+    let refuse = |code, cause: &str| {
+        RequestError::Failed(ApiError::new(
+            code,
+            format!("cannot drain host {}: {cause}", host.host_name()),
+        ))
+    };
+    let planned = create_plan(inventory(&snapshots, |_| true), &request, &BTreeSet::new());
+    let plan = planned
+        .map_err(|error| refuse(ErrorCode::WrongState, &error_chain(&error)))?
+        .plan;
+    if !plan.stranded.is_empty() {
+        let causes: Vec<String> = plan
+            .stranded
+            .iter()
+            .map(|stranded| describe_stranded(host, stranded))
+            .collect();
+        let cause = format!(
+            "{}; make room, or leave instances in place with --exclude",
+            causes.join("; ")
+        );
+        return Err(refuse(ErrorCode::PlacementRule, &cause));
+    }
+    let request = execution_request(&plan, Some);
+    let request = request.ok_or_else(|| refuse(ErrorCode::Internal, "the plan is not executable"))?;
+    let executor = agents.into_iter().find(|agent| agent.host_id() != host.host_id());
+    Ok((request, executor.unwrap_or_else(|| host.clone())))
+}
+
+fn describe_stranded(agent: &AgentClient, stranded: &StrandedInstance) -> String {
+    match (stranded.nearest, stranded.refusals.first()) {
+        (Some(host), Some(refusal)) => format!(
+            "{} cannot migrate to {}: {refusal}",
+            stranded.name,
+            agent.name_of(host)
+        ),
+        _ => format!("no other host can take {}", stranded.name),
+    }
+}
+
+/// Submits a plan, unless it is empty.
+async fn start(
+    executor: AgentClient,
+    request: &ExecutePlan,
+) -> Result<Option<(AgentClient, Uuid)>, RequestError> {
+    if request.steps.is_empty() {
+        return Ok(None);
+    }
+    let started = executor
+        .client
+        .execute_plan(&executor.context, Uuid::now_v7(), request)
+        .await;
+    let id = started.map_err(|err| executor.wrap_error(err))?.id;
+    Ok(Some((executor, id)))
+}
+
+/// Returns the unfinished drain of a host, with the host that executes it.
+async fn find_drain(host: &AgentClient) -> Result<Option<(AgentClient, PlanExecution)>, RequestError> {
+    let drains_host = |plan: &PlanExecution| {
+        plan.purpose == "drain"
+            && executions::is_unfinished(plan)
+            && executions::migrations(plan).any(|migration| {
+                migration.from == host.host_id() && migration.why == Some(MigrationReason::Emptied)
+            })
+    };
+    Ok(executions::all(host)
+        .await?
+        .into_iter()
+        .find(|(_, plan)| drains_host(plan)))
+}
+
+async fn set_draining(host: &AgentClient, draining: bool) -> Result<(), RequestError> {
+    let changed = host.client.set_draining(&host.context, draining).await;
+    changed.map(drop).map_err(|err| host.wrap_error(err))
+}
+
+fn format_migrations(agent: &AgentClient, request: &ExecutePlan) -> String {
+    if request.steps.is_empty() {
+        return "no migrations are needed".to_owned();
+    }
+    let mut table = Table::new(0, &[Align::Left; 3]);
+    table.row(["INSTANCE", "FROM", "TO"]);
+    for migration in request.steps.iter().flat_map(|step| &step.moves) {
+        table.row([
+            migration.name.clone(),
+            agent.name_of(migration.from),
+            agent.name_of(migration.to),
+        ]);
+    }
+    table.to_string()
+}

@@ -1,0 +1,266 @@
+//! Endpoints for the cluster configuration, and for adding hosts to the pool and removing them.
+
+use api::client::RequestContext;
+use api::membership::JoiningHost;
+use api::{
+    ApiError, ClusterConfig, EnterPool, ErrorCode, JoinPool, NewMember, PoolMember, RemoveMemberQuery,
+};
+use axum::extract::State;
+use axum::http::StatusCode;
+use uuid::Uuid;
+
+use super::ApiState;
+use super::contract::JsonResponse;
+use super::error::ErrorResponse;
+use super::extract::{JsonBody, PathId, QueryParams};
+use crate::cluster::removal::{RemovalFacts, refusal};
+use crate::sys::clock::now;
+
+type JsonResult<T> = Result<JsonResponse<T>, ErrorResponse>;
+
+/// Returns the host's copy of the cluster configuration.
+#[utoipa::path(get, path = "/v1/pool", responses((status = 200, body = ClusterConfig)))]
+pub async fn pool(State(api): State<ApiState>) -> JsonResult<ClusterConfig> {
+    Ok(JsonResponse(api.cluster_network.host_info().cluster_config()?))
+}
+
+/// Merges a cluster configuration, or joins the host to another pool.
+///
+/// A configuration of the host's current pool is merged into its own copy. The host changes pools only if it
+/// is the sole member of its current one. Returns the resulting configuration. Idempotent.
+#[utoipa::path(
+    put, path = "/v1/pool",
+    request_body = JoinPool,
+    responses(
+        (status = 200, body = ClusterConfig),
+        (status = 409, body = ApiError, description = "The host belongs to another pool that has other members"),
+        (status = 422, body = ApiError, description = "The configuration is invalid, or does not list the host as a member"),
+    )
+)]
+pub async fn join_pool(
+    State(api): State<ApiState>,
+    JsonBody(request): JsonBody<JoinPool>,
+) -> JsonResult<ClusterConfig> {
+    merge(&api, &request.pool).map(JsonResponse)
+}
+
+fn merge(api: &ApiState, received: &ClusterConfig) -> Result<ClusterConfig, ErrorResponse> {
+    let host_info = api.cluster_network.host_info();
+    let previous_id = host_info.cluster_config()?.id;
+    let config = host_info.merge_cluster_config(received)?;
+    follow_pool(api, previous_id != config.id)?;
+    Ok(config)
+}
+
+/// Updates the state that is scoped to a pool, after the membership has changed.
+fn follow_pool(api: &ApiState, is_other_pool: bool) -> Result<(), ErrorResponse> {
+    api.backups.follow_pool();
+    api.users.follow_pool();
+    if is_other_pool {
+        // The new pool's notification target must win, however high this host's own generation is.
+        api.notifier.reset_generation()?;
+        api.publish_notification_status();
+    }
+    Ok(())
+}
+
+/// Joins the host to a pool and its cluster network.
+///
+/// This is the first of the two requests that add a host. Send its response to a member of the pool with
+/// `PUT /v1/pool/members/{id}`. The host keeps its instances. Idempotent.
+#[utoipa::path(
+    post, path = "/v1/pool/join",
+    operation_id = "enter_pool",
+    request_body = EnterPool,
+    responses(
+        (status = 200, body = NewMember),
+        (status = 409, body = ApiError, description = "The host belongs to another pool that has other members, is an ingress gateway, or cannot join the cluster network"),
+        (status = 422, body = ApiError, description = "The configuration, the name or an address is invalid"),
+    )
+)]
+pub async fn enter(
+    State(api): State<ApiState>,
+    JsonBody(request): JsonBody<EnterPool>,
+) -> JsonResult<NewMember> {
+    let network = &api.cluster_network;
+    let host = network.host_info().current();
+    let joins_network = request.cluster_network.unwrap_or(true);
+    if joins_network {
+        // Check first, so that a refusal leaves the host in its current pool.
+        let checked = network.check_prerequisites(request.hosts.clone()).await;
+        checked.map_err(|error| error.to_api())?;
+        if request.pool.active_members().all(|member| member.link.is_none()) {
+            let remedy = "join one of its hosts to the cluster network first";
+            let message = format!("the pool has no cluster network; {remedy}");
+            return Err(ApiError::new(ErrorCode::LinkFailed, message)
+                .with("remedy", remedy)
+                .into());
+        }
+    }
+    let joining = JoiningHost {
+        machine: host.id,
+        name: request.name.unwrap_or_else(|| host.hostname.clone()),
+        address: request.address,
+    };
+    let mut config = merge(&api, &request.pool.with_host(&joining, now()))?;
+    if joins_network {
+        config = network
+            .join(request.hosts)
+            .await
+            .map_err(|error| error.to_api())?;
+    }
+    let member = config.member(host.id).filter(|_| config.id == request.pool.id);
+    let member = member.cloned().ok_or_else(|| outdated_join(&joining.name))?;
+    Ok(JsonResponse(NewMember {
+        pool: config.id,
+        member,
+    }))
+}
+
+/// Admits a host that has joined the pool with `POST /v1/pool/join`.
+///
+/// The other hosts on the cluster network learn of it within seconds. Returns the resulting configuration.
+/// Idempotent.
+#[utoipa::path(
+    put, path = "/v1/pool/members/{id}",
+    operation_id = "add_member",
+    params(("id" = uuid::Uuid, Path, description = "Host ID of the new member")),
+    request_body = NewMember,
+    responses(
+        (status = 200, body = ClusterConfig),
+        (status = 409, body = ApiError, description = "The host has joined another pool, was removed since it joined, or is an ingress gateway"),
+        (status = 422, body = ApiError, description = "The entry is invalid"),
+    )
+)]
+pub async fn add(
+    State(api): State<ApiState>,
+    PathId(id): PathId,
+    JsonBody(request): JsonBody<NewMember>,
+) -> JsonResult<ClusterConfig> {
+    let member = request.member;
+    if member.machine != id || member.left {
+        let message = "the body must be the response of POST /v1/pool/join on the host that the path names";
+        return Err(ApiError::new(ErrorCode::OutOfRange, message)
+            .with("field", "member")
+            .into());
+    }
+    let current = api.cluster_network.host_info().cluster_config()?;
+    let name = member.name.clone();
+    if request.pool != current.id {
+        let message = format!("host {name} has joined another pool than {}", current.name);
+        return Err(ApiError::new(ErrorCode::ConflictingSpec, message)
+            .with("field", "pool")
+            .into());
+    }
+    if current.enabled_gateways().any(|gateway| gateway.machine == id) {
+        let message = format!("host {name} is an ingress gateway of this pool; disable the gateway first");
+        return Err(ApiError::new(ErrorCode::WrongState, message)
+            .with("action", "join")
+            .into());
+    }
+    let config = merge(&api, &current.with_member(member))?;
+    if config.member(id).is_none() {
+        return Err(outdated_join(&name).into());
+    }
+    Ok(JsonResponse(config))
+}
+
+fn outdated_join(name: &str) -> ApiError {
+    let message = format!(
+        "host {name} has been removed from the pool; join it again with the pool's current configuration"
+    );
+    ApiError::new(ErrorCode::ConflictingSpec, message).with("field", "pool")
+}
+
+/// Removes a host from the pool and the cluster network.
+///
+/// Any member accepts the request, including the host itself. The host becomes a pool of its own, and nothing on
+/// it is deleted. Succeeds if the host is not a member.
+#[utoipa::path(
+    delete, path = "/v1/pool/members/{id}",
+    operation_id = "remove_member",
+    params(("id" = uuid::Uuid, Path, description = "Host ID"), RemoveMemberQuery),
+    responses(
+        (status = 204, description = "The host is not a member"),
+        (status = 409, body = ApiError, description = "Refused. The detail `why` is `has_instances`, `has_replicas`, `has_backups`, `needed_for_quorum` or `unreachable`"),
+    )
+)]
+pub async fn remove(
+    State(api): State<ApiState>,
+    PathId(id): PathId,
+    QueryParams(query): QueryParams<RemoveMemberQuery>,
+) -> Result<StatusCode, ErrorResponse> {
+    let host_info = api.cluster_network.host_info();
+    let config = host_info.cluster_config()?;
+    let Some(member) = config.member(id).filter(|_| !config.is_alone(id)) else {
+        return Ok(StatusCode::NO_CONTENT);
+    };
+    let jobs = (api.backups.jobs().jobs.into_iter())
+        .filter(|job| job.spec.target.machine == Some(id))
+        .map(|job| job.spec.name)
+        .collect();
+    let facts = RemovalFacts::new(id, &api.pool_view.snapshots().await, jobs);
+    let force = query.force.unwrap_or_default();
+    if id == host_info.current().id {
+        leave(&api, &config, member, &facts, force).await?;
+        return Ok(StatusCode::NO_CONTENT);
+    }
+    facts.check(&config, member, force)?;
+    let departed = config.with_member(PoolMember {
+        left: true,
+        generation: member.generation.saturating_add(1),
+        ..member.clone()
+    });
+    // The host is told first, because recording its removal closes the connections to it.
+    if facts.is_reachable(id) {
+        notify_removed(&api, id, departed.clone()).await;
+    }
+    merge(&api, &departed)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn notify_removed(api: &ApiState, host: Uuid, config: ClusterConfig) {
+    let Ok(client) = api.cluster_network.admin_client(host) else {
+        return;
+    };
+    // The host may take its network down before it responds, and an older agent learns of its removal by gossip.
+    if let Err(error) = client.join_pool(&RequestContext::generate(), config).await {
+        tracing::info!(%host, %error, "the removed host did not confirm its removal");
+    }
+}
+
+/// Removes this host. Another member has to record that, because the pool stops listening to this one.
+async fn leave(
+    api: &ApiState,
+    config: &ClusterConfig,
+    member: &PoolMember,
+    facts: &RemovalFacts,
+    force: bool,
+) -> Result<(), ErrorResponse> {
+    let (network, id) = (&api.cluster_network, member.machine);
+    let other = (config.active_members().map(|other| other.machine))
+        .find(|other| *other != id && facts.is_reachable(*other));
+    let Some(other) = other else {
+        if !force {
+            let cause = "no other member can be reached over the cluster network";
+            let remedy = "reconnect the host, or force the removal both here and on another member";
+            return Err(refusal(member, "unreachable", cause, remedy).into());
+        }
+        network.host_info().leave_pool()?;
+        return follow_pool(api, true);
+    };
+    facts.check(config, member, false)?;
+    let peer = network.peer(other)?;
+    let (client, context) = (peer.client.for_host(other), RequestContext::generate());
+    let removed = client.remove_member(&context, id, false).await;
+    // The response is lost if this host's network goes down first.
+    if network.host_info().cluster_config()?.id != config.id {
+        return Ok(());
+    }
+    removed.map_err(|error| match error.to_api() {
+        error if error.code == ErrorCode::NoSuchEndpoint => peer.too_old(),
+        error => error,
+    })?;
+    network.host_info().leave_pool()?;
+    follow_pool(api, true)
+}
