@@ -38,6 +38,7 @@ mod ledger;
 mod migration;
 mod plan_execution;
 mod pool_api;
+mod pool_cli;
 mod pool_dump;
 mod pool_move;
 mod pool_network;

@@ -33,6 +33,7 @@ mod handwritten_requests;
 mod hardware;
 mod health;
 mod host;
+mod host_cli;
 mod hypervisor_fallback;
 mod image_binding;
 mod import_proposals;
