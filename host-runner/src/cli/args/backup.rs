@@ -2,15 +2,96 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 
-use super::TargetArgs;
+use super::backup_job::{BackupSettingsArgs, BackupTargetArg};
+use super::{ConfirmArgs, JsonArgs, TargetArgs, WaitArgs};
 
 /// Subcommands of `backup`.
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
-    /// List the host's backups, newest first
+    /// Manage the pool's backup jobs
+    Job {
+        #[command(subcommand)]
+        command: super::BackupJobCommand,
+    },
+    /// Show the last backup of each instance, and the hosts' problems
+    Status {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
+    /// List the pool's backups, newest first
     List(BackupListArgs),
+    /// Back up every instance that a job or its host's own settings select
+    Run {
+        #[command(flatten)]
+        target: TargetArgs,
+        /// Only retry the failed backups, without waiting for the retry delay
+        #[arg(long, conflicts_with_all = ["wait", "timeout"])]
+        failed: bool,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
+    /// Restore an instance from a backup and start it
+    Restore(Box<BackupRestoreArgs>),
+    /// Restore every instance that the pool lacks onto one host, after all hosts have failed
+    RestoreAll {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        source: BackupSourceArgs,
+        #[command(flatten)]
+        confirmation: ConfirmArgs,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
+    /// Retry the restores that failed within the last day
+    RetryRestore {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
+    /// Read all data in the hosts' repositories, and repair any damage
+    Check {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
+    /// Delete the backups that a check found damaged
+    RemoveDamaged {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        confirmation: ConfirmArgs,
+    },
+    /// Replace the pool's recovery key
+    ///
+    /// Keep the old key for the backups that no host writes to any more.
+    ReplaceKey {
+        #[command(flatten)]
+        target: TargetArgs,
+        /// File of the new key, which is generated if the file does not exist [default: a new key is printed]
+        #[arg(long, value_name = "FILE")]
+        key_file: Option<PathBuf>,
+        #[command(flatten)]
+        confirmation: ConfirmArgs,
+    },
+    /// Give one host backup settings of its own; unlike a job, they do not follow a migrating instance
+    Enable {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        settings: BackupSettingsArgs,
+        /// Interval in hours, from 1 to 168
+        #[arg(long, value_name = "HOURS", default_value_t = 24)]
+        every_hours: u32,
+    },
+    /// Remove a host's own backup settings; its backups and the pool's jobs are kept
+    Disable(TargetArgs),
     /// List the volumes in a backup, or a folder on one of them
     Files(BackupFilesArgs),
     /// Save files from a backup; a folder is saved as a tar archive
@@ -38,9 +119,50 @@ pub struct BackupListArgs {
     #[command(flatten)]
     pub target: TargetArgs,
 
+    #[command(flatten)]
+    pub source: BackupSourceArgs,
+
     /// Print JSON (the response of `POST /v1/backups/find`)
     #[arg(long)]
     pub json: bool,
+}
+
+/// Selects backups other than the hosts' own, such as those of a failed host.
+#[derive(Debug, Default, Args)]
+pub struct BackupSourceArgs {
+    /// Read the backups in a folder, on host:NAME, or in an S3 or SFTP target [default: the hosts' own]
+    #[arg(long, value_name = "TARGET", requires = "key_file")]
+    pub from: Option<BackupTargetArg>,
+
+    /// File with the recovery key; `-` for stdin
+    #[arg(long, value_name = "FILE", requires = "from")]
+    pub key_file: Option<PathBuf>,
+}
+
+/// Options of `backup restore`.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("result").required(true).args(["new_name", "replace"])))]
+pub struct BackupRestoreArgs {
+    #[command(flatten)]
+    pub backup: BackupChoiceArgs,
+
+    /// Restore as a new instance of this name, with new addresses
+    #[arg(long = "as", value_name = "NAME")]
+    pub new_name: Option<String>,
+
+    /// Replace the original instance, which is stopped and kept as NAME-before
+    #[arg(long)]
+    pub replace: bool,
+
+    /// Storage for all disks; `default` is the host's own disk [default: their original storage]
+    #[arg(long, value_name = "NAME")]
+    pub storage: Option<String>,
+
+    #[command(flatten)]
+    pub source: BackupSourceArgs,
+
+    #[command(flatten)]
+    pub wait: WaitArgs,
 }
 
 /// Selects one backup.

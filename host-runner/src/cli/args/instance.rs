@@ -1,32 +1,103 @@
 //! Arguments of `host-runner instance`.
 
+use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use api::{ExportFormat, HypervisorRequest, Mib, PortForwardSpec};
+use api::{ExportFormat, HypervisorRequest, InstanceSpec, Mib, PortForwardSpec};
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::TargetArgs;
 use super::size::parse_size;
+use super::{
+    ConfirmArgs, InstanceEditArgs, InstanceRenameArgs, JsonArgs, PolicyChoice, PortCommand, TargetArgs,
+    TimeoutArgs, WaitArgs,
+};
 
 /// Subcommands of `instance`.
 #[derive(Debug, Subcommand)]
 pub enum InstanceCommand {
     /// List the instances of the pool
     List(InstanceListArgs),
+    /// Show an instance's settings and state
+    Show {
+        #[command(flatten)]
+        instance: InstanceArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
     /// Create an instance and wait until it is running
     ///
-    /// A catalogue image is downloaded first if the host does not have it. Your SSH keys are authorized to
-    /// log in.
+    /// The planner chooses the host unless --on names one. A catalogue image is downloaded first if the host
+    /// does not have it. Your SSH keys are authorized to log in.
     Create(Box<InstanceCreateArgs>),
     /// Start instances
-    Start(InstanceNamesArgs),
+    Start {
+        #[command(flatten)]
+        instances: InstanceNamesArgs,
+        #[command(flatten)]
+        limit: TimeoutArgs,
+    },
     /// Shut down instances, forcing them off after one minute
     Stop(InstanceStopArgs),
     /// Restart instances
     Restart(InstanceStopArgs),
-    /// Delete instances; the desktop app can restore them for seven days
-    Delete(InstanceNamesArgs),
+    /// Wait until an instance has booted, is running or has stopped
+    Wait {
+        #[command(flatten)]
+        instance: InstanceArgs,
+        /// State to wait for
+        #[arg(long, value_enum, default_value_t = AwaitedState::Ready)]
+        until: AwaitedState,
+        #[command(flatten)]
+        limit: TimeoutArgs,
+    },
+    /// Open an instance's serial console
+    ///
+    /// On a terminal, every key but the escape key goes to the guest. Piped input is sent unchanged, and the
+    /// command returns when the guest has been silent for two seconds after it.
+    Console(InstanceConsoleArgs),
+    /// Print the user name and password for an instance's console
+    ConsoleLogin {
+        #[command(flatten)]
+        instance: InstanceArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
+    /// Log in to an instance with `ssh`, through the host given with --host
+    ///
+    /// The exit status is that of `ssh`.
+    Ssh(InstanceSshArgs),
+    /// Change an instance's size, disks, group, note, SSH keys or start order
+    Edit(Box<InstanceEditArgs>),
+    /// Rename an instance
+    Rename(InstanceRenameArgs),
+    /// Manage an instance's port forwards
+    Port {
+        #[command(subcommand)]
+        command: PortCommand,
+    },
+    /// Migrate an instance to another host; live if possible
+    Migrate(InstanceMigrateArgs),
+    /// Cancel an instance's migration, or clear a failed one
+    CancelMigration(InstanceArgs),
+    /// Create an instance from the disks of another, on the same host
+    Clone(InstanceCloneArgs),
+    /// Replace an instance with a fresh one of the same name and addresses; the old one can be restored
+    Reinstall {
+        #[command(flatten)]
+        instance: InstanceArgs,
+        #[command(flatten)]
+        confirmation: ConfirmArgs,
+        #[command(flatten)]
+        limit: TimeoutArgs,
+    },
+    /// Delete instances; `recycle-bin restore` brings them back within seven days
+    Delete {
+        #[command(flatten)]
+        instances: InstanceNamesArgs,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
     /// Save a stopped instance or a snapshot as files for another hypervisor
     ///
     /// Prints the paths of the files, and notes what the format does not carry. The files contain the guest's
@@ -45,7 +116,18 @@ pub struct InstanceListArgs {
     pub json: bool,
 }
 
-/// Options of `instance start` and `instance delete`.
+/// Names one instance.
+#[derive(Debug, Args)]
+pub struct InstanceArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    /// Instance name or ID
+    #[arg(value_name = "INSTANCE")]
+    pub name: String,
+}
+
+/// Names one or more instances.
 #[derive(Debug, Args)]
 pub struct InstanceNamesArgs {
     #[command(flatten)]
@@ -66,9 +148,113 @@ pub struct InstanceStopArgs {
     #[arg(long)]
     pub force: bool,
 
+    #[command(flatten)]
+    pub limit: TimeoutArgs,
+
     /// Instance names or IDs
     #[arg(value_name = "NAME", required = true)]
     pub names: Vec<String>,
+}
+
+/// Values of `instance wait --until`.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub enum AwaitedState {
+    /// The guest has booted
+    Ready,
+    /// The guest is powered on
+    Running,
+    /// The guest is powered off
+    Stopped,
+}
+
+/// Options of `instance console`.
+#[derive(Debug, Args)]
+pub struct InstanceConsoleArgs {
+    #[command(flatten)]
+    pub instance: InstanceArgs,
+
+    /// Key that leaves the console, as ^ and a character
+    #[arg(long, value_name = "KEY", default_value = "^]")]
+    pub escape: EscapeKey,
+}
+
+/// A control character, written in caret notation: `^]`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EscapeKey(pub u8);
+
+impl FromStr for EscapeKey {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text.to_ascii_uppercase().as_bytes() {
+            [b'^', key @ b'@'..=b'_'] => Ok(Self(key - b'@')),
+            _ => Err("expected ^ and a letter or one of @[\\]^_, such as ^]"),
+        }
+    }
+}
+
+impl fmt::Display for EscapeKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Ctrl-{}", char::from(self.0 | b'@'))
+    }
+}
+
+/// Options of `instance ssh`.
+#[derive(Debug, Args)]
+pub struct InstanceSshArgs {
+    #[command(flatten)]
+    pub instance: InstanceArgs,
+
+    /// User to log in as [default: the instance's cloud-init user]
+    #[arg(long, short = 'l', value_name = "NAME")]
+    pub user: Option<String>,
+
+    /// Option for `ssh`, such as StrictHostKeyChecking=accept-new; repeat for more
+    #[arg(long = "option", short = 'o', value_name = "OPTION")]
+    pub options: Vec<String>,
+
+    /// Command to run instead of a shell
+    #[arg(value_name = "COMMAND", last = true)]
+    pub command: Vec<String>,
+}
+
+/// Options of `instance migrate`.
+#[derive(Debug, Args)]
+pub struct InstanceMigrateArgs {
+    #[command(flatten)]
+    pub instance: InstanceArgs,
+
+    /// Destination host
+    #[arg(long, value_name = "HOST")]
+    pub to: String,
+
+    #[command(flatten)]
+    pub wait: WaitArgs,
+}
+
+/// Options of `instance clone`.
+#[derive(Debug, Args)]
+pub struct InstanceCloneArgs {
+    #[command(flatten)]
+    pub instance: InstanceArgs,
+
+    /// Name of the clone
+    #[arg(value_name = "NEW_NAME")]
+    pub new_name: String,
+
+    /// Snapshot to clone, by name or ID [default: the current contents of the disks]
+    #[arg(long, value_name = "NAME")]
+    pub snapshot: Option<String>,
+
+    /// Create the clone without starting it
+    #[arg(long)]
+    pub stopped: bool,
+
+    #[command(flatten)]
+    pub limit: TimeoutArgs,
+
+    #[command(flatten)]
+    pub output: JsonArgs,
 }
 
 /// Options of `instance export`.
@@ -142,7 +328,11 @@ pub struct InstanceCreateArgs {
     #[arg(long = "disk", value_name = "SIZE", value_parser = parse_size)]
     pub disks: Vec<Mib>,
 
-    /// Forward a TCP port from the host's 127.0.0.1: GUEST, or HOST:GUEST to choose the host port
+    /// Storage for the disks [default: the host's own disk]
+    #[arg(long, value_name = "NAME")]
+    pub storage: Option<String>,
+
+    /// Forward a port from the host's 127.0.0.1: GUEST, or HOST:GUEST to choose the host port; add /udp for UDP
     #[arg(long = "port", value_name = "PORT")]
     pub ports: Vec<PortForwardArg>,
 
@@ -170,8 +360,18 @@ pub struct InstanceCreateArgs {
     #[arg(long)]
     pub stopped: bool,
 
+    /// How the planner chooses among the hosts
+    #[arg(long, value_enum, default_value_t = PolicyChoice::Spread)]
+    pub policy: PolicyChoice,
+
     #[command(flatten)]
     pub windows: WindowsArgs,
+
+    #[command(flatten)]
+    pub limit: TimeoutArgs,
+
+    #[command(flatten)]
+    pub output: JsonArgs,
 }
 
 /// Options of `instance create` for Windows guests.
@@ -220,15 +420,25 @@ impl From<HypervisorArg> for HypervisorRequest {
     }
 }
 
-/// A port forward in the `[HOST:]GUEST` syntax of container tools: `80` or `8080:80`.
+/// A port forward in the `[HOST:]GUEST[/PROTOCOL]` syntax of container tools: `80`, `8080:80` or `53/udp`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PortForwardArg {
     pub guest: u16,
     /// `None` lets the host pick a free port.
     pub host: Option<u16>,
+    pub is_udp: bool,
 }
 
 impl PortForwardArg {
+    /// Returns the spec's forwards of this argument's protocol.
+    pub fn forwards_in(self, spec: &mut InstanceSpec) -> &mut Vec<PortForwardSpec> {
+        if self.is_udp {
+            spec.udp_ports.get_or_insert_default()
+        } else {
+            &mut spec.ports
+        }
+    }
+
     /// Converts the argument to its API type. `open` exposes the port beyond the loopback interface.
     pub fn to_spec(self, open: bool) -> PortForwardSpec {
         PortForwardSpec {
@@ -244,8 +454,14 @@ impl FromStr for PortForwardArg {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let port = |text: &str| match text.parse() {
-            Ok(0) | Err(_) => Err("expected GUEST or HOST:GUEST, with ports from 1 to 65535"),
+            Ok(0) | Err(_) => {
+                Err("expected GUEST or HOST:GUEST, with ports from 1 to 65535, and optionally /udp")
+            }
             Ok(port) => Ok(port),
+        };
+        let (text, is_udp) = match text.strip_suffix("/udp") {
+            Some(ports) => (ports, true),
+            None => (text.strip_suffix("/tcp").unwrap_or(text), false),
         };
         let (guest, host) = match text.split_once(':') {
             Some((host, guest)) => (guest, Some(port(host)?)),
@@ -254,6 +470,7 @@ impl FromStr for PortForwardArg {
         Ok(Self {
             guest: port(guest)?,
             host,
+            is_udp,
         })
     }
 }
@@ -265,11 +482,23 @@ mod tests {
     #[test]
     fn parses_guest_port_with_optional_host_port() {
         let parse = |text: &str| text.parse::<PortForwardArg>();
-        let port = |guest, host| Ok(PortForwardArg { guest, host });
-        assert_eq!(parse("80"), port(80, None));
-        assert_eq!(parse("8080:80"), port(80, Some(8080)));
-        for text in ["", "0", "80:", "80:0", "x", "80:81:82", "65536"] {
+        let port = |guest, host, is_udp| Ok(PortForwardArg { guest, host, is_udp });
+        assert_eq!(parse("80"), port(80, None, false));
+        assert_eq!(parse("8080:80/tcp"), port(80, Some(8080), false));
+        assert_eq!(parse("5353:53/udp"), port(53, Some(5353), true));
+        for text in [
+            "", "0", "80:", "80:0", "x", "80:81:82", "65536", "/udp", "80/sctp",
+        ] {
             assert!(parse(text).is_err(), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn escape_key_is_a_control_character_in_caret_notation() {
+        assert_eq!("^]".parse(), Ok(EscapeKey(0x1d)));
+        assert_eq!("^a".parse::<EscapeKey>().unwrap().to_string(), "Ctrl-A");
+        for text in ["", "^", "a", "^1", "^ab", "^é"] {
+            assert!(text.parse::<EscapeKey>().is_err(), "{text:?}");
         }
     }
 }

@@ -3,13 +3,18 @@
 //! alias.
 
 mod backup;
+mod backup_job;
 mod backup_target;
+#[cfg(test)]
+mod coverage;
 mod device;
 mod ha;
 mod hardware;
 mod host;
+mod image;
 mod import;
 mod instance;
+mod instance_settings;
 mod lesson;
 mod metrics;
 mod plan;
@@ -17,13 +22,16 @@ mod pool;
 mod pool_move;
 mod pool_settings;
 mod prometheus;
+mod recycle_bin;
 #[cfg(test)]
 mod reference;
+mod replication;
 mod restore_test;
 mod service;
 mod shared;
 mod simulate;
 mod size;
+mod snapshot;
 mod snapshot_schedule;
 mod stack;
 mod storage;
@@ -44,7 +52,13 @@ use crate::compute::fencing::watchdog::{WatchdogArgs, WatchdogKind};
 use crate::sys::paths::{AgentPaths, PathError, UserEnvironment};
 
 pub use api::client::ssh::SshAddress;
-pub use backup::{BackupChoiceArgs, BackupCommand, BackupFetchArgs, BackupFilesArgs, BackupListArgs};
+pub use backup::{
+    BackupChoiceArgs, BackupCommand, BackupFetchArgs, BackupFilesArgs, BackupListArgs, BackupRestoreArgs,
+    BackupSourceArgs,
+};
+pub use backup_job::{
+    BackupJobArgs, BackupJobCommand, BackupJobSetArgs, BackupSettingsArgs, BackupTargetArg,
+};
 pub use backup_target::{
     BackupTargetCommand, OffsiteCommand, SetOffsiteArgs, SetS3TargetArgs, SetSftpTargetArgs,
 };
@@ -52,12 +66,17 @@ pub use device::{DeviceCommand, FolderCommand};
 pub use ha::HaCommand;
 pub use hardware::{HardwareCommand, HardwareInstanceArgs, HardwareSetting};
 pub use host::{HostAddArgs, HostCommand, HostDrainArgs, HostNameArgs, HostPowerArgs, OptionalHostArgs};
+pub use image::{DiskFormat, ImageCommand, ImageImportArgs, ImageListArgs, ImageNameArgs, NewImageArgs};
 pub use import::{
     ImportCommand, ImportListArgs, ImportNetwork, ImportSourceArgs, ImportStartArgs, SourceAddress,
 };
 pub use instance::{
-    InstanceCommand, InstanceCreateArgs, InstanceExportArgs, InstanceListArgs, InstanceNamesArgs,
-    InstanceStopArgs, PortForwardArg,
+    AwaitedState, EscapeKey, InstanceArgs, InstanceCloneArgs, InstanceCommand, InstanceConsoleArgs,
+    InstanceCreateArgs, InstanceExportArgs, InstanceListArgs, InstanceMigrateArgs, InstanceNamesArgs,
+    InstanceSshArgs, InstanceStopArgs, PortForwardArg,
+};
+pub use instance_settings::{
+    InstanceEditArgs, InstanceRenameArgs, InstanceSettings, PortCommand, RestartArgs,
 };
 pub use lesson::{LessonCheckArgs, LessonCommand};
 pub use metrics::MetricsArgs;
@@ -72,13 +91,18 @@ pub use pool_settings::{
     PoolQueryArgs, PoolSetArgs,
 };
 pub use prometheus::{PrometheusCommand, PrometheusEnableArgs, PrometheusStatusArgs};
+pub use recycle_bin::RecycleBinCommand;
+pub use replication::{ReplicaCommand, ReplicaPromoteArgs, ReplicationCommand, ReplicationEnableArgs};
 pub use restore_test::{RestoreTestCommand, RestoreTestJobArgs};
-pub use service::{ServiceApplyArgs, ServiceCommand, ServiceDeleteArgs, ServiceListArgs};
+pub use service::{
+    ScaleArgs, ServiceApplyArgs, ServiceCommand, ServiceCreateArgs, ServiceListArgs, ServiceNameArgs,
+};
 pub use shared::{ConfirmArgs, JsonArgs, TargetArgs, TimeoutArgs, WaitArgs};
 pub use simulate::{
     MemoryModeChoice, PlanetlabArgs, PlanetlabTuneArgs, ScenarioArgs, SimulateArgs, SimulateCommand,
     SimulatedPolicy,
 };
+pub use snapshot::{SnapshotArgs, SnapshotCommand};
 pub use snapshot_schedule::SnapshotScheduleCommand;
 pub use stack::{StackApplyArgs, StackCommand, StackKubeconfigArgs, StackNameArgs, StackTemplateArgs};
 pub use storage::{ShareArgs, StorageAddCommand, StorageCommand};
@@ -206,7 +230,27 @@ pub enum Command {
         #[command(subcommand)]
         command: HardwareCommand,
     },
-    /// Manage backups and restore single files
+    /// Manage an instance's snapshots
+    Snapshot {
+        #[command(subcommand)]
+        command: SnapshotCommand,
+    },
+    /// Replicate instances to other hosts, for failover
+    Replication {
+        #[command(subcommand)]
+        command: ReplicationCommand,
+    },
+    /// Manage the replicas that hosts store, and fail over manually
+    Replica {
+        #[command(subcommand)]
+        command: ReplicaCommand,
+    },
+    /// Restore or purge deleted instances
+    RecycleBin {
+        #[command(subcommand)]
+        command: RecycleBinCommand,
+    },
+    /// Manage backups, and restore instances or single files
     Backup {
         #[command(subcommand)]
         command: BackupCommand,
@@ -278,7 +322,7 @@ pub enum Command {
         #[command(subcommand)]
         command: GuestsCommand,
     },
-    /// Build, import and list images
+    /// Manage images
     Image {
         #[command(subcommand)]
         command: ImageCommand,
@@ -427,83 +471,6 @@ pub struct DoctorArgs {
     /// Print JSON
     #[arg(long)]
     pub json: bool,
-}
-
-/// Subcommands of `image`.
-#[derive(Debug, Subcommand)]
-pub enum ImageCommand {
-    /// Build the tiny-linux image from Debian packages
-    BuildTiny,
-    /// Import an image from a bootable disk, or from a kernel with an optional initrd and disk
-    ///
-    /// The files are copied. An existing image of the same name is replaced; existing instances keep their
-    /// disks. The disk may be compressed (gzip, xz, zstd, bzip2, lzop), inside an archive (OVA, tar, ZIP), and in
-    /// any format that QEMU reads (qcow2, VMDK, VDI, VHD, VHDX and others).
-    Import(ImageImportArgs),
-    /// List the images on this host
-    List,
-}
-
-/// Options of `image import`.
-#[derive(Debug, Args)]
-pub struct ImageImportArgs {
-    /// Image name: 1 to 63 lowercase letters, digits and hyphens
-    #[arg(long, value_name = "NAME")]
-    pub name: String,
-
-    /// Display name [default: the image name]
-    #[arg(long, value_name = "TEXT")]
-    pub title: Option<String>,
-
-    /// Kernel for direct boot: a bzImage such as /boot/vmlinuz-…, or an ELF vmlinux. Without it, the image
-    /// boots from its disk and requires QEMU
-    #[arg(
-        long,
-        value_name = "FILE",
-        required_unless_present = "disk",
-        allow_hyphen_values = true
-    )]
-    pub kernel: Option<PathBuf>,
-
-    /// Initial RAM file system (initramfs)
-    #[arg(long, value_name = "FILE", requires = "kernel", allow_hyphen_values = true)]
-    pub initrd: Option<PathBuf>,
-
-    /// Disk image to create instance disks from, or an installer CD image; `-` for stdin
-    #[arg(long, value_name = "FILE", allow_hyphen_values = true)]
-    pub disk: Option<PathBuf>,
-
-    /// Files that the disk refers to: its backing files or extents
-    #[arg(long = "extra-file", alias = "with", value_name = "FILE", requires = "disk", num_args = 1..)]
-    pub extra_files: Vec<PathBuf>,
-
-    /// Disk format; overrides detection
-    #[arg(long, value_enum, default_value_t = DiskFormat::Auto, requires = "disk")]
-    pub format: DiskFormat,
-
-    /// Kernel command line, such as `console=ttyS0 root=/dev/vda1`
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "console=ttyS0",
-        requires = "kernel"
-    )]
-    pub command_line: String,
-
-    /// Minimum memory that the image needs to boot, in MiB
-    #[arg(long, value_name = "N", default_value = "256", value_parser = parse_mib)]
-    pub memory_min_mib: Mib,
-}
-
-/// Format of an imported disk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum DiskFormat {
-    /// Detect the format from the content.
-    Auto,
-    /// Raw disk image; not unpacked or converted.
-    Raw,
-    /// QEMU's copy-on-write format.
-    Qcow2,
 }
 
 fn parse_mib(text: &str) -> Result<Mib, String> {

@@ -92,6 +92,16 @@ pub enum PolicyChoice {
     SavePower,
 }
 
+impl From<PolicyChoice> for planner::placement::PolicyName {
+    fn from(choice: PolicyChoice) -> Self {
+        match choice {
+            PolicyChoice::Spread => Self::Spread,
+            PolicyChoice::Pack => Self::Pack,
+            PolicyChoice::SavePower => Self::SavePower,
+        }
+    }
+}
+
 /// Value of `--solver`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum SolverChoice {

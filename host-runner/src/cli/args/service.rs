@@ -2,15 +2,67 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use api::Mib;
+use clap::{ArgGroup, Args, Subcommand};
 
-use super::TargetArgs;
+use super::size::parse_size;
+use super::{JsonArgs, TargetArgs, TimeoutArgs, WaitArgs};
 
 /// Subcommands of `service`.
 #[derive(Debug, Subcommand)]
 pub enum ServiceCommand {
     /// List services and their healthy members
     List(ServiceListArgs),
+    /// Show a service's members and its scaling limits
+    Show {
+        #[command(flatten)]
+        service: ServiceNameArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
+    /// Create a service whose members have the image and size of an instance
+    Create(ServiceCreateArgs),
+    /// Print a service's definition, to edit and `apply`
+    ///
+    /// It includes the scaling schedule, the budget, and the private key if the service uses TLS.
+    Export(ServiceNameArgs),
+    /// Change the number of members or the autoscaling targets
+    Scale {
+        #[command(flatten)]
+        service: ServiceNameArgs,
+        #[command(flatten)]
+        scale: ScaleArgs,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
+    /// Replace the members one at a time with ones of another image or size
+    Update(ServiceUpdateArgs),
+    /// Undo the last rolling update
+    Rollback {
+        #[command(flatten)]
+        service: ServiceNameArgs,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
+    /// Enable or disable TLS on a service's port
+    #[command(group(ArgGroup::new("change").required(true).args(["certificate", "disable"])))]
+    Tls {
+        #[command(flatten)]
+        service: ServiceNameArgs,
+        /// PEM file with the certificate, its chain and the private key; `-` for stdin
+        #[arg(long, value_name = "FILE")]
+        certificate: Option<PathBuf>,
+        /// Serve the port without TLS
+        #[arg(long)]
+        disable: bool,
+    },
+    /// Wait until a service has its members and all of them are healthy
+    Wait {
+        #[command(flatten)]
+        service: ServiceNameArgs,
+        #[command(flatten)]
+        limit: TimeoutArgs,
+    },
     /// Create or update a service from a file (idempotent)
     ///
     /// The file contains the `spec` of `PUT /v1/services/{id}`. If the members' configuration changes, they
@@ -18,7 +70,7 @@ pub enum ServiceCommand {
     Apply(ServiceApplyArgs),
     /// Delete a service and its members
     #[command(alias = "end")]
-    Delete(ServiceDeleteArgs),
+    Delete(ServiceNameArgs),
 }
 
 /// Options of `service list`.
@@ -41,11 +93,106 @@ pub struct ServiceApplyArgs {
     /// Service definition in JSON; `-` for stdin
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
+
+    #[command(flatten)]
+    pub wait: WaitArgs,
 }
 
-/// Options of `service delete`.
+/// Options of `service create`.
 #[derive(Debug, Args)]
-pub struct ServiceDeleteArgs {
+pub struct ServiceCreateArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    /// Service name; the members are called NAME-1, NAME-2 and so on
+    #[arg(value_name = "NAME")]
+    pub name: String,
+
+    /// Instance whose settings the members get, but not the contents of its disks
+    #[arg(long, value_name = "INSTANCE")]
+    pub like: String,
+
+    /// TCP port on which every host serves the service [default: only instances reach it]
+    #[arg(long, value_name = "PORT")]
+    pub port: Option<u16>,
+
+    /// TCP port on which the members listen
+    #[arg(long, value_name = "PORT")]
+    pub member_port: u16,
+
+    /// Path of an HTTP health check, such as / [default: a member is healthy if it accepts connections]
+    #[arg(long, value_name = "PATH")]
+    pub check_path: Option<String>,
+
+    /// Keep sending each client to the same member
+    #[arg(long)]
+    pub sticky: bool,
+
+    #[command(flatten)]
+    pub scale: ScaleArgs,
+
+    #[command(flatten)]
+    pub wait: WaitArgs,
+
+    #[command(flatten)]
+    pub output: JsonArgs,
+}
+
+/// The size of a service and its autoscaling targets.
+#[derive(Debug, Default, Args)]
+#[group(required = true, multiple = true)]
+pub struct ScaleArgs {
+    /// Fixed number of members
+    #[arg(long, value_name = "N", conflicts_with_all = ["min", "max"])]
+    pub members: Option<u32>,
+
+    /// Minimum number of members; 0 enables scale to zero
+    #[arg(long, value_name = "N")]
+    pub min: Option<u32>,
+
+    /// Maximum number of members
+    #[arg(long, value_name = "N")]
+    pub max: Option<u32>,
+
+    /// Target CPU utilization of the members; 0 removes the target
+    #[arg(long, value_name = "PERCENT")]
+    pub cpu_percent: Option<u32>,
+
+    /// Target requests per second per member; 0 removes the target
+    #[arg(long, value_name = "N")]
+    pub requests_per_s: Option<u32>,
+
+    /// Seconds without a request after which the service scales to zero [default: 300]
+    #[arg(long, value_name = "S")]
+    pub idle_s: Option<u32>,
+}
+
+/// Options of `service update`.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("change").required(true).multiple(true).args(["image", "vcpus", "memory"])))]
+pub struct ServiceUpdateArgs {
+    #[command(flatten)]
+    pub service: ServiceNameArgs,
+
+    /// Image of the members
+    #[arg(long, value_name = "NAME")]
+    pub image: Option<String>,
+
+    /// Number of virtual CPUs of each member
+    #[arg(long, value_name = "N")]
+    pub vcpus: Option<u32>,
+
+    /// Memory size of each member, such as 512MiB
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    pub memory: Option<Mib>,
+
+    #[command(flatten)]
+    pub wait: WaitArgs,
+}
+
+/// Names one service.
+#[derive(Debug, Args)]
+pub struct ServiceNameArgs {
     #[command(flatten)]
     pub target: TargetArgs,
 

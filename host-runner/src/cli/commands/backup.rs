@@ -1,275 +1,267 @@
-//! `backup`: lists a host's backups and the files in them, and saves files.
+//! `backup`: dispatches its subcommands, and implements those that concern the hosts' repositories.
 
 use std::process::ExitCode;
-use std::time::Duration;
 
-use api::client::BackupSave;
-use api::{
-    ApiError, BackupEntry, BackupInfo, BackupListingQuery, BackupLocation, BackupVolume, ErrorCode, Mib,
-    OpenBackup, StartBackupDownload, TaskState,
-};
-use uuid::Uuid;
+use api::{BackupConfig, BackupStatus, ErrorCode, Task, TaskKind};
 
 use super::client::{AgentClient, RequestError};
-use super::formatting::{sanitize_line, suggest_names};
-use super::lookup::LookupError;
+use super::formatting::pluralize;
+use super::output::{OnHost, confirm, print_json};
 use super::table::{Align, Table};
-use super::task::wire_name;
-use super::{CommandError, print, print_notice};
-use crate::cli::args::{
-    BackupChoiceArgs, BackupCommand, BackupFetchArgs, BackupFilesArgs, BackupListArgs, CommonArgs,
+use super::wait::{KnownTasks, Waiter};
+use super::{
+    CommandError, backup_files, backup_job, backup_restore, backup_target, print, print_notice, recovery_key,
+    refusal, restore_test,
 };
-
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Number of characters to which backup IDs are shortened, as in restic.
-const SHORT_ID_CHARS: usize = 8;
-/// Progress is reported in steps of this many percent.
-const REPORT_STEP: u8 = 10;
+use crate::cli::args::{BackupCommand, BackupSettingsArgs, CommonArgs, ConfirmArgs, TargetArgs};
 
 /// Runs a `backup` subcommand.
 pub async fn run(common: &CommonArgs, command: BackupCommand) -> Result<ExitCode, CommandError> {
+    let connect = async |target: TargetArgs| Box::pin(AgentClient::connect(common, &target)).await;
     match command {
-        BackupCommand::List(args) => list(common, &args).await?,
-        BackupCommand::Test { command } => return Box::pin(super::restore_test::run(common, command)).await,
+        BackupCommand::Test { command } => return Box::pin(restore_test::run(common, command)).await,
         BackupCommand::Target { command } => {
-            return Box::pin(super::backup_target::run_target(common, command)).await;
+            return Box::pin(backup_target::run_target(common, command)).await;
         }
         BackupCommand::Offsite { command } => {
-            return Box::pin(super::backup_target::run_offsite(common, command)).await;
+            return Box::pin(backup_target::run_offsite(common, command)).await;
         }
-        BackupCommand::Files(args) => {
-            let session = Session::open(common, &args.backup).await?;
-            let result = Box::pin(files(&session, &args)).await;
-            session.close().await;
-            result?;
+        BackupCommand::Job { command } => Box::pin(backup_job::run(common, command)).await?,
+        BackupCommand::Files(args) => Box::pin(backup_files::list(common, &args)).await?,
+        BackupCommand::Fetch(args) => Box::pin(backup_files::save(common, &args)).await?,
+        BackupCommand::List(args) => Box::pin(backup_restore::list(common, &args)).await?,
+        BackupCommand::Restore(args) => Box::pin(backup_restore::restore(common, *args)).await?,
+        BackupCommand::RestoreAll {
+            target,
+            source,
+            confirmation,
+            wait,
+        } => {
+            let (agent, waiter) = (connect(target).await?, Waiter::if_requested(wait));
+            Box::pin(backup_restore::restore_all(&agent, &source, confirmation, waiter)).await?;
         }
-        BackupCommand::Fetch(args) => {
-            let session = Session::open(common, &args.backup).await?;
-            let result = Box::pin(fetch(&session, &args)).await;
-            session.close().await;
-            result?;
+        BackupCommand::RetryRestore { target, wait } => {
+            let agent = connect(target).await?;
+            Box::pin(backup_restore::retry(&agent, Waiter::if_requested(wait))).await?;
+        }
+        BackupCommand::ReplaceKey {
+            target,
+            key_file,
+            confirmation,
+        } => {
+            let agent = connect(target).await?;
+            Box::pin(recovery_key::replace(&agent, key_file.as_deref(), confirmation)).await?;
+        }
+        BackupCommand::Status { target, output } => {
+            let hosts = statuses(&connect(target).await?).await?;
+            if output.json {
+                let rows = hosts.iter().map(|(host, status)| OnHost::new(host, status));
+                print_json(&rows.collect::<Vec<_>>())?;
+            } else {
+                print(&format_status(&hosts))?;
+            }
+        }
+        BackupCommand::Run { target, failed, wait } => {
+            let agent = connect(target).await?;
+            Box::pin(back_up(&agent, failed, Waiter::if_requested(wait))).await?;
+        }
+        BackupCommand::Check { target, wait } => {
+            Box::pin(check(&connect(target).await?, Waiter::if_requested(wait))).await?;
+        }
+        BackupCommand::RemoveDamaged { target, confirmation } => {
+            Box::pin(remove_damaged(&connect(target).await?, confirmation)).await?;
+        }
+        BackupCommand::Enable {
+            target,
+            settings,
+            every_hours,
+        } => Box::pin(enable(&connect(target).await?, &settings, every_hours)).await?,
+        BackupCommand::Disable(target) => {
+            let agent = connect(target).await?;
+            let disabled = agent.client.disable_backups(&agent.context).await;
+            disabled.map_err(|err| agent.wrap_error(err))?;
+            print_notice(&format!(
+                "{} has no backup settings of its own",
+                agent.host_name()
+            ));
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn list(common: &CommonArgs, args: &BackupListArgs) -> Result<(), CommandError> {
-    let backups = own_backups(&AgentClient::connect(common, &args.target).await?).await?;
-    if args.json {
-        return Ok(print(&serde_json::to_string_pretty(&backups)?)?);
-    }
-    let mut table = Table::new(0, &[Align::Left; 3]);
-    table.row(["ID", "INSTANCE", "TAKEN"]);
-    for backup in backups {
-        let id: String = backup.backup.chars().take(SHORT_ID_CHARS).collect();
-        table.row([id, backup.name, format!("{:.0}", backup.taken_at.0)]);
-    }
-    Ok(print(&table.to_string())?)
+async fn statuses(agent: &AgentClient) -> Result<Vec<(AgentClient, BackupStatus)>, RequestError> {
+    let request = agent.on_each_host(async |host| host.client.backups(&host.context).await);
+    Box::pin(request).await
 }
 
-async fn files(session: &Session, args: &BackupFilesArgs) -> Result<(), CommandError> {
-    let volumes = unless_interrupted(session.wait_until_open()).await?;
-    let text = match &args.volume {
-        None if args.json => serde_json::to_string_pretty(&volumes)?,
-        None => format_volumes(volumes),
-        Some(volume) => {
-            let entries = unless_interrupted(session.entries(volume, &args.path)).await?;
-            if args.json {
-                serde_json::to_string_pretty(&entries)?
-            } else {
-                format_entries(entries)
-            }
-        }
+/// Returns the hosts that write backups, or an error if there are none.
+async fn hosts_with_repository(
+    agent: &AgentClient,
+) -> Result<Vec<(AgentClient, BackupStatus)>, RequestError> {
+    let mut hosts = statuses(agent).await?;
+    hosts.retain(|(_, status)| status.destination().is_some());
+    if hosts.is_empty() {
+        let message = "no host has a backup repository; see `host-runner backup job list`";
+        return Err(refusal(ErrorCode::WrongState, message));
+    }
+    Ok(hosts)
+}
+
+async fn enable(
+    agent: &AgentClient,
+    settings: &BackupSettingsArgs,
+    every_hours: u32,
+) -> Result<(), CommandError> {
+    let target = backup_job::resolve_target(agent, &settings.to).await?;
+    let only = backup_job::resolve_selection(agent, settings).await?;
+    let status = agent.client.backups(&agent.context).await;
+    let current = status.map_err(|err| agent.wrap_error(err))?.keep;
+    let own_key = current.as_ref().map(|config| config.recovery_key.as_str());
+    let jobs = backup_job::fetch_jobs(agent).await?;
+    let key = recovery_key::public_key(agent, own_key, &jobs, settings.key_file.as_deref(), true);
+    let config = BackupConfig {
+        folder: target.folder,
+        machine: target.machine,
+        every_hours,
+        daily: settings.daily,
+        weekly: settings.weekly,
+        monthly: settings.monthly,
+        recovery_key: Box::pin(key).await?,
+        only,
     };
-    Ok(print(&text)?)
+    let enabled = agent.client.enable_backups(&agent.context, &config).await;
+    enabled.map_err(|err| agent.wrap_error(err))?;
+    print_notice(&format!(
+        "{} makes backups every {every_hours} h",
+        agent.host_name()
+    ));
+    Ok(())
 }
 
-async fn fetch(session: &Session, args: &BackupFetchArgs) -> Result<(), CommandError> {
-    let AgentClient { client, context, .. } = &session.agent;
-    unless_interrupted(session.wait_until_open()).await?;
-    for path in &args.paths {
-        let request = StartBackupDownload {
-            volume: args.volume.clone(),
-            path: path.clone(),
+async fn back_up(agent: &AgentClient, only_failed: bool, waiter: Option<Waiter>) -> Result<(), RequestError> {
+    let mut started = Vec::new();
+    for (host, _) in hosts_with_repository(agent).await? {
+        let AgentClient { client, context, .. } = &host;
+        let before = KnownTasks::fetch(&host).await?;
+        let status = if only_failed {
+            client.retry_backups(context).await
+        } else {
+            client.run_backups(context).await
         };
-        let download = client.start_backup_download(context, session.id, &request).await;
-        let save = BackupSave {
-            session: session.id,
-            download: download.map_err(|err| session.agent.wrap_error(err))?,
-            folder: args.to.clone(),
-        };
-        let saved = unless_interrupted(session.save(&save)).await;
-        if saved.is_err()
-            && let Err(error) = save.discard(client, context).await
-        {
-            print_notice(&format!("cannot delete the unfinished download: {error}"));
+        let status = status.map_err(|err| host.wrap_error(err))?;
+        print_notice(&format!("started the backups of {}", host.host_name()));
+        started.push((host, status.instances, before));
+    }
+    let Some(waiter) = waiter else { return Ok(()) };
+    for (host, instances, before) in started {
+        for backup in instances.iter().filter(|backup| !backup.is_left_out) {
+            let is_backup =
+                |task: &Task| task.kind == TaskKind::Backup && task.target.instance == Some(backup.instance);
+            waiter.new_task(&host, &before, is_backup).await?;
+            print_notice(&format!("backed up {}", backup.name));
         }
-        print(&sanitize_line(&saved?))?;
     }
     Ok(())
 }
 
-/// A backup that is open on the host.
-struct Session {
-    agent: AgentClient,
-    id: Uuid,
-}
-
-impl Session {
-    async fn open(common: &CommonArgs, args: &BackupChoiceArgs) -> Result<Self, CommandError> {
-        let agent = AgentClient::connect(common, &args.target).await?;
-        let backups = own_backups(&agent).await?;
-        let backup = choose(&backups, &args.name).map_err(RequestError::from)?;
-        let request = OpenBackup {
-            backup: backup.backup.clone(),
-            machine: backup.machine,
-            place: BackupLocation::default(),
+async fn check(agent: &AgentClient, waiter: Option<Waiter>) -> Result<(), RequestError> {
+    let hosts = hosts_with_repository(agent).await?;
+    for (host, _) in &hosts {
+        let started = host.client.check_backups(&host.context).await;
+        started.map_err(|err| host.wrap_error(err))?;
+        print_notice(&format!("checking the repository of {}", host.host_name()));
+    }
+    let Some(waiter) = waiter else { return Ok(()) };
+    let mut problems = Vec::new();
+    for (host, _) in &hosts {
+        let poll = async || {
+            let status = host.client.backups(&host.context).await;
+            let check = status
+                .map_err(|err| host.wrap_error(err))?
+                .check
+                .unwrap_or_default();
+            Ok((!check.is_running || check.problem.is_some()).then_some(check))
         };
-        let id = Uuid::now_v7();
-        let opened = agent
-            .client
-            .open_backup_session(&agent.context, id, &request)
-            .await;
-        opened.map_err(|err| agent.wrap_error(err))?;
-        print_notice(&format!(
-            "opening the backup of {} taken at {:.0}",
-            backup.name, backup.taken_at.0
-        ));
-        Ok(Self { agent, id })
-    }
-
-    async fn wait_until_open(&self) -> Result<Vec<BackupVolume>, ApiError> {
-        let mut reported = None;
-        loop {
-            let session = self
-                .agent
-                .client
-                .backup_session(&self.agent.context, self.id)
-                .await?;
-            match session.task.state {
-                TaskState::Running => tokio::time::sleep(POLL_INTERVAL).await,
-                TaskState::Succeeded => return Ok(session.volumes),
-                _ => return Err(session.task.error.unwrap_or_else(cancelled)),
-            }
-            if let Some(percent) = session.task.percent
-                && reported.replace(percent / REPORT_STEP) != Some(percent / REPORT_STEP)
-            {
-                print_notice(&format!("unpacking the disks: {percent} %"));
-            }
-        }
-    }
-
-    async fn entries(&self, volume: &str, path: &str) -> Result<Vec<BackupEntry>, ApiError> {
-        let AgentClient { client, context, .. } = &self.agent;
-        let (mut entries, mut next) = (Vec::new(), Some(0));
-        while let Some(offset) = next {
-            let query = BackupListingQuery {
-                volume: volume.to_owned(),
-                path: path.to_owned(),
-                offset,
-            };
-            let page = client.list_backup_directory(context, self.id, &query).await?;
-            entries.extend(page.entries);
-            next = page.next.filter(|next| *next > offset);
-        }
-        Ok(entries)
-    }
-
-    /// Returns the path of the saved file.
-    async fn save(&self, save: &BackupSave) -> Result<String, ApiError> {
-        loop {
-            if let Some(path) = save.step(&self.agent.client, &self.agent.context).await?.path {
-                return Ok(path);
-            }
-        }
-    }
-
-    async fn close(&self) {
-        if let Err(error) = self
-            .agent
-            .client
-            .close_backup_session(&self.agent.context, self.id)
-            .await
+        let name = host.host_name();
+        let check = waiter.until(&format!("the check on {name}"), poll).await?;
+        let problem = check.problem.map(|problem| problem.message);
+        match problem.or(check
+            .damage
+            .map(|damage| format!("the repository is damaged: {}", damage.reason)))
         {
-            print_notice(&format!(
-                "cannot close the backup, which expires by itself: {error}"
-            ));
+            Some(problem) => problems.push(format!("{name}: {problem}")),
+            None => print_notice(&format!("the repository of {name} is intact")),
         }
     }
-}
-
-async fn own_backups(agent: &AgentClient) -> Result<Vec<BackupInfo>, RequestError> {
-    let backups = agent
-        .client
-        .find_backups(&agent.context, &BackupLocation::default())
-        .await;
-    backups.map_err(|err| agent.wrap_error(err))
-}
-
-/// Picks from backups that are ordered newest first: by instance name, or else by ID.
-fn choose<'a>(backups: &'a [BackupInfo], query: &str) -> Result<&'a BackupInfo, LookupError> {
-    let has_id = |backup: &&BackupInfo| query.len() >= SHORT_ID_CHARS && backup.backup.starts_with(query);
-    let by_name = backups.iter().find(|backup| backup.name == query);
-    by_name
-        .or_else(|| backups.iter().find(has_id))
-        .ok_or_else(|| LookupError::NotFound {
-            kind: "backup",
-            name: query.to_owned(),
-            scope: "on this host",
-            suggestions: suggest_names(backups.iter().map(|backup| backup.name.as_str()), query),
-        })
-}
-
-/// Turns Ctrl-C into an error, so that the caller cleans up.
-async fn unless_interrupted<T>(work: impl Future<Output = Result<T, ApiError>>) -> Result<T, RequestError> {
-    let result = tokio::select! {
-        result = Box::pin(work) => result,
-        Ok(()) = tokio::signal::ctrl_c() => Err(cancelled()),
-    };
-    result.map_err(RequestError::Download)
-}
-
-fn cancelled() -> ApiError {
-    ApiError::new(
-        ErrorCode::Cancelled,
-        "reading the backup was cancelled or interrupted",
-    )
-}
-
-fn format_volumes(volumes: Vec<BackupVolume>) -> String {
-    let mut table = Table::new(
-        0,
-        &[Align::Left, Align::Left, Align::Left, Align::Right, Align::Left],
-    );
-    table.row(["VOLUME", "TYPE", "LABEL", "SIZE", "OBSTACLE"]);
-    for volume in volumes {
-        table.row([
-            volume.name,
-            volume.file_system,
-            volume.label,
-            Mib::ceil_from_bytes(volume.size_bytes).to_string(),
-            volume.obstacle.map(wire_name).unwrap_or_default(),
-        ]);
+    if problems.is_empty() {
+        return Ok(());
     }
-    table.to_string()
+    Err(refusal(ErrorCode::BackupFailed, problems.join("\n")))
 }
 
-fn format_entries(entries: Vec<BackupEntry>) -> String {
-    let mut table = Table::new(0, &[Align::Left, Align::Right, Align::Left, Align::Left]);
-    table.row(["TYPE", "BYTES", "MODIFIED", "PATH"]);
-    for entry in entries {
-        table.row([
-            wire_name(entry.kind),
-            entry.size_bytes.map(|size| size.to_string()).unwrap_or_default(),
-            entry
-                .modified_at
-                .map(|time| format!("{:.0}", time.0))
-                .unwrap_or_default(),
-            match entry.link_target {
-                Some(target) => format!("{} -> {target}", entry.path),
-                None => entry.path,
-            },
-        ]);
+async fn remove_damaged(agent: &AgentClient, confirmation: ConfirmArgs) -> Result<(), RequestError> {
+    let mut has_damage = false;
+    for (host, status) in hosts_with_repository(agent).await? {
+        let damage = status.check.and_then(|check| check.damage);
+        let count = damage.map_or(0, |damage| damage.damaged_backups.len());
+        if count == 0 {
+            continue;
+        }
+        has_damage = true;
+        let backups = pluralize(count, "damaged backup");
+        let what = format!("{backups} of {}", host.host_name());
+        confirm(confirmation, &format!("delete {what}"))?;
+        let started = host.client.remove_damaged_backups(&host.context).await;
+        started.map_err(|err| host.wrap_error(err))?;
+        print_notice(&format!("deleting {what}"));
     }
-    table.to_string()
+    if !has_damage {
+        print_notice("no backup is known to be damaged");
+    }
+    Ok(())
+}
+
+fn format_status(hosts: &[(AgentClient, BackupStatus)]) -> String {
+    let mut table = Table::new(0, &[Align::Left; 5]);
+    table.row(["INSTANCE", "HOST", "LAST BACKUP", "SIZE", "STATE"]);
+    let mut problems = Table::new(0, &[Align::Left; 2]);
+    for (host, status) in hosts {
+        let name = host.host_name();
+        for backup in &status.instances {
+            let state = match (&backup.problem, backup.taken_at) {
+                (Some(problem), _) => problem.message.as_str(),
+                _ if backup.is_left_out || status.destination().is_none() => "not backed up",
+                _ if backup.is_late => "overdue",
+                (None, None) => "waiting for the first run",
+                (None, Some(_)) => "up to date",
+            };
+            table.row([
+                backup.name.clone(),
+                name.to_owned(),
+                (backup.taken_at).map_or_else(|| "-".to_owned(), |at| format!("{:.0}", at.0)),
+                backup.size_mib.to_string(),
+                state.to_owned(),
+            ]);
+        }
+        for problem in host_problems(status) {
+            problems.row([format!("{name}:"), problem]);
+        }
+    }
+    format!("{table}{problems}")
+}
+
+/// Words the problems that do not concern a single instance's backup.
+fn host_problems(status: &BackupStatus) -> Vec<String> {
+    let check = status.check.as_ref();
+    let errors = [&status.settings_problem, &status.problem, &status.untidy].into_iter();
+    let errors = errors.chain(check.map(|check| &check.problem));
+    let errors = errors.chain(status.jobs.iter().flatten().map(|job| &job.problem));
+    let mut problems: Vec<String> = errors.flatten().map(|error| error.message.clone()).collect();
+    if let Some(damage) = check.and_then(|check| check.damage.as_ref()) {
+        problems.push(format!("the repository is damaged: {}", damage.reason));
+    }
+    if status.is_on_own_disk {
+        problems.push("the backups are on the same file system as the instances' disks".to_owned());
+    }
+    problems
 }

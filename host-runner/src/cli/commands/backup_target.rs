@@ -148,7 +148,7 @@ fn choose_target(targets: &[RemoteTarget], name: &str) -> Result<RemoteTarget, L
     find_by_name_or_id("backup target", "in this pool", candidates, name).cloned()
 }
 
-async fn find_target(agent: &AgentClient, name: &str) -> Result<RemoteTarget, RequestError> {
+pub(super) async fn find_target(agent: &AgentClient, name: &str) -> Result<RemoteTarget, RequestError> {
     Ok(choose_target(&list_targets(agent).await?, name)?)
 }
 

@@ -54,6 +54,16 @@ impl AgentClient {
         Ok(responses)
     }
 
+    /// Like [`on_each_host`](Self::on_each_host) for a request that returns a list. Pairs each item with its host.
+    pub(super) async fn list_on_each_host<T>(
+        &self,
+        call: impl AsyncFn(&Self) -> Result<Vec<T>, ClientError>,
+    ) -> Result<Vec<(Self, T)>, RequestError> {
+        let lists = Box::pin(self.on_each_host(call)).await?.into_iter();
+        let items = lists.flat_map(|(host, items)| items.into_iter().map(move |item| (host.clone(), item)));
+        Ok(items.collect())
+    }
+
     /// Fetches this host's current cluster configuration.
     pub(super) async fn fetch_pool(&self) -> Result<ClusterConfig, RequestError> {
         let pool = self.client.pool(&self.context).await;

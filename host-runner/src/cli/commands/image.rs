@@ -1,214 +1,224 @@
-//! `image build-tiny`, `image import` and `image list`. These work on the image store directly and need no
-//! running agent.
+//! `image`: dispatches its subcommands, and implements those that go through an agent.
 
-use std::io::{IsTerminal as _, Write as _};
-use std::ops::ControlFlow;
-use std::path::PathBuf;
+use std::io;
+use std::path::Path;
 use std::process::ExitCode;
-use std::time::Duration;
 
-use api::{Image, Mib};
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
+use api::{CatalogueImage, DownloadImage, ErrorCode, Image, ImageDownload, Task, TaskKind, UploadChunk};
+use tokio::io::AsyncReadExt as _;
 
-use super::{CommandError, formatting};
-use crate::cli::args::{CommonArgs, DiskFormat, ImageImportArgs};
-use crate::hypervisor::qemu::{UEFI_INSTALL_HINT, has_uefi};
-use crate::images::{
-    self, DiskImport, DiskSource, ImageError, ImageStore, ImportError, ImportProgress, ImportRequest,
-    ImportStep, tiny,
-};
+use super::client::AgentClient;
+use super::output::{OnHost, confirm, print_json};
+use super::progress::Progress;
+use super::table::{Align, Table};
+use super::wait::{KnownTasks, Waiter};
+use super::{CommandError, image_store, print, print_notice, refusal, snapshot};
+use crate::cli::args::{CommonArgs, ImageCommand, ImageListArgs, NewImageArgs};
+use crate::sys::fs::file_error;
 
-/// Time that an import gets to stop after it is cancelled.
-const CANCEL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Large enough for throughput on a fast connection, and small enough not to time out on a slow one.
+const CHUNK_BYTES: u64 = 2 << 20;
 
-/// Builds the tiny-linux image.
-pub async fn build_tiny(common: &CommonArgs) -> Result<ExitCode, CommandError> {
-    let paths = common.paths()?;
-    paths.create_state_dir()?;
-    let store = ImageStore::open(&paths.state_dir)?;
-    Ok(tiny::run_command(&store, &mut std::io::stdout()).await)
-}
-
-/// Imports an image, with progress on stderr.
-pub async fn import(common: &CommonArgs, options: ImageImportArgs) -> Result<ExitCode, CommandError> {
-    let paths = common.paths()?;
-    paths.create_state_dir()?;
-    let store = ImageStore::open(&paths.state_dir)?;
-    let (format, extra_files) = (disk_format(options.format), options.extra_files);
-    let disk = options.disk.map(|path| DiskImport {
-        source: disk_source(path),
-        format,
-        extra_files,
-    });
-    let request = ImportRequest {
-        title: options.title.unwrap_or_else(|| options.name.clone()),
-        name: options.name,
-        summary: String::new(),
-        kernel: options.kernel,
-        initrd: options.initrd,
-        disk,
-        command_line: options.command_line,
-        memory_min: options.memory_min_mib,
-    };
-    let cancel = CancellationToken::new();
-    let task_cancel = cancel.clone();
-    let images = store.clone();
-    let task = tokio::task::spawn_blocking(move || {
-        let mut line = ProgressLine::default();
-        images::import(&images, request, &mut |progress| {
-            line.update(progress);
-            if task_cancel.is_cancelled() {
-                ControlFlow::Break(())
+/// Runs an `image` subcommand.
+pub async fn run(common: &CommonArgs, command: ImageCommand) -> Result<ExitCode, CommandError> {
+    match command {
+        ImageCommand::BuildTiny => return image_store::build_tiny(common).await,
+        ImageCommand::Import(options) => return image_store::import(common, options).await,
+        ImageCommand::List(args) => return Box::pin(list(common, args)).await,
+        ImageCommand::Catalogue { target, output } => {
+            let agent = AgentClient::connect(common, &target).await?;
+            let snapshot = agent.client.snapshot(&agent.context).await;
+            let catalogue = snapshot.map_err(|err| agent.wrap_error(err))?.catalogue;
+            if output.json {
+                print_json(&catalogue)?;
             } else {
-                ControlFlow::Continue(())
+                print(&format_catalogue(catalogue))?;
             }
-        })
-    });
-    match wait_or_cancel(task, &cancel).await? {
-        Ok(image) => {
-            let line = format!(
-                "{}: ready ({}), sha256 {}",
-                image.name, image.size_mib, image.digest
-            );
-            super::print(&line)?;
-            warn_if_user_store(common)?;
-            if store.describe(&image.name).await?.needs_uefi && !has_uefi() {
-                eprintln!("host-runner: the image requires UEFI, but this host has no UEFI firmware");
-                eprintln!(
-                    "  What to do: {UEFI_INSTALL_HINT}; until then, instances of this image cannot start on this host"
-                );
-            }
-            Ok(ExitCode::SUCCESS)
         }
-        Err(error) => {
-            let message = formatting::sanitize(&super::error_chain(&error));
-            eprintln!("host-runner: import failed: {message}");
-            if let Some(remedy) = error.remedy() {
-                eprintln!("  What to do: {remedy}");
-            }
-            Ok(ExitCode::FAILURE)
-        }
-    }
-}
-
-/// Waits for the import to finish. SIGINT or SIGTERM cancels it and leaves no partial image.
-async fn wait_or_cancel(
-    mut task: JoinHandle<Result<Image, ImportError>>,
-    cancel: &CancellationToken,
-) -> Result<Result<Image, ImportError>, CommandError> {
-    let mut terminated = signal(SignalKind::terminate())?;
-    tokio::select! {
-        result = &mut task => return Ok(result.map_err(ImageError::Interrupted)?),
-        interrupted = tokio::signal::ctrl_c() => interrupted?,
-        _ = terminated.recv() => {}
-    }
-    cancel.cancel();
-    match tokio::time::timeout(CANCEL_TIMEOUT, task).await {
-        Ok(result) => Ok(result.map_err(ImageError::Interrupted)?),
-        // The import is blocked on an idle stream. Its files are removed the next time the image store is
-        // opened.
-        Err(_) => Ok(Err(ImportError::Cancelled)),
-    }
-}
-
-fn disk_source(path: PathBuf) -> DiskSource {
-    if path.as_os_str() != "-" {
-        return DiskSource::File(path);
-    }
-    DiskSource::Stream {
-        name: "standard input".to_owned(),
-        reader: Box::new(std::io::stdin()),
-        length: None,
-    }
-}
-
-fn disk_format(format: DiskFormat) -> images::DiskFormat {
-    match format {
-        DiskFormat::Auto => images::DiskFormat::Auto,
-        DiskFormat::Raw => images::DiskFormat::Raw,
-        DiskFormat::Qcow2 => images::DiskFormat::Qcow2,
-    }
-}
-
-/// Progress display with one line per import step. Prints nothing unless stderr is a terminal.
-#[derive(Debug, Default)]
-struct ProgressLine {
-    last: Option<(ImportStep, String)>,
-}
-
-impl ProgressLine {
-    fn update(&mut self, progress: ImportProgress) {
-        let amount = match progress.percent() {
-            Some(percent) => format!("{percent} %"),
-            None => Mib::floor_from_bytes(progress.done).to_string(),
-        };
-        let current = (progress.step, amount);
-        if self.last.as_ref() == Some(&current) {
-            return;
-        }
-        let mut out = std::io::stderr().lock();
-        if out.is_terminal() {
-            let new_line = if self.last.as_ref().is_some_and(|(step, _)| *step != current.0) {
-                "\n"
-            } else {
-                ""
+        ImageCommand::Download { image, url, digest } => {
+            let agent = AgentClient::connect(common, &image.image.target).await?;
+            let request = DownloadImage {
+                address: url,
+                digest,
+                ..DownloadImage::default()
             };
-            // Ignore write errors: the import continues even if the terminal is closed.
-            let _ = write!(out, "{new_line}\r{}: {}\x1b[K", current.0, current.1).and_then(|()| out.flush());
+            Box::pin(download(&agent, &image, request)).await?;
         }
-        self.last = Some(current);
+        ImageCommand::Save {
+            image,
+            instance,
+            snapshot: name,
+        } => {
+            let agent = AgentClient::connect(common, &image.image.target).await?;
+            let located = agent.find_instance(&instance).await?;
+            let snapshot = name
+                .map(|name| snapshot::find(&located.instance, &name))
+                .transpose()?;
+            let request = DownloadImage {
+                instance: Some(located.instance.id),
+                snapshot: snapshot.map(|snapshot| snapshot.id),
+                ..DownloadImage::default()
+            };
+            Box::pin(download(&located.agent, &image, request)).await?;
+        }
+        ImageCommand::Upload { image, file, digest } => {
+            let agent = AgentClient::connect(common, &image.image.target).await?;
+            let before = KnownTasks::fetch(&agent).await?;
+            let state = Box::pin(upload(&agent, &image, &file, digest)).await?;
+            Box::pin(finish(&agent, &image, &before, state)).await?;
+        }
+        ImageCommand::Cancel(image) => {
+            let agent = AgentClient::connect(common, &image.target).await?;
+            let cancelled = agent.client.cancel_download(&agent.context, &image.name).await;
+            cancelled.map_err(|err| agent.wrap_error(err))?;
+            print_notice(&format!(
+                "{} is not receiving image {}",
+                agent.host_name(),
+                image.name
+            ));
+        }
+        ImageCommand::Delete { image, confirmation } => {
+            let agent = AgentClient::connect(common, &image.target).await?;
+            find(&agent, &image.name).await?;
+            let what = format!("image {} from {}", image.name, agent.host_name());
+            confirm(confirmation, &format!("delete {what}"))?;
+            let removed = agent.client.remove_image(&agent.context, &image.name).await;
+            removed.map_err(|err| agent.wrap_error(err))?;
+            print_notice(&format!("deleted {what}"));
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn list(common: &CommonArgs, args: ImageListArgs) -> Result<ExitCode, CommandError> {
+    if !args.all && args.target.host.is_none() && args.target.on.is_none() {
+        return image_store::list(common, args.output.json).await;
+    }
+    let agent = AgentClient::connect(common, &args.target).await?;
+    let mut images = agent
+        .list_on_each_host(async |host| host.client.images(&host.context).await)
+        .await?;
+    images.sort_by(|(_, left), (_, right)| left.name.cmp(&right.name));
+    if args.output.json {
+        let rows = images.iter().map(|(host, image)| OnHost::new(host, image));
+        print_json(&rows.collect::<Vec<_>>())?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let mut table = Table::new(0, &[Align::Left, Align::Left, Align::Right, Align::Left]);
+    table.row(["NAME", "HOST", "SIZE", "STATE"]);
+    for (host, image) in &images {
+        table.row([
+            image.name.clone(),
+            host.host_name().to_owned(),
+            image.size_mib.to_string(),
+            image_store::describe_state(image),
+        ]);
+    }
+    print(&table.to_string())?;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn find(agent: &AgentClient, name: &str) -> Result<Image, CommandError> {
+    let images = agent.client.images(&agent.context).await;
+    let mut images = images.map_err(|err| agent.wrap_error(err))?.into_iter();
+    images.find(|image| image.name == name).ok_or_else(|| {
+        let host = agent.host_name();
+        let message = format!("{host} has no image {name}; see `host-runner image list --all`");
+        refusal(ErrorCode::ImageNotFound, message).into()
+    })
+}
+
+async fn download(
+    agent: &AgentClient,
+    args: &NewImageArgs,
+    mut request: DownloadImage,
+) -> Result<(), CommandError> {
+    request.title.clone_from(&args.title);
+    let before = KnownTasks::fetch(agent).await?;
+    let started = (agent.client).download_image(&agent.context, &args.image.name, &request);
+    let state = started.await.map_err(|err| agent.wrap_error(err))?;
+    finish(agent, args, &before, state).await
+}
+
+/// Sends a file in chunks, and returns the state of the import after the last one.
+async fn upload(
+    agent: &AgentClient,
+    args: &NewImageArgs,
+    path: &Path,
+    digest: Option<String>,
+) -> Result<ImageDownload, CommandError> {
+    let unusable = |reason: &str| file_error("upload", path)(io::Error::other(reason));
+    // Checked before opening, which would block on a FIFO.
+    let metadata = tokio::fs::metadata(path)
+        .await
+        .map_err(file_error("read", path))?;
+    if !metadata.is_file() || metadata.len() == 0 {
+        return Err(unusable("it is empty or not a regular file").into());
+    }
+    let mut file = tokio::fs::File::open(path)
+        .await
+        .map_err(file_error("read", path))?;
+    let mut chunk = UploadChunk {
+        at: 0,
+        total: metadata.len(),
+        digest,
+        title: args.title.clone(),
+    };
+    let (mut progress, label) = (Progress::new(), format!("uploading {}", path.display()));
+    loop {
+        let (length, mut bytes) = (CHUNK_BYTES.min(chunk.total - chunk.at), Vec::new());
+        let read = (&mut file).take(length).read_to_end(&mut bytes).await;
+        if (read.map_err(file_error("read", path))? as u64) < length {
+            return Err(unusable("it was truncated meanwhile").into());
+        }
+        let sent = (agent.client).upload_image_chunk(&agent.context, &args.image.name, &chunk, bytes.into());
+        let state = sent.await.map_err(|err| agent.wrap_error(err))?;
+        chunk.at += length;
+        progress.show(&label, u8::try_from(chunk.at * 100 / chunk.total).ok());
+        if chunk.at == chunk.total {
+            return Ok(state);
+        }
     }
 }
 
-impl Drop for ProgressLine {
-    fn drop(&mut self) {
-        let mut out = std::io::stderr().lock();
-        if self.last.is_some() && out.is_terminal() {
-            let _ = writeln!(out);
-        }
-    }
-}
-
-/// Warns an unprivileged user that the image is available only to their own agent, not to the system-wide
-/// one.
-fn warn_if_user_store(common: &CommonArgs) -> Result<(), CommandError> {
-    if common.state_dir.is_none() && !rustix::process::geteuid().is_root() {
-        let dir = common.paths()?.state_dir;
-        eprintln!(
-            "host-runner: the image is in {}, which only your own agent uses; for the system-wide agent, import it as root: `sudo host-runner image …`",
-            dir.display()
-        );
+/// Reports an image that the host has begun to create, and waits for it on request.
+async fn finish(
+    agent: &AgentClient,
+    args: &NewImageArgs,
+    before: &KnownTasks,
+    state: ImageDownload,
+) -> Result<(), CommandError> {
+    let (name, host) = (&args.image.name, agent.host_name());
+    let Some(waiter) = Waiter::if_requested(args.wait) else {
+        print_notice(&format!(
+            "creating image {name} on {host}; `host-runner task list` shows the progress"
+        ));
+        return if args.output.json {
+            print_json(&OnHost::new(agent, state))
+        } else {
+            Ok(())
+        };
+    };
+    let kinds = [
+        TaskKind::ImageDownload,
+        TaskKind::ImageUpload,
+        TaskKind::ImageSave,
+    ];
+    let creates_image = |task: &Task| kinds.contains(&task.kind) && task.target.name == *name;
+    waiter.new_task(agent, before, creates_image).await?;
+    print_notice(&format!("image {name} is ready on {host}"));
+    if args.output.json {
+        print_json(&OnHost::new(agent, find(agent, name).await?))?;
     }
     Ok(())
 }
 
-/// Lists the images in the store.
-pub async fn list(common: &CommonArgs) -> Result<ExitCode, CommandError> {
-    use std::fmt::Write as _;
-    let store = ImageStore::open_read_only(&common.paths()?.state_dir);
-    let images = store.list().await?;
-    if images.is_empty() {
-        super::print("no images; build one with `host-runner image build-tiny`")?;
-        return Ok(ExitCode::SUCCESS);
+fn format_catalogue(catalogue: Vec<CatalogueImage>) -> String {
+    let mut table = Table::new(0, &[Align::Left, Align::Left, Align::Right, Align::Right]);
+    table.row(["NAME", "TITLE", "MEMORY", "DISK"]);
+    for image in catalogue {
+        let (memory, disk) = (image.memory_mib.to_string(), image.disk_mib.to_string());
+        table.row([image.name, image.title, memory, disk]);
     }
-    let mut text = String::new();
-    for image in images {
-        let state = match image.state {
-            api::ImageState::Ready => "ready".to_owned(),
-            api::ImageState::Corrupt | api::ImageState::Unknown => {
-                format!("damaged: {}", image.problem.unwrap_or_default())
-            }
-        };
-        // Writing to a String cannot fail.
-        let _ = writeln!(
-            text,
-            "{:<20} {:>9}  {state}",
-            image.name,
-            image.size_mib.to_string()
-        );
-    }
-    super::print(&text)?;
-    Ok(ExitCode::SUCCESS)
+    table.to_string()
 }

@@ -1,6 +1,9 @@
 //! Implementations of the `host-runner` subcommands, with their shared logging setup and error reporting.
 
 mod backup;
+mod backup_files;
+mod backup_job;
+mod backup_restore;
 mod backup_target;
 mod client;
 mod connect;
@@ -17,6 +20,7 @@ mod hardware;
 mod host;
 mod hosts;
 mod image;
+mod image_store;
 mod import;
 mod instance;
 mod instances;
@@ -33,10 +37,16 @@ mod pool_move;
 mod progress;
 mod prometheus;
 mod receive;
+mod recovery_key;
+mod recycle_bin;
+mod replica;
+mod replication;
 mod restore_test;
 mod save;
 mod service;
+mod service_change;
 mod simulate;
+mod snapshot;
 mod snapshot_schedule;
 mod stack;
 mod storage;
@@ -56,7 +66,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::agent::{self, AgentError};
-use crate::cli::args::{Cli, Command, CommonArgs, GuestsCommand, ImageCommand, LogFormat, ServeArgs};
+use crate::cli::args::{Cli, Command, CommonArgs, GuestsCommand, LogFormat, ServeArgs};
 use crate::compute::fencing::guard::{self, GuardArgs};
 use crate::compute::fencing::watchdog::{self, WatchdogArgs};
 use crate::hypervisor::passthrough::FolderError;
@@ -129,6 +139,10 @@ pub async fn run(cli: Cli) -> ExitCode {
         Command::Doctor(options) => doctor::run(&cli.common, &options).await,
         Command::Instance { command } => Box::pin(instance::run(&cli.common, command)).await,
         Command::Hardware { command } => Box::pin(hardware::run(&cli.common, command)).await,
+        Command::Snapshot { command } => Box::pin(snapshot::run(&cli.common, command)).await,
+        Command::Replication { command } => Box::pin(replication::run(&cli.common, command)).await,
+        Command::Replica { command } => Box::pin(replica::run(&cli.common, command)).await,
+        Command::RecycleBin { command } => Box::pin(recycle_bin::run(&cli.common, command)).await,
         Command::Backup { command } => Box::pin(backup::run(&cli.common, command)).await,
         Command::Import { command } => Box::pin(import::run(&cli.common, command)).await,
         Command::Metrics(args) => Box::pin(metrics::run(&cli.common, args)).await,
@@ -145,15 +159,7 @@ pub async fn run(cli: Cli) -> ExitCode {
         Command::Guests {
             command: GuestsCommand::Stop(shutdown),
         } => guests::stop(&cli.common, shutdown).await,
-        Command::Image {
-            command: ImageCommand::BuildTiny,
-        } => image::build_tiny(&cli.common).await,
-        Command::Image {
-            command: ImageCommand::Import(options),
-        } => image::import(&cli.common, options).await,
-        Command::Image {
-            command: ImageCommand::List,
-        } => image::list(&cli.common).await,
+        Command::Image { command } => Box::pin(image::run(&cli.common, command)).await,
         Command::Openapi => openapi(),
         Command::Completions { shell } => manual::completions(shell),
         Command::Man { dir } => manual::man(&dir),
@@ -185,6 +191,11 @@ async fn run_watchdog(common: &CommonArgs, args: &WatchdogArgs) -> Result<ExitCo
 /// Prints a status message to stderr, leaving stdout for the command's output.
 fn print_notice(message: &str) {
     eprintln!("host-runner: {}", formatting::sanitize(message));
+}
+
+/// Returns the error of a command that refuses a request itself. The code selects the exit status.
+fn refusal(code: api::ErrorCode, message: impl Into<String>) -> RequestError {
+    RequestError::Failed(api::ApiError::new(code, message))
 }
 
 /// Formats an error and all of its causes on one line.

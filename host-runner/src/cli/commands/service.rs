@@ -1,15 +1,16 @@
-//! `service`: lists, applies and deletes the pool's services.
+//! `service`: lists, creates, changes and deletes the pool's services.
 
 use std::process::ExitCode;
 
-use api::{Service, ServiceSpec, ServiceState, SetService};
-use uuid::Uuid;
+use api::{ErrorCode, Service, ServiceSpec, ServiceState};
 
 use super::client::{AgentClient, RequestError};
 use super::lookup::find_by_name_or_id;
+use super::output::print_json;
 use super::table::{Align, Table};
-use super::{CommandError, print_notice, text_file};
-use crate::cli::args::{CommonArgs, ServiceApplyArgs, ServiceCommand, ServiceDeleteArgs, ServiceListArgs};
+use super::wait::Waiter;
+use super::{CommandError, print_notice, refusal, service_change, text_file};
+use crate::cli::args::{CommonArgs, ServiceApplyArgs, ServiceCommand, ServiceListArgs, ServiceNameArgs};
 
 /// Size limit for a service or stack file. It leaves space for embedded user-data.
 pub(super) const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -17,10 +18,89 @@ pub(super) const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Runs a `service` subcommand.
 pub async fn run(common: &CommonArgs, command: ServiceCommand) -> Result<ExitCode, CommandError> {
     match command {
-        ServiceCommand::List(args) => list(common, args).await,
-        ServiceCommand::Apply(args) => apply(common, args).await,
-        ServiceCommand::Delete(args) => delete(common, args).await,
+        ServiceCommand::List(args) => return list(common, args).await,
+        ServiceCommand::Show { service, output } => Box::pin(show(common, &service, output.json)).await?,
+        ServiceCommand::Export(args) => print_json(&locate(common, &args).await?.1.spec)?,
+        ServiceCommand::Apply(args) => Box::pin(apply(common, args)).await?,
+        ServiceCommand::Create(args) => Box::pin(service_change::create(common, args)).await?,
+        ServiceCommand::Scale { service, scale, wait } => {
+            let (agent, service) = locate(common, &service).await?;
+            Box::pin(service_change::scale(&agent, &service, &scale, wait)).await?;
+        }
+        ServiceCommand::Update(args) => {
+            let (agent, service) = locate(common, &args.service).await?;
+            let mut spec = service.spec.clone();
+            spec.member.image = args.image.unwrap_or(spec.member.image);
+            spec.member.vcpus = args.vcpus.unwrap_or(spec.member.vcpus);
+            spec.member.memory_mib = args.memory.unwrap_or(spec.member.memory_mib);
+            let waiter = Waiter::if_requested(args.wait);
+            Box::pin(service_change::set(&agent, Some(&service), spec, waiter)).await?;
+        }
+        ServiceCommand::Rollback { service, wait } => {
+            let (agent, service) = locate(common, &service).await?;
+            let mut spec = service.spec.clone();
+            let Some(previous) = &service.before else {
+                let message = format!("service {} has no update to roll back", spec.name);
+                return Err(refusal(ErrorCode::WrongState, message).into());
+            };
+            spec.member = previous.member.clone();
+            let waiter = Waiter::if_requested(wait);
+            Box::pin(service_change::set(&agent, Some(&service), spec, waiter)).await?;
+        }
+        ServiceCommand::Tls {
+            service, certificate, ..
+        } => {
+            let certificate = certificate.map(|path| text_file::read(&path, FILE_BYTES_MAX));
+            let (agent, service) = locate(common, &service).await?;
+            let spec = ServiceSpec {
+                certificate: certificate.transpose()?,
+                ..service.spec.clone()
+            };
+            Box::pin(service_change::set(&agent, Some(&service), spec, None)).await?;
+        }
+        ServiceCommand::Wait { service, limit } => {
+            let (agent, service) = locate(common, &service).await?;
+            let waiter = Waiter::new(limit.timeout);
+            Box::pin(service_change::wait_until_healthy(&agent, &service, &waiter)).await?;
+        }
+        ServiceCommand::Delete(args) => Box::pin(delete(common, &args)).await?,
     }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn locate(common: &CommonArgs, args: &ServiceNameArgs) -> Result<(AgentClient, Service), CommandError> {
+    let agent = Box::pin(AgentClient::connect(common, &args.target)).await?;
+    let services = agent.services().await?;
+    let candidates = (services.iter()).map(|service| (service.id, service.spec.name.as_str(), service));
+    let found = find_by_name_or_id("service", "in this pool", candidates, &args.name);
+    Ok((agent, found.map_err(RequestError::Name)?.clone()))
+}
+
+async fn show(common: &CommonArgs, args: &ServiceNameArgs, is_json: bool) -> Result<(), CommandError> {
+    let (agent, service) = locate(common, args).await?;
+    let Some(state) = agent.service_state(&service).await? else {
+        let message = format!(
+            "the host has no status of service {} yet; try again",
+            service.spec.name
+        );
+        return Err(refusal(ErrorCode::WrongState, message).into());
+    };
+    if is_json {
+        return print_json(&state);
+    }
+    let mut members = Table::new(0, &[Align::Left; 3]);
+    members.row(["MEMBER", "HOST", "STATE"]);
+    for member in &state.members {
+        let health = if member.answers { "healthy" } else { "unhealthy" };
+        let revision = if member.outdated { ", outdated" } else { "" };
+        let host = agent.name_of(member.machine);
+        members.row([member.name.clone(), host, format!("{health}{revision}")]);
+    }
+    let (min, max) = (state.scale.members_min, state.scale.members_max);
+    let summary = format_table(&[state]);
+    Ok(super::print(&format!(
+        "{summary}\nScales from {min} to {max} members.\n\n{members}"
+    ))?)
 }
 
 async fn list(common: &CommonArgs, args: ServiceListArgs) -> Result<ExitCode, CommandError> {
@@ -30,7 +110,7 @@ async fn list(common: &CommonArgs, args: ServiceListArgs) -> Result<ExitCode, Co
     if args.json {
         super::print(&serde_json::to_string_pretty(&services)?)?;
     } else if services.is_empty() {
-        super::print("no services; create one with `host-runner service apply`")?;
+        super::print("no services; create one with `host-runner service create`")?;
     } else {
         super::print(&format_table(&services))?;
     }
@@ -67,50 +147,41 @@ fn status_note(service: &ServiceState) -> Option<String> {
     Some(format!("{} is the primary", primary.name))
 }
 
-async fn apply(common: &CommonArgs, args: ServiceApplyArgs) -> Result<ExitCode, CommandError> {
+async fn apply(common: &CommonArgs, args: ServiceApplyArgs) -> Result<(), CommandError> {
     let text = text_file::read(&args.file, FILE_BYTES_MAX).map_err(RequestError::File)?;
     let spec: ServiceSpec =
         input::json::from_str(&text).map_err(|error| RequestError::InvalidService(Box::new(error)))?;
     let agent = AgentClient::connect(common, &args.target).await?;
     let services = agent.services().await?;
     let existing = services.iter().find(|existing| existing.spec.name == spec.name);
-    let name = spec.name.clone();
-    if existing.is_some_and(|existing| existing.spec == spec) {
-        print_notice(&format!("service {name} is up to date"));
-        return Ok(ExitCode::SUCCESS);
-    }
-    let (id, generation) = existing.map_or_else(
-        || (Uuid::now_v7(), 1),
-        |existing| (existing.id, existing.generation.saturating_add(1)),
-    );
-    let request = SetService { generation, spec };
-    let result = agent.client.set_service(&agent.context, id, &request).await;
-    result.map_err(|err| agent.wrap_error(err))?;
-    let verb = if existing.is_some() { "updated" } else { "created" };
-    print_notice(&format!("{verb} service {name}"));
-    Ok(ExitCode::SUCCESS)
+    service_change::set(&agent, existing, spec, Waiter::if_requested(args.wait)).await?;
+    Ok(())
 }
 
-async fn delete(common: &CommonArgs, args: ServiceDeleteArgs) -> Result<ExitCode, CommandError> {
-    let agent = AgentClient::connect(common, &args.target).await?;
-    let services = agent.services().await?;
-    let candidates = services
-        .iter()
-        .map(|service| (service.id, service.spec.name.as_str(), service));
-    let service =
-        find_by_name_or_id("service", "in this pool", candidates, &args.name).map_err(RequestError::Name)?;
+async fn delete(common: &CommonArgs, args: &ServiceNameArgs) -> Result<(), CommandError> {
+    let (agent, service) = locate(common, args).await?;
     let result = agent.client.delete_service(&agent.context, service.id).await;
     result.map_err(|err| agent.wrap_error(err))?;
     print_notice(&format!(
         "deleted service {}; its members are being removed",
         service.spec.name
     ));
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 impl AgentClient {
     pub(super) async fn services(&self) -> Result<Vec<Service>, RequestError> {
         let services = self.client.services(&self.context).await;
         services.map_err(|err| self.wrap_error(err))
+    }
+
+    /// Returns the host's status of a service, which appears shortly after the service is created.
+    pub(super) async fn service_state(
+        &self,
+        service: &Service,
+    ) -> Result<Option<ServiceState>, RequestError> {
+        let host = self.client.host(&self.context).await;
+        let mut states = host.map_err(|err| self.wrap_error(err))?.services.into_iter();
+        Ok(states.find(|state| state.id == service.id))
     }
 }

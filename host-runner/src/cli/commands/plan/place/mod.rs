@@ -146,11 +146,7 @@ fn build_report(args: &PlaceArgs) -> Result<(PlaceReport, DisplayNames), PlanCom
 }
 
 fn policy_name(plan_args: &CommonPlanArgs) -> PolicyName {
-    match plan_args.policy.unwrap_or(PolicyChoice::Spread) {
-        PolicyChoice::Spread => PolicyName::Spread,
-        PolicyChoice::Pack => PolicyName::Pack,
-        PolicyChoice::SavePower => PolicyName::SavePower,
-    }
+    plan_args.policy.unwrap_or(PolicyChoice::Spread).into()
 }
 
 fn build_policy(args: &PlaceArgs) -> Policy {

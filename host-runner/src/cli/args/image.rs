@@ -1,0 +1,178 @@
+//! Arguments of `host-runner image`.
+
+use std::path::PathBuf;
+
+use api::Mib;
+use clap::{Args, Subcommand, ValueEnum};
+
+use super::{ConfirmArgs, JsonArgs, TargetArgs, WaitArgs, parse_mib};
+
+/// Subcommands of `image`.
+#[derive(Debug, Subcommand)]
+pub enum ImageCommand {
+    /// Build the tiny-linux image from Debian packages
+    BuildTiny,
+    /// Import an image from a bootable disk, or from a kernel with an optional initrd and disk
+    ///
+    /// The files are copied. An existing image of the same name is replaced; existing instances keep their
+    /// disks. The disk may be compressed (gzip, xz, zstd, bzip2, lzop), inside an archive (OVA, tar, ZIP), and in
+    /// any format that QEMU reads (qcow2, VMDK, VDI, VHD, VHDX and others).
+    Import(ImageImportArgs),
+    /// List the images on this host, or in the pool
+    List(ImageListArgs),
+    /// List the images that a host can download
+    Catalogue {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
+    /// Have a host download a catalogue image or a URL; an image of the same name is replaced
+    Download {
+        #[command(flatten)]
+        image: NewImageArgs,
+        /// HTTPS address of the file [default: the newest build of the catalogue image]
+        #[arg(long, value_name = "URL")]
+        url: Option<String>,
+        /// SHA-256 or SHA-512 of the file, in hex
+        #[arg(long, value_name = "HEX", requires = "url")]
+        digest: Option<String>,
+    },
+    /// Send a local disk or CD image to a host; an image of the same name is replaced
+    Upload {
+        #[command(flatten)]
+        image: NewImageArgs,
+        /// File in any format that `image import` reads
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+        /// SHA-256 or SHA-512 of the file, in hex
+        #[arg(long, value_name = "HEX")]
+        digest: Option<String>,
+    },
+    /// Save an instance's disk as an image on its host
+    ///
+    /// The image contains the guest's SSH host keys and other secrets.
+    Save {
+        #[command(flatten)]
+        image: NewImageArgs,
+        /// Instance name or ID; it must be stopped unless --snapshot is given
+        #[arg(long, value_name = "NAME")]
+        instance: String,
+        /// Snapshot to save, by name or ID
+        #[arg(long, value_name = "NAME")]
+        snapshot: Option<String>,
+    },
+    /// Cancel a download or an upload, or clear a failed one
+    Cancel(ImageNameArgs),
+    /// Delete an image from a host; the disks of its instances are not affected
+    Delete {
+        #[command(flatten)]
+        image: ImageNameArgs,
+        #[command(flatten)]
+        confirmation: ConfirmArgs,
+    },
+}
+
+/// Options of `image list`.
+#[derive(Debug, Args)]
+pub struct ImageListArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    /// Ask the agents for the images of every host, as with --host and --on [default: read the local store]
+    #[arg(long)]
+    pub all: bool,
+
+    #[command(flatten)]
+    pub output: JsonArgs,
+}
+
+/// Names an image on one host.
+#[derive(Debug, Args)]
+pub struct ImageNameArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    /// Image name
+    #[arg(value_name = "NAME")]
+    pub name: String,
+}
+
+/// Options of the commands that have a host create an image.
+#[derive(Debug, Args)]
+pub struct NewImageArgs {
+    #[command(flatten)]
+    pub image: ImageNameArgs,
+
+    /// Display name [default: the image name]
+    #[arg(long, value_name = "TEXT")]
+    pub title: Option<String>,
+
+    #[command(flatten)]
+    pub wait: WaitArgs,
+
+    #[command(flatten)]
+    pub output: JsonArgs,
+}
+
+/// Options of `image import`.
+#[derive(Debug, Args)]
+pub struct ImageImportArgs {
+    /// Image name: 1 to 63 lowercase letters, digits and hyphens
+    #[arg(long, value_name = "NAME")]
+    pub name: String,
+
+    /// Display name [default: the image name]
+    #[arg(long, value_name = "TEXT")]
+    pub title: Option<String>,
+
+    /// Kernel for direct boot: a bzImage such as /boot/vmlinuz-…, or an ELF vmlinux. Without it, the image
+    /// boots from its disk and requires QEMU
+    #[arg(
+        long,
+        value_name = "FILE",
+        required_unless_present = "disk",
+        allow_hyphen_values = true
+    )]
+    pub kernel: Option<PathBuf>,
+
+    /// Initial RAM file system (initramfs)
+    #[arg(long, value_name = "FILE", requires = "kernel", allow_hyphen_values = true)]
+    pub initrd: Option<PathBuf>,
+
+    /// Disk image to create instance disks from, or an installer CD image; `-` for stdin
+    #[arg(long, value_name = "FILE", allow_hyphen_values = true)]
+    pub disk: Option<PathBuf>,
+
+    /// Files that the disk refers to: its backing files or extents
+    #[arg(long = "extra-file", alias = "with", value_name = "FILE", requires = "disk", num_args = 1..)]
+    pub extra_files: Vec<PathBuf>,
+
+    /// Disk format; overrides detection
+    #[arg(long, value_enum, default_value_t = DiskFormat::Auto, requires = "disk")]
+    pub format: DiskFormat,
+
+    /// Kernel command line, such as `console=ttyS0 root=/dev/vda1`
+    #[arg(
+        long,
+        value_name = "TEXT",
+        default_value = "console=ttyS0",
+        requires = "kernel"
+    )]
+    pub command_line: String,
+
+    /// Minimum memory that the image needs to boot, in MiB
+    #[arg(long, value_name = "N", default_value = "256", value_parser = parse_mib)]
+    pub memory_min_mib: Mib,
+}
+
+/// Format of an imported disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum DiskFormat {
+    /// Detect the format from the content.
+    Auto,
+    /// Raw disk image; not unpacked or converted.
+    Raw,
+    /// QEMU's copy-on-write format.
+    Qcow2,
+}

@@ -1,0 +1,34 @@
+//! Arguments of `host-runner recycle-bin`.
+
+use clap::Subcommand;
+
+use super::{ConfirmArgs, InstanceArgs, JsonArgs, TargetArgs};
+
+/// Subcommands of `recycle-bin`.
+#[derive(Debug, Subcommand)]
+pub enum RecycleBinCommand {
+    /// List the deleted instances that can be restored, most recently deleted first
+    List {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
+    /// Restore a deleted instance, in the stopped state
+    Restore {
+        #[command(flatten)]
+        instance: InstanceArgs,
+        /// Name of the restored instance [default: its former name]
+        #[arg(long = "as", value_name = "NAME")]
+        new_name: Option<String>,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
+    /// Permanently remove a deleted instance and its disks
+    Purge {
+        #[command(flatten)]
+        instance: InstanceArgs,
+        #[command(flatten)]
+        confirmation: ConfirmArgs,
+    },
+}

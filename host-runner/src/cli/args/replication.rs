@@ -1,0 +1,99 @@
+//! Arguments of `host-runner replication` and `host-runner replica`.
+
+use clap::{Args, Subcommand};
+
+use super::{ConfirmArgs, InstanceArgs, JsonArgs, TargetArgs, TimeoutArgs, WaitArgs};
+
+/// Subcommands of `replication`.
+#[derive(Debug, Subcommand)]
+pub enum ReplicationCommand {
+    /// Replicate an instance's disks to another host, or change its replication
+    ///
+    /// With --wait, returns when the replica is complete and, with --failover, HA protects the instance.
+    Enable(ReplicationEnableArgs),
+    /// Stop replicating an instance and delete its replica
+    Disable {
+        #[command(flatten)]
+        instance: InstanceArgs,
+        #[command(flatten)]
+        confirmation: ConfirmArgs,
+    },
+    /// Show the replicated instances, the age of their replicas and their HA protection
+    Status {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
+}
+
+/// Options of `replication enable`.
+#[derive(Debug, Args)]
+pub struct ReplicationEnableArgs {
+    #[command(flatten)]
+    pub instance: InstanceArgs,
+
+    /// Host that stores the replica
+    #[arg(long, value_name = "HOST")]
+    pub to: String,
+
+    /// Interval in minutes, at most one week
+    #[arg(long, value_name = "MINUTES", default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..))]
+    pub every_minutes: u32,
+
+    /// Replicate each write before the guest sees it complete
+    #[arg(long, requires = "failover", conflicts_with = "every_minutes")]
+    pub sync: bool,
+
+    /// Start the replica automatically if the instance's host fails; requires HA
+    #[arg(long)]
+    pub failover: bool,
+
+    #[command(flatten)]
+    pub wait: WaitArgs,
+
+    #[command(flatten)]
+    pub output: JsonArgs,
+}
+
+/// Subcommands of `replica`.
+#[derive(Debug, Subcommand)]
+pub enum ReplicaCommand {
+    /// List the replicas that the hosts store, including those of failed hosts
+    List {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
+    /// Start the instance of a failed host from its replica; later writes are lost
+    Promote(ReplicaPromoteArgs),
+    /// Delete a replica; it is made again while its instance replicates to that host
+    Delete {
+        #[command(flatten)]
+        instance: InstanceArgs,
+        #[command(flatten)]
+        confirmation: ConfirmArgs,
+    },
+}
+
+/// Options of `replica promote`.
+#[derive(Debug, Args)]
+pub struct ReplicaPromoteArgs {
+    #[command(flatten)]
+    pub instance: InstanceArgs,
+
+    /// Promote even though the instance's host is up or another host has a newer replica
+    #[arg(long)]
+    pub force: bool,
+
+    /// Do not start the instance
+    #[arg(long)]
+    pub stopped: bool,
+
+    #[command(flatten)]
+    pub confirmation: ConfirmArgs,
+
+    #[command(flatten)]
+    pub limit: TimeoutArgs,
+}

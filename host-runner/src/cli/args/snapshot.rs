@@ -1,0 +1,63 @@
+//! Arguments of `host-runner snapshot`.
+
+use clap::{Args, Subcommand};
+
+use super::{ConfirmArgs, JsonArgs, TargetArgs, TimeoutArgs};
+
+/// Subcommands of `snapshot`.
+#[derive(Debug, Subcommand)]
+pub enum SnapshotCommand {
+    /// List an instance's snapshots, oldest first
+    List {
+        #[command(flatten)]
+        instance: super::InstanceArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
+    /// Take a snapshot and wait until it is complete; the instance keeps running
+    Create {
+        #[command(flatten)]
+        snapshot: SnapshotArgs,
+        /// Also save the guest's memory, so that a rollback resumes the guest
+        #[arg(long)]
+        memory: bool,
+        #[command(flatten)]
+        limit: TimeoutArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
+    /// Roll back to a snapshot; a running instance is forced off and started again
+    Rollback {
+        #[command(flatten)]
+        snapshot: SnapshotArgs,
+        /// First save the current state as a snapshot of this name, so that no data is lost
+        #[arg(long, value_name = "NAME")]
+        save_as: Option<String>,
+        #[command(flatten)]
+        confirmation: ConfirmArgs,
+        #[command(flatten)]
+        limit: TimeoutArgs,
+    },
+    /// Delete a snapshot; the contents of the disks do not change
+    Delete {
+        #[command(flatten)]
+        snapshot: SnapshotArgs,
+        #[command(flatten)]
+        confirmation: ConfirmArgs,
+    },
+}
+
+/// Names one snapshot.
+#[derive(Debug, Args)]
+pub struct SnapshotArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    /// Instance name or ID
+    #[arg(value_name = "INSTANCE")]
+    pub instance: String,
+
+    /// Snapshot name
+    #[arg(value_name = "SNAPSHOT")]
+    pub name: String,
+}
