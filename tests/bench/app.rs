@@ -7,6 +7,7 @@ mod app_startup;
 mod metrics_scrape;
 
 use std::error::Error;
+use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -52,6 +53,8 @@ async fn main() -> BenchResult<()> {
         "bench list_1000_instances_ms {:.1} ms",
         bench.list_instances_ms().await?
     );
+    // Lists the instances that the previous benchmark has created.
+    println!("bench cli_list_ms {:.1} ms", bench.cli_list_ms()?);
     // Runs last and with its own agent, because a new user's pool is empty.
     let start = app_startup::measure()?;
     println!("app startup: {start}");
@@ -137,6 +140,28 @@ impl Bench {
                 return Err(
                     format!("listed {} instances, expected {INSTANCE_COUNT}", instances.len()).into(),
                 );
+            }
+        }
+        times_ms.sort_by(f64::total_cmp);
+        Ok(times_ms[LIST_ROUNDS / 2])
+    }
+
+    /// Returns the median run time of `host-runner instance list` on the local host, from starting the process
+    /// until it has exited.
+    fn cli_list_ms(&self) -> BenchResult<f64> {
+        let mut command = Command::new(support::host_runner()?);
+        command
+            .args(["instance", "list", "--socket"])
+            .arg(self.agent.socket());
+        command.env_remove("MILLPOND_HOST");
+        let mut times_ms = Vec::new();
+        for _ in 0..LIST_ROUNDS {
+            let start = Instant::now();
+            let listing = support::run(&mut command)?;
+            times_ms.push(start.elapsed().as_secs_f64() * 1000.0);
+            let count = listing.lines().filter(|line| line.starts_with("bench-")).count();
+            if count != INSTANCE_COUNT as usize {
+                return Err(format!("listed {count} instances, expected {INSTANCE_COUNT}").into());
             }
         }
         times_ms.sort_by(f64::total_cmp);

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use api::client::GuestStream;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 /// Time allowed for the expected output to appear.
 const OUTPUT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Reads until the output contains `text`, and returns everything read.
-pub async fn read_until(console: &mut GuestStream, text: &str) -> String {
+pub async fn read_until(console: &mut (impl AsyncRead + Unpin), text: &str) -> String {
     read_until_any(console, &[text]).await
 }
 
@@ -56,7 +56,7 @@ pub async fn press_until_any(console: &mut GuestStream, texts: &[&str]) -> Strin
 }
 
 /// Logs in to Tiny Linux as root, unless a shell is already open.
-pub async fn log_in(console: &mut GuestStream) {
+pub async fn log_in(console: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
     console.write_all(b"\n").await.expect("newline is sent");
     let prompt = read_until_any(console, &["login:", "# "]).await;
     if !prompt.contains("login:") {
@@ -67,7 +67,7 @@ pub async fn log_in(console: &mut GuestStream) {
 }
 
 /// Runs a shell command on a logged-in console and returns its output.
-pub async fn run_in_guest(console: &mut GuestStream, command: &str) -> String {
+pub async fn run_in_guest(console: &mut (impl AsyncRead + AsyncWrite + Unpin), command: &str) -> String {
     // The quotes keep the end marker out of the typed line, so the terminal's echo cannot match it.
     let line = format!("{command}; echo the'-'end\n");
     console.write_all(line.as_bytes()).await.expect("command is sent");

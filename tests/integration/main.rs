@@ -20,6 +20,7 @@ mod boot_sector;
 mod ceph_hosts;
 mod chaos;
 mod classroom;
+mod cli_guides;
 mod cluster_network;
 mod cluster_setup;
 mod data_safety;

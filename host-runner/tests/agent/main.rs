@@ -17,6 +17,7 @@ mod boot_loader;
 mod ceph_storage;
 mod cgroups;
 mod cli;
+mod cli_verbs;
 mod console;
 mod contract;
 mod disk_full_pause;

@@ -1,0 +1,127 @@
+//! Three unconfigured hosts and a desktop on one LAN, as the guides describe them.
+
+use std::fmt::Write as _;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
+
+use support::{AgentOptions, ExecTarget, KeyKind, SshKey, SshServer, SshServerOptions, TestHost, run};
+
+use crate::agent_host::AgentHost;
+
+pub const HOST_NAMES: [&str; 3] = ["atlas", "borea", "cygnus"];
+/// An unused address on the LAN.
+pub const VIRTUAL_IP: &str = "198.19.7.200";
+
+/// A computer with `host-runner` on its path and a home directory of its own.
+pub struct Desktop(pub TestHost);
+
+impl Desktop {
+    pub fn new() -> Self {
+        let host = TestHost::new().expect("desktop is created");
+        let program = support::host_runner().expect("agent binary is built");
+        host.install_binary(&program).expect("binary is installed");
+        // `ssh` takes the home directory from the user database, of which the test host has a private copy.
+        let home = host.dir().join("root");
+        std::fs::create_dir_all(home.join(".ssh")).expect("home directory is created");
+        let passwd = host.dir().join("passwd");
+        let users = std::fs::read_to_string(&passwd).expect("user database is readable");
+        let users = format!("root:x:0:0::{}:/bin/sh\n{users}", home.display());
+        std::fs::write(passwd, users).expect("user database is written");
+        Self(host)
+    }
+
+    pub fn home(&self) -> std::path::PathBuf {
+        self.0.dir().join("root")
+    }
+
+    /// Returns a command that runs in the home directory, with none of the test's environment.
+    pub fn command(&self) -> Command {
+        let mut command = self.0.command("env");
+        command
+            .arg("--ignore-environment")
+            .arg("--chdir")
+            .arg(self.home());
+        command.arg(format!("HOME={}", self.home().display()));
+        command.args(["USER=root", "PATH=/usr/local/bin:/usr/bin:/bin"]);
+        command
+    }
+}
+
+pub struct Lan {
+    // Drop order matters: the servers run on the hosts, which hang on the desktop's switch.
+    _ssh_servers: Vec<SshServer>,
+    pub hosts: [AgentHost; 3],
+    pub desktop: Desktop,
+}
+
+impl Lan {
+    pub fn new() -> Self {
+        let (desktop, hosts) = (Desktop::new(), HOST_NAMES.map(start_host));
+        let switch = desktop.0.act_as_switch(hosts.iter().map(|host| &host.netns));
+        switch.expect("hosts are connected");
+        let ssh_dir = desktop.home().join(".ssh");
+        let key =
+            SshKey::generate(&ssh_dir.join("id_ed25519"), KeyKind::Ed25519, "").expect("key is generated");
+        let options = SshServerOptions {
+            authorized_keys: vec![key.public],
+            ..SshServerOptions::default()
+        };
+        let (mut servers, mut config, mut known_hosts) = (Vec::new(), String::new(), String::new());
+        for ((host, name), number) in hosts.iter().zip(HOST_NAMES).zip(1..) {
+            let server = SshServer::start(ExecTarget::TestHost(&host.netns), &options).expect("sshd starts");
+            let _ = writeln!(config, "Host {name}\n  HostName 198.19.7.{number}");
+            let _ = writeln!(known_hosts, "198.19.7.{number} {}", server.host_keys[0].public);
+            servers.push(server);
+        }
+        std::fs::write(ssh_dir.join("config"), config).expect("SSH configuration is written");
+        std::fs::write(ssh_dir.join("known_hosts"), known_hosts).expect("known hosts are written");
+        Self {
+            _ssh_servers: servers,
+            hosts,
+            desktop,
+        }
+    }
+
+    /// Runs one command line of `host-runner` on the desktop, connected to `atlas`.
+    pub fn cli(&self, line: &str) -> Result<String, support::TestError> {
+        let mut command = self.desktop.command();
+        run(command
+            .args(["MILLPOND_HOST=root@atlas", "host-runner"])
+            .args(line.split(' ')))
+    }
+}
+
+impl Drop for Lan {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            for (host, name) in self.hosts.iter().zip(HOST_NAMES) {
+                let log = host.agent.log();
+                let lines: Vec<&str> = log.lines().filter(|line| !line.contains("request")).collect();
+                eprintln!(
+                    "end of the log of {name}:\n{}",
+                    lines[lines.len().saturating_sub(20)..].join("\n")
+                );
+            }
+        }
+    }
+}
+
+/// Starts an agent that sees `name` as its host name.
+fn start_host(name: &str) -> AgentHost {
+    let netns = TestHost::new().expect("host is created");
+    let program = support::host_runner().expect("agent binary is built");
+    netns.install_binary(&program).expect("binary is installed");
+    let wrapper = netns.dir().join("agent");
+    let script = format!(
+        "#!/bin/sh\nexec unshare --uts sh -c 'hostname {name} && exec \"$0\" \"$@\"' '{}' \"$@\"\n",
+        program.display()
+    );
+    std::fs::write(&wrapper, script).expect("wrapper is written");
+    std::fs::set_permissions(&wrapper, std::fs::Permissions::from_mode(0o755))
+        .expect("wrapper is executable");
+    let options = AgentOptions {
+        binary: Some(wrapper),
+        ..AgentOptions::default()
+    };
+    AgentHost::with_options(netns, options)
+}

@@ -1,0 +1,6 @@
+//! Runs the command-line tutorials and the example script, as they are in the documentation, against real
+//! agents.
+
+mod lan;
+mod long;
+mod tutorial;
