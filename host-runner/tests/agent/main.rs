@@ -11,6 +11,7 @@
 )]
 
 mod admission;
+mod ansible;
 mod audit;
 mod backups;
 mod boot_loader;

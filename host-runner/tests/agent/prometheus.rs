@@ -191,7 +191,7 @@ mod long {
     use ::support::{Process, SshServer, run};
 
     use super::*;
-    use crate::support::{AGENT_BINARY, BOOT_TIMEOUT};
+    use crate::support::{AGENT_BINARY, BOOT_TIMEOUT, manual_example};
 
     const MANUAL: &str = include_str!("../../docs/prometheus.md");
 
@@ -201,11 +201,8 @@ mod long {
             .join(name)
     }
 
-    /// Returns the manual's code block that contains `marker`.
     fn example(marker: &str) -> &'static str {
-        let mut blocks = MANUAL.split("```").skip(1).step_by(2);
-        let block = blocks.find(|block| block.contains(marker)).unwrap();
-        block.split_once('\n').unwrap().1
+        manual_example(MANUAL, marker)
     }
 
     /// Follows the manual, with `dir` for `/etc/prometheus` and a loopback port for the listener.

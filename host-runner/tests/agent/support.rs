@@ -54,6 +54,16 @@ pub async fn eventually<T>(
     }
 }
 
+/// Returns the contents of the first code block of a Markdown page that contains `marker`.
+pub fn manual_example(page: &'static str, marker: &str) -> &'static str {
+    let mut blocks = page.split("```").skip(1).step_by(2);
+    let block = blocks.find(|block| block.contains(marker));
+    let (_language, code) = block
+        .and_then(|block| block.split_once('\n'))
+        .expect("no such example");
+    code
+}
+
 /// Configuration of a [`TestAgent`].
 #[derive(Debug, Clone, Default)]
 pub struct AgentOptions {
