@@ -14,6 +14,7 @@ mod agent_host;
 mod agent_install;
 mod agent_over_ssh;
 mod authorized_key;
+mod automation_clients;
 mod backup_jobs;
 mod backups;
 mod boot_sector;

@@ -83,7 +83,7 @@ class ClientTest(unittest.TestCase):
 class SpecTest(unittest.TestCase):
     def test_what_the_options_omit_is_kept(self) -> None:
         disks = [{"size_mib": 64, "storage": "nas", "limit": {"mib_per_second": 5}}, {"size_mib": 32}]
-        ports = [{"guest": 80, "host": None}, {"guest": 22, "host": 2222, "open": True}]
+        ports: list[Json] = [{"guest": 80, "host": None}, {"guest": 22, "host": 2222, "open": True}]
         current = {"image": "a", "disks": disks, "ports": ports, "added_later": 1, "placement": {"group": None, "pin": "b"}}
         given = options(disks=[{"size_mib": 64, "storage": None}], ports=[{"open": False} | port for port in ports[::-1]], group="")
         self.assertEqual(spec.merge(current, given), current)
