@@ -4,13 +4,13 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::TargetArgs;
+use super::{PoolQueryArgs, TargetArgs};
 
 /// Subcommands of `backup target`.
 #[derive(Debug, Subcommand)]
 pub enum BackupTargetCommand {
     /// List the pool's S3 and SFTP targets
-    List(TargetArgs),
+    List(PoolQueryArgs),
     /// Add a bucket on S3-compatible storage, or replace the settings of the target with that name
     SetS3(SetS3TargetArgs),
     /// Add a folder on an SFTP server, or replace the settings of the target with that name
@@ -104,7 +104,7 @@ pub struct SetSftpTargetArgs {
 #[derive(Debug, Subcommand)]
 pub enum OffsiteCommand {
     /// Show the state of the host's off-site copies
-    List(TargetArgs),
+    List(PoolQueryArgs),
     /// Copy the backups of a job to a second target
     Set(SetOffsiteArgs),
     /// Stop copying the backups of a job; the existing copies are kept

@@ -4,13 +4,18 @@ use std::str::FromStr;
 
 use clap::{ArgGroup, Args, Subcommand};
 
-use super::TargetArgs;
+use super::{JsonArgs, TargetArgs};
 
 /// Subcommands of `hardware`.
 #[derive(Debug, Subcommand)]
 pub enum HardwareCommand {
     /// Show an instance's hardware settings and pending changes
-    Show(HardwareInstanceArgs),
+    Show {
+        #[command(flatten)]
+        instance: HardwareInstanceArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
     /// Change an instance's hardware
     ///
     /// A running guest gets other CDs and NIC link states immediately. Other changes are pending until the

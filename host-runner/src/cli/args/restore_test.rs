@@ -2,8 +2,8 @@
 
 use clap::{Args, Subcommand};
 
-use super::TargetArgs;
 use super::instance::InstanceNamesArgs;
+use super::{JsonArgs, TargetArgs};
 use crate::cli::schedule::ScheduleArgs;
 
 /// Subcommands of `backup test`.
@@ -22,7 +22,12 @@ pub enum RestoreTestCommand {
         boot_timeout: Option<u32>,
     },
     /// List the results of instances on a host, newest first
-    List(InstanceNamesArgs),
+    List {
+        #[command(flatten)]
+        instances: InstanceNamesArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
     /// Test the instances of a backup job on a schedule
     Schedule {
         #[command(flatten)]

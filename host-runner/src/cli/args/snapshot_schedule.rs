@@ -2,15 +2,15 @@
 
 use clap::{Args, Subcommand};
 
-use super::TargetArgs;
+use super::PoolQueryArgs;
 use super::instance::InstanceNamesArgs;
 use crate::cli::schedule::ScheduleArgs;
 
 /// Subcommands of `snapshot-schedule`.
 #[derive(Debug, Subcommand)]
 pub enum SnapshotScheduleCommand {
-    /// List the snapshot schedules on a host
-    List(TargetArgs),
+    /// List the snapshot schedules of the pool's instances
+    List(PoolQueryArgs),
     /// Create or replace the snapshot schedule of instances
     ///
     /// A new schedule takes its first snapshot immediately.

@@ -5,11 +5,13 @@ use std::path::PathBuf;
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 
-use super::TargetArgs;
+use super::{JsonArgs, PoolQueryArgs, TargetArgs};
 
 /// Subcommands of `stack`.
 #[derive(Debug, Subcommand)]
 pub enum StackCommand {
+    /// List the pool's stacks, with the health of their roles
+    List(PoolQueryArgs),
     /// Print a built-in template, to apply or to customize
     Template(StackTemplateArgs),
     /// Create or update a stack from a template (idempotent)
@@ -18,7 +20,12 @@ pub enum StackCommand {
     /// members.
     Apply(StackApplyArgs),
     /// Print a stack's passwords
-    Secrets(StackNameArgs),
+    Secrets {
+        #[command(flatten)]
+        stack: StackNameArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
     /// Print a kubeconfig with full access to a Kubernetes stack, valid for one year
     Kubeconfig(StackKubeconfigArgs),
     /// Delete a stack and its members; stateful members can be restored for seven days

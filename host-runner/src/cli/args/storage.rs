@@ -4,13 +4,13 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::TargetArgs;
+use super::{PoolQueryArgs, TargetArgs};
 
 /// Subcommands of `storage`.
 #[derive(Debug, Subcommand)]
 pub enum StorageCommand {
     /// List a host's storages, other than its local disk
-    List(TargetArgs),
+    List(PoolQueryArgs),
     /// Add a storage for instance disks to a host
     Add {
         #[command(subcommand)]

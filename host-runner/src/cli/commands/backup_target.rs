@@ -12,6 +12,7 @@ use uuid::Uuid;
 use super::client::{AgentClient, RequestError};
 use super::formatting::sanitize_line;
 use super::lookup::{LookupError, find_by_name_or_id};
+use super::output::print_json;
 use super::table::{Align, Table};
 use super::{CommandError, print, print_notice, text_file};
 use crate::cli::args::{
@@ -24,8 +25,13 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 pub async fn run_target(common: &CommonArgs, command: BackupTargetCommand) -> Result<ExitCode, CommandError> {
     match command {
         BackupTargetCommand::List(args) => {
-            let agent = AgentClient::connect(common, &args).await?;
-            print(&format_targets(list_targets(&agent).await?))?;
+            let agent = AgentClient::connect(common, &args.target).await?;
+            let targets = list_targets(&agent).await?;
+            if args.output.json {
+                print_json(&targets)?;
+            } else {
+                print(&format_targets(targets))?;
+            }
         }
         BackupTargetCommand::SetS3(args) => Box::pin(set_s3(common, args)).await?,
         BackupTargetCommand::SetSftp(args) => return Box::pin(set_sftp(common, args)).await,
@@ -183,9 +189,15 @@ fn format_targets(targets: Vec<RemoteTarget>) -> String {
 pub async fn run_offsite(common: &CommonArgs, command: OffsiteCommand) -> Result<ExitCode, CommandError> {
     let (job, settings) = match &command {
         OffsiteCommand::List(args) => {
-            let agent = AgentClient::connect(common, args).await?;
+            let agent = AgentClient::connect(common, &args.target).await?;
             let status = agent.client.backups(&agent.context).await;
-            print(&format_copies(status.map_err(|err| agent.wrap_error(err))?))?;
+            let status = status.map_err(|err| agent.wrap_error(err))?;
+            if args.output.json {
+                let jobs = status.jobs.into_iter().flatten();
+                print_json(&jobs.filter(|job| job.offsite.is_some()).collect::<Vec<_>>())?;
+            } else {
+                print(&format_copies(status))?;
+            }
             return Ok(ExitCode::SUCCESS);
         }
         OffsiteCommand::Set(args) => (&args.job, Some(args)),

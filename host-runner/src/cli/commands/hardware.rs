@@ -21,9 +21,16 @@ const INDEX_MAX: usize = 4_095;
 /// Runs a `hardware` subcommand.
 pub async fn run(common: &CommonArgs, command: HardwareCommand) -> Result<ExitCode, CommandError> {
     match command {
-        HardwareCommand::Show(args) => {
-            let (_, instance) = find_instance(common, &args).await?;
-            super::print(&format_table(&instance))?;
+        HardwareCommand::Show { instance, output } => {
+            let (_, instance) = find_instance(common, &instance).await?;
+            if output.json {
+                let current = instance.spec.hardware_config();
+                super::output::print_json(
+                    &json!({"current": current, "pending": instance.pending_hardware}),
+                )?;
+            } else {
+                super::print(&format_table(&instance))?;
+            }
         }
         HardwareCommand::Set(args) => {
             let (agent, instance) = find_instance(common, &args.instance).await?;

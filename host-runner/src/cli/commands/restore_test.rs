@@ -1,5 +1,6 @@
 //! `backup test`: runs, lists and schedules restore tests.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -29,7 +30,7 @@ pub async fn run(common: &CommonArgs, command: RestoreTestCommand) -> Result<Exi
             instances,
             boot_timeout: boot_timeout_s,
         } => return test(common, &instances, StartRestoreTest { boot_timeout_s }).await,
-        RestoreTestCommand::List(args) => list(common, &args).await?,
+        RestoreTestCommand::List { instances, output } => list(common, &instances, output.json).await?,
         RestoreTestCommand::Schedule { job, schedule } => {
             set_schedule(common, &job, Some(schedule.into_schedule())).await?;
         }
@@ -96,7 +97,7 @@ async fn run_to_end(
     Ok(client.restore_tests(context, instance).await?.into_iter().next())
 }
 
-async fn list(common: &CommonArgs, args: &InstanceNamesArgs) -> Result<(), CommandError> {
+async fn list(common: &CommonArgs, args: &InstanceNamesArgs, is_json: bool) -> Result<(), CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
     let mut rows = Vec::new();
     for Located { agent, instance } in agent.find_instances(&args.names).await? {
@@ -107,6 +108,13 @@ async fn list(common: &CommonArgs, args: &InstanceNamesArgs) -> Result<(), Comma
                 .into_iter()
                 .map(|result| (instance.spec.name.clone(), result)),
         );
+    }
+    if is_json {
+        let mut by_instance = BTreeMap::<String, Vec<RestoreTest>>::new();
+        for (name, result) in rows {
+            by_instance.entry(name).or_default().push(result);
+        }
+        return super::output::print_json(&by_instance);
     }
     Ok(print(&format_table(rows))?)
 }

@@ -2,10 +2,11 @@
 
 use std::process::ExitCode;
 
-use api::{Instance, SnapshotPolicy};
+use api::SnapshotPolicy;
 
 use super::client::AgentClient;
 use super::instances::Located;
+use super::output::{OnHost, print_json};
 use super::table::{Align, Table};
 use super::{CommandError, print_notice};
 use crate::cli::args::{CommonArgs, SnapshotScheduleCommand};
@@ -14,11 +15,18 @@ use crate::cli::schedule::describe;
 /// Runs a `snapshot-schedule` subcommand.
 pub async fn run(common: &CommonArgs, command: SnapshotScheduleCommand) -> Result<ExitCode, CommandError> {
     match command {
-        SnapshotScheduleCommand::List(target) => {
-            let agent = AgentClient::connect(common, &target).await?;
-            let instances = agent.all_instances().await?.into_iter();
-            let instances: Vec<Instance> = instances.map(|found| found.instance).collect();
-            super::print(&format_table(&instances))?;
+        SnapshotScheduleCommand::List(args) => {
+            let agent = AgentClient::connect(common, &args.target).await?;
+            let mut instances = agent.all_instances().await?;
+            instances.retain(|found| found.instance.snapshot_schedule.is_some());
+            if args.output.json {
+                let rows = instances
+                    .iter()
+                    .map(|found| OnHost::new(&found.agent, &found.instance));
+                print_json(&rows.collect::<Vec<_>>())?;
+            } else {
+                super::print(&format_table(&instances))?;
+            }
         }
         SnapshotScheduleCommand::Set(args) => {
             let agent = AgentClient::connect(common, &args.instances.target).await?;
@@ -52,11 +60,8 @@ pub async fn run(common: &CommonArgs, command: SnapshotScheduleCommand) -> Resul
     Ok(ExitCode::SUCCESS)
 }
 
-fn format_table(instances: &[Instance]) -> String {
-    if instances
-        .iter()
-        .all(|instance| instance.snapshot_schedule.is_none())
-    {
+fn format_table(instances: &[Located]) -> String {
+    if instances.is_empty() {
         return "no snapshot schedules; create one with `host-runner snapshot-schedule set`".to_owned();
     }
     let mut table = Table::new(
@@ -64,7 +69,7 @@ fn format_table(instances: &[Instance]) -> String {
         &[Align::Left, Align::Left, Align::Right, Align::Left, Align::Left],
     );
     table.row(["INSTANCE", "SCHEDULE", "KEEP", "NEXT RUN", "ERROR"]);
-    for instance in instances {
+    for Located { instance, .. } in instances {
         let Some(status) = &instance.snapshot_schedule else {
             continue;
         };

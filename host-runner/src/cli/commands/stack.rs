@@ -1,5 +1,6 @@
 //! `stack`: prints templates, and applies, inspects and deletes the pool's stacks.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use api::client::ssh::{SshOptions, default_login};
@@ -7,10 +8,11 @@ use api::{ApiError, ClusterConfig, ErrorCode, HostInfo, Role, SetStack, StackPla
 use catalogue::stacks;
 
 use super::client::{AgentClient, RequestError};
+use super::output::print_json;
 use super::service::FILE_BYTES_MAX;
 use super::table::{Align, Table};
 use super::{CommandError, print_notice, text_file};
-use crate::cli::args::{CommonArgs, StackApplyArgs, StackCommand, StackNameArgs};
+use crate::cli::args::{CommonArgs, PoolQueryArgs, StackApplyArgs, StackCommand, StackNameArgs};
 
 /// Runs a `stack` subcommand.
 pub async fn run(common: &CommonArgs, command: StackCommand) -> Result<ExitCode, CommandError> {
@@ -19,7 +21,8 @@ pub async fn run(common: &CommonArgs, command: StackCommand) -> Result<ExitCode,
             super::print(stacks::built_in_text(&args.name).unwrap_or_default().trim_end())?;
         }
         StackCommand::Apply(args) => apply(common, args).await?,
-        StackCommand::Secrets(args) => print_secrets(common, &args).await?,
+        StackCommand::List(args) => list(common, &args).await?,
+        StackCommand::Secrets { stack, output } => print_secrets(common, &stack, output.json).await?,
         StackCommand::Kubeconfig(args) => super::kubeconfig::run(common, args).await?,
         StackCommand::Delete(args) => delete(common, &args).await?,
     }
@@ -96,11 +99,40 @@ fn format_table(plan: &StackPlan, host: Option<&HostInfo>, pool: Option<&Cluster
     table.to_string()
 }
 
-async fn print_secrets(common: &CommonArgs, args: &StackNameArgs) -> Result<(), CommandError> {
+async fn list(common: &CommonArgs, args: &PoolQueryArgs) -> Result<(), CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
+    let mut services = agent.fetch_info().await?.services;
+    services.retain(|service| service.role.is_some());
+    services.sort_by_key(|service| service.role.as_ref().map(|role| role.stack.clone()));
+    if args.output.json {
+        return print_json(&services);
+    }
+    if services.is_empty() {
+        return Ok(super::print(
+            "no stacks; create one with `host-runner stack apply`",
+        )?);
+    }
+    let mut table = Table::new(0, &[Align::Left; 4]);
+    table.row(["STACK", "ROLE", "SERVICE", "HEALTHY MEMBERS"]);
+    for service in services {
+        let Some(role) = service.role else { continue };
+        let healthy = service.members.iter().filter(|member| member.answers).count();
+        let health = format!("{healthy} of {}", service.members.len());
+        table.row([role.stack, role.name, service.name, health]);
+    }
+    Ok(super::print(&table.to_string())?)
+}
+
+async fn print_secrets(common: &CommonArgs, args: &StackNameArgs, is_json: bool) -> Result<(), CommandError> {
+    let agent = AgentClient::connect(common, &args.target).await?;
+    let roles = agent.roles(&args.name).await?;
+    if is_json {
+        let secrets = roles.into_iter().map(|role| (role.name, role.secrets));
+        return print_json(&secrets.collect::<BTreeMap<_, _>>());
+    }
     let mut table = Table::new(0, &[Align::Left, Align::Left, Align::Left]);
     table.row(["ROLE", "NAME", "SECRET"]);
-    for role in agent.roles(&args.name).await? {
+    for role in roles {
         for (name, secret) in role.secrets {
             table.row([role.name.clone(), name, secret]);
         }

@@ -17,10 +17,15 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Runs a `storage` subcommand.
 pub async fn run(common: &CommonArgs, command: StorageCommand) -> Result<ExitCode, CommandError> {
     match command {
-        StorageCommand::List(target) => {
-            let agent = AgentClient::connect(common, &target).await?;
+        StorageCommand::List(args) => {
+            let agent = AgentClient::connect(common, &args.target).await?;
             let storages = agent.client.storages(&agent.context).await;
-            super::print(&format_table(&storages.map_err(|err| agent.wrap_error(err))?))?;
+            let storages = storages.map_err(|err| agent.wrap_error(err))?;
+            if args.output.json {
+                super::output::print_json(&storages)?;
+            } else {
+                super::print(&format_table(&storages))?;
+            }
         }
         StorageCommand::Add { command } => {
             print_notice(&format!("added storage {}", add(common, command).await?.name));
