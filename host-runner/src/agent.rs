@@ -272,7 +272,7 @@ async fn start(
     tasks.spawn(Arc::clone(&admission).bind_stored_instances());
     let network = start_network(config, &registry, &tasks, stop);
     let services = Arc::new(ServiceRegistry::open(&paths.state_dir));
-    let mesh = ClusterNetwork::new(paths, &host_info, &registry, &events, &network, &services);
+    let mesh = ClusterNetwork::new(paths, &host_info, &registry, &events, &network, &services)?;
     let mesh = Arc::new(mesh.with_pool_networking(config.wants_pool_network));
     let watchdog = watchdog::WatchdogSupervisor::new(config.watchdog.clone(), paths);
     let leases = Arc::new(LeaseManager::new(&paths.runtime_dir, &files, watchdog));
@@ -492,6 +492,7 @@ fn spawn_background_tasks(
             stop.clone(),
         ));
         let mesh = Arc::clone(&api.cluster_network);
+        tasks.spawn(Arc::clone(&mesh).run_firewall_gossip(stop.clone()));
         tasks.spawn(mesh.run(server::peer_routers(api), stop.clone()));
     }
 }

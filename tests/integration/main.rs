@@ -31,6 +31,7 @@ mod desktop_user;
 mod disaster_recovery;
 mod disk_moves;
 mod failover;
+mod firewall_rules;
 mod firewalls;
 mod foreign_vms;
 mod guest_console;

@@ -1,6 +1,6 @@
 //! Disaster recovery of a whole pool.
 //!
-//! The cluster configuration, the users and the desktop apps' templates are stored next to the backups, encrypted with
+//! The cluster configuration, the users, the groups' firewall rules and the desktop apps' templates are stored next to the backups, encrypted with
 //! the recovery key. With them, a new host can restore all instances even if no other host and no desktop has
 //! survived.
 
@@ -11,7 +11,8 @@ use std::time::Instant;
 
 use api::membership::JoiningHost;
 use api::{
-    BackupInfo, BackupLocation, ClusterConfig, DesktopTemplates, RestoreAllResponse, Timestamp, UserSet,
+    BackupInfo, BackupLocation, ClusterConfig, DesktopTemplates, GroupFirewall, RestoreAllResponse,
+    Timestamp, UserSet,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -42,6 +43,8 @@ struct ClusterMetadata {
     pool: ClusterConfig,
     #[serde(default)]
     users: UserSet,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    group_firewalls: Vec<GroupFirewall>,
     templates: Vec<Value>,
 }
 
@@ -135,7 +138,8 @@ impl BackupManager {
             return;
         };
         let (templates, users) = (self.templates.all(), self.users.registry.user_set());
-        let revision = revision(&(&pool, &users, &templates, &config.recovery_key, target));
+        let groups = self.replication.cluster_network().group_firewalls.list();
+        let revision = revision(&(&pool, &users, &groups, &templates, &config.recovery_key, target));
         if is_backing_off || lock(&self.settings).metadata_revision == revision {
             return;
         }
@@ -170,6 +174,7 @@ impl BackupManager {
             written_at: now(),
             pool,
             users: self.users.registry.user_set(),
+            group_firewalls: self.replication.cluster_network().group_firewalls.list(),
             templates: self.templates.all(),
         };
         let text =
@@ -221,6 +226,12 @@ impl BackupManager {
         self.users.follow_pool();
         if let Err(error) = self.users.registry.merge(recovered.users.clone()) {
             tracing::warn!(%error, "cannot store the recovered users");
+        }
+        let cluster = self.replication.cluster_network();
+        let merged = (cluster.scope_group_firewalls())
+            .and_then(|()| cluster.group_firewalls.merge(recovered.group_firewalls.clone()));
+        if let Err(error) = merged {
+            tracing::warn!(%error, "cannot store the recovered firewall rules");
         }
         Some(name)
     }

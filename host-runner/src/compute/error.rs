@@ -73,6 +73,12 @@ pub enum InstanceError {
     /// The instance is being migrated to another host.
     #[error("the instance is being migrated to another host; cancel the migration or wait for it to finish")]
     Migrating,
+    /// The instance's firewall rules are not those that the request is based on.
+    #[error("cannot change the firewall rules: someone else has changed them; read them again")]
+    FirewallChanged,
+    /// The instance would run without its firewall rules.
+    #[error("cannot enforce firewall rules in user-mode networking; {remedy}")]
+    FirewallUnavailable { remedy: &'static str },
     /// A disk cannot be moved, or is being moved.
     #[error(transparent)]
     DiskMove(#[from] DiskMoveError),
@@ -240,6 +246,12 @@ impl InstanceError {
                     .with("action", *action)
             }
             Self::Migrating => ApiError::new(ErrorCode::WrongState, message).with("action", "move"),
+            Self::FirewallChanged => {
+                ApiError::new(ErrorCode::ConflictingSpec, message).with("field", "firewall")
+            }
+            Self::FirewallUnavailable { remedy } => ApiError::new(ErrorCode::NoNetwork, message)
+                .with("why", "firewall")
+                .with("remedy", *remedy),
             Self::SnapshotNotFound { id } => {
                 ApiError::new(ErrorCode::SnapshotNotFound, message).with("id", id.to_string())
             }

@@ -16,6 +16,7 @@ use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 use crate::compute::disk_move_error::DiskMoveError;
+use crate::compute::firewall_rules::{check_enforceable, complete_firewall_and_udp_ports};
 use crate::compute::hardware_rules::{
     check_disk_images_unchanged, check_macs_free, check_not_tied_to_host, check_pending_hardware,
     complete_hardware, replace_spec,
@@ -125,6 +126,7 @@ impl InstanceManager {
         }
         let origin_spec = origin.as_ref().map(|origin| &origin.spec);
         complete_hardware(&mut body.spec, origin_spec);
+        complete_firewall_and_udp_ports(&mut body.spec, origin_spec);
         validation::check_create(&body)?;
         self.check_new_cds(&body.spec, origin_spec).await?;
         let image = match &origin {
@@ -220,6 +222,7 @@ impl InstanceManager {
     ) -> Result<InstanceRecord, InstanceError> {
         self.check_id_unused(id, body.generation)?;
         inputs.check_not_draining(&body.spec.name)?;
+        check_enforceable(&body.spec, None, self.admission.facts.current().network)?;
         inputs.check_pools_available(&body.spec)?;
         self.check_name_unused(id, &body.spec.name, records)?;
         check_macs_free(id, &body.spec, records)?;
@@ -344,6 +347,7 @@ impl InstanceManager {
                 }
             }
             check_disk_images_unchanged(current, &body.spec)?;
+            check_enforceable(&body.spec, Some(current), self.admission.facts.current().network)?;
             check_macs_free(current.id, &body.spec, records)?;
             if current.intent.replication.is_some() || current.active_migration().is_some() {
                 check_not_tied_to_host(&body.spec)?;
@@ -356,19 +360,23 @@ impl InstanceManager {
                 inputs.check_pools_available(&body.spec)?;
             }
             // Only these fields can change while the guest runs. Placement, autostart and the note do not
-            // affect the guest, and disks and port forwards are changed online.
+            // affect the guest, and disks, port forwards and firewall rules are changed online.
             let can_apply_online = InstanceSpec {
                 placement: current.spec.placement.clone(),
                 autostart: current.spec.autostart,
                 disks: current.spec.disks.clone(),
                 note: current.spec.note.clone(),
                 ports: current.spec.ports.clone(),
+                udp_ports: current.spec.udp_ports.clone(),
+                firewall: current.spec.firewall.clone(),
                 ..body.spec.clone()
             } == current.spec;
             if !can_apply_online && current.memory_allocated() > Mib::ZERO {
                 return Err(wrong_state(current, "change"));
             }
-            if body.spec.ports != current.spec.ports && current.memory_allocated() > Mib::ZERO {
+            let changes_ports =
+                body.spec.ports != current.spec.ports || body.spec.udp_ports != current.spec.udp_ports;
+            if changes_ports && current.memory_allocated() > Mib::ZERO {
                 check_ports_free(current.id, &body.spec, records)?;
                 check_port_change(current, &body.spec, records)?;
             }

@@ -7,6 +7,8 @@ pub mod disk_move_error;
 pub mod error;
 pub mod export;
 pub(crate) mod fencing;
+mod firewall;
+mod firewall_rules;
 mod hardware;
 pub(crate) mod hardware_rules;
 mod imported;

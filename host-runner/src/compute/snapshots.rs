@@ -125,7 +125,7 @@ impl InstanceManager {
         spec.name = body.name;
         spec.placement.leave_service();
         spec.hardware_mut().clear_identity();
-        for port in &mut spec.ports {
+        for port in spec.all_ports_mut() {
             port.host = None;
         }
         let create = CreateInstance {

@@ -33,7 +33,7 @@ pub use user::{GuestUser, guest_user, unique_guest_user};
 
 use std::path::{Path, PathBuf};
 
-use api::{Consistency, DiskLimit, Hardware, Mib, NetworkLimit, PortForward};
+use api::{Consistency, DiskLimit, Hardware, Mib, NetworkLimit};
 use async_trait::async_trait;
 use serde_json::Value;
 use tokio::net::UnixStream;
@@ -45,6 +45,7 @@ use self::passthrough::{GuestPassthrough, GuestUsbDevice};
 use crate::hypervisor::cloud_init::SeedDisk;
 use crate::images::BootFiles;
 use crate::state::mac_address::MacAddress;
+use crate::state::port_forwards::PortForwards;
 use crate::storage::disks::DiskFile;
 use crate::storage::volume::{DiskBackend, LiveSnapshot};
 use crate::sys::io_counters::ByteCounters;
@@ -190,7 +191,7 @@ pub struct LaunchConfig {
     /// The record from [`Hypervisor::resolve_hardware`]; null until one exists.
     pub hardware: Value,
     /// Port forwards.
-    pub ports: Vec<PortForward>,
+    pub ports: PortForwards,
     /// The cgroup for the guest's processes.
     pub cgroup: GuestCgroup,
     /// Whether the guest resumes from saved or migrated state instead of booting. The hypervisor waits for
@@ -390,7 +391,7 @@ pub trait Guest: Send + Sync + std::fmt::Debug {
     ///
     /// Fails with [`HypervisorError::PortTaken`] if the hypervisor cannot bind a host port; the change may
     /// then be partly applied.
-    async fn set_port_forwards(&mut self, ports: &[PortForward]) -> Result<(), HypervisorError>;
+    async fn set_port_forwards(&mut self, ports: &PortForwards) -> Result<(), HypervisorError>;
 
     /// Inserts or ejects CDs, so that each drive holds the given medium. Idempotent.
     async fn set_cd_media(&mut self, _media: &[Option<PathBuf>]) -> Result<(), HypervisorError> {
@@ -455,7 +456,7 @@ pub(crate) mod tests {
                 can_use_vhost: false,
             }],
             hardware: Value::Null,
-            ports: Vec::new(),
+            ports: PortForwards::default(),
             cgroup: GuestCgroup::default(),
             restores_state: false,
             requested: Hardware::default(),

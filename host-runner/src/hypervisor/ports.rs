@@ -7,6 +7,7 @@ use api::{PortForward, PortForwardSpec};
 
 use super::HypervisorError;
 use crate::network::PortReservation;
+use crate::state::port_forwards::Transport;
 
 /// Range for automatic allocation. It lies below Linux's ephemeral ports, which outgoing connections could
 /// take while the instance is stopped.
@@ -22,6 +23,8 @@ pub fn candidate_ports() -> impl Iterator<Item = u16> {
 /// Port reservations to respect during allocation.
 #[derive(Debug, Default)]
 pub struct PortReservations {
+    /// The protocol whose ports these are.
+    pub transport: Transport,
     /// Assigned to other instances, even if not yet bound.
     pub assigned: BTreeSet<u16>,
     /// Free, but previously used by other instances, which will want them back.
@@ -61,7 +64,7 @@ pub fn allocate_ports(
             if reservations.releasing.contains(&port) {
                 return Ok((port, None));
             }
-            let listener = PortReservation::bind(port, open)?;
+            let listener = PortReservation::bind_for(reservations.transport, port, open)?;
             Ok::<_, io::Error>((listener.port()?, Some(listener)))
         };
         let previous_forward = previous

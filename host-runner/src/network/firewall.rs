@@ -3,6 +3,8 @@
 //! A guest can reach the instances of its group and external networks. On the host it can reach only DHCP,
 //! DNS and the load balancer. A guest is reachable from its group, from the host, and through its port
 //! forwards. In a cluster network, the receiving host filters the traffic.
+//!
+//! The rules that users set are in [other tables](super::filter).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{Display, Write as _};
@@ -17,6 +19,7 @@ use super::address::{
     network_address6, pool_network,
 };
 use super::dnsmasq::{DHCP_PORT, DNS_PORT};
+use super::filter::{self, GroupOpenings};
 use super::firewall_isolation::{self, GatewayRules};
 use super::forwarding::IpFamily;
 use super::interfaces::{GuestAccess, HostInterface};
@@ -60,6 +63,7 @@ pub async fn check_support() -> Result<(), NetworkError> {
             open: false,
             pool: None,
         }],
+        udp_forwards: Vec::new(),
         virtual_ip_ports: Vec::new(),
         is_also_on_lan: false,
         is_service_member: false,
@@ -164,6 +168,10 @@ pub(super) fn render(plan: &NetworkPlan) -> String {
     let groups = group_rules("ip", plan, |nic| Some(nic.address), |remote| Some(remote.address))
         + &group_rules("ip6", plan, |nic| nic.ipv6, |remote| remote.ipv6);
     let host_access = host_access_rules(plan);
+    let GroupOpenings {
+        sets,
+        rules: openings,
+    } = filter::group_openings(plan);
     let [virtual_ip_dnat, virtual_ip_snat] = virtual_ip_rules(plan);
     let ClusterRules {
         from_gateways,
@@ -181,7 +189,7 @@ pub(super) fn render(plan: &NetworkPlan) -> String {
         r#"table inet millpond
 delete table inet millpond
 table inet millpond {{
-  chain spoofed {{
+{sets}  chain spoofed {{
     type filter hook prerouting priority raw; policy accept;
     iifname != "{INTERFACE_PREFIX}*" accept
 {isolated_prerouting}    meta nfproto ipv4 udp dport 67 ct zone set {DHCP_ZONE}
@@ -202,7 +210,7 @@ table inet millpond {{
 {from_gateways}    # Filter TCP by its first packet only: this host has no conntrack state for a guest that migrates in.
     tcp flags & (syn | ack) != syn accept
     ct state established,related accept
-{host_drops}{groups}{mesh_forward}{host_access}    # Port forwards.
+{host_drops}{groups}{openings}{mesh_forward}{host_access}    # Port forwards.
     oifname "{INTERFACE_PREFIX}*" ct status dnat accept
     oifname "{INTERFACE_PREFIX}*" drop
   }}
@@ -242,12 +250,13 @@ fn port_forward_rules(plan: &NetworkPlan) -> [String; 2] {
     let [mut local, mut external] = [const { String::new() }; 2];
     // Writing to a String cannot fail.
     for nic in plan.active_nics() {
-        for forward in &nic.forwards {
+        for (transport, forward) in nic.all_forwards() {
+            let protocol = transport.name();
             let (host_port, address, guest_port) = (forward.host, nic.address, forward.guest);
             let destination = if forward.open {
                 let _ = writeln!(
                     external,
-                    "    iifname != \"{MESH_INTERFACE}\" fib daddr type local tcp dport {host_port} dnat ip to {address}:{guest_port}"
+                    "    iifname != \"{MESH_INTERFACE}\" fib daddr type local {protocol} dport {host_port} dnat ip to {address}:{guest_port}"
                 );
                 "fib daddr type local"
             } else {
@@ -255,7 +264,7 @@ fn port_forward_rules(plan: &NetworkPlan) -> [String; 2] {
             };
             let _ = writeln!(
                 local,
-                "    {destination} tcp dport {host_port} dnat ip to {address}:{guest_port}"
+                "    {destination} {protocol} dport {host_port} dnat ip to {address}:{guest_port}"
             );
         }
     }
@@ -515,6 +524,7 @@ pub(super) mod tests {
                 open: false,
                 pool: None,
             }],
+            udp_forwards: Vec::new(),
             virtual_ip_ports: Vec::new(),
             is_also_on_lan: false,
             is_service_member: false,

@@ -29,7 +29,7 @@ use super::{ClusterTopology, NetworkError, PortFailures, command};
 pub const MTU: u32 = 1_500;
 
 /// Not the standard port 4789, which container networks use.
-const VXLAN_PORT: u16 = 7777;
+pub const VXLAN_PORT: u16 = 7777;
 /// VXLAN's source ports. They are privileged, so neither a local user nor a guest with user-mode networking
 /// can send packets that pass for VXLAN. The end is exclusive.
 const SOURCE_PORTS: std::ops::Range<u16> = 512..1_024;

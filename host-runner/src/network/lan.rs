@@ -24,6 +24,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
+use super::filter::{FilteredPort, PacketFilter, Policies};
 use super::switch_port::{MACVLAN_PREFIX, SwitchPort, SwitchedNetwork, TRUNK_PREFIX, delete_devices};
 use super::tap::{SYSFS_NET, disable_ipv6, exists, ip_batch, is_up, master};
 use super::{NetworkError, PortFailures, command, default_route_interface};
@@ -172,6 +173,22 @@ impl LanPort<'_> {
         ip_batch(&commands).await
     }
 
+    /// Describes the port for the packet filter, if its instance has rules.
+    fn filtered(self, policies: &Policies) -> Option<FilteredPort<'_>> {
+        let policy = policies.get(&self.port.instance)?;
+        let pairs = if self.is_bridged() {
+            Vec::new()
+        } else {
+            self.pairs()
+        };
+        Some(FilteredPort {
+            policy,
+            index: self.port.index,
+            tap: self.port.tap_name(),
+            macvlans: pairs.into_iter().map(|pair| pair.macvlan).collect(),
+        })
+    }
+
     /// Renders the port's chains.
     fn render_chains(self, is_bridged: bool) -> String {
         let (tap, mac) = (self.port.tap_name(), self.port.mac);
@@ -296,8 +313,12 @@ fn find_vlan_device(vlan_config: &str, uplink: &str, vlan_id: u16) -> Option<Str
 }
 
 /// Connects the enabled LAN ports among `ports`. Returns the instances with a port that cannot be connected,
-/// which does not affect the others.
-pub async fn apply(ports: &[SwitchPort]) -> Result<PortFailures, NetworkError> {
+/// which does not affect the others. A port stays down until its instance's `policies` are in effect.
+pub async fn apply(
+    ports: &[SwitchPort],
+    filter: &PacketFilter,
+    policies: &Policies,
+) -> Result<PortFailures, NetworkError> {
     let vlans = lan_ports(ports).flat_map(|port| port.vlan.into_iter().chain(port.trunk.iter().copied()));
     let in_use: BTreeSet<String> = vlans.map(|vlan| format!("{VLAN_PREFIX}{vlan}")).collect();
     delete_devices(|name| name.starts_with(VLAN_PREFIX) && !in_use.contains(name)).await?;
@@ -305,8 +326,9 @@ pub async fn apply(ports: &[SwitchPort]) -> Result<PortFailures, NetworkError> {
         if is_table_loaded().await {
             command::run("nft", &["-f", "-"], "delete table netdev millpond\n").await?;
         }
-        return Ok(Vec::new());
+        return Ok(filter.apply_to_lan(&[]).await);
     }
+    let mut filtered = Vec::new();
     let (mut chains, mut created, mut failures) = (String::new(), Vec::new(), Vec::new());
     let all: Vec<LanPort<'_>> = lan_ports(ports).collect();
     for port in all {
@@ -318,6 +340,11 @@ pub async fn apply(ports: &[SwitchPort]) -> Result<PortFailures, NetworkError> {
             created.push(port);
         }
         chains += &port.render_chains(port.is_bridged());
+        filtered.extend(port.filtered(policies));
+    }
+    for (instance, error) in filter.apply_to_lan(&filtered).await {
+        created.retain(|port| port.port.instance != instance);
+        failures.push((instance, error));
     }
     let mut rules = format!(
         "table netdev millpond\ndelete table netdev millpond\ntable netdev millpond {{\n  \

@@ -9,6 +9,7 @@
 //! ```text
 //! pond77-1-3                    the tap device of 10.77.1.3
 //! table inet millpond           the firewall, including NAT for port forwards
+//! tables millpond_rules         the instances' and groups' own firewall rules
 //! RUNTIME/network/leases        static DHCP assignments for dnsmasq
 //!                given         dnsmasq's lease database
 //!                names         DNS records for instances
@@ -25,7 +26,9 @@
 mod address;
 pub(crate) mod command;
 mod conflicts;
+mod conntrack;
 mod dnsmasq;
+mod filter;
 mod firewall;
 mod firewall_isolation;
 #[cfg(test)]
@@ -33,6 +36,7 @@ mod firewall_tests;
 mod firewall_verdicts;
 mod foreign_firewalls;
 mod forwarding;
+mod instance_firewall;
 mod interfaces;
 mod isolated;
 mod isolated_id;
@@ -50,7 +54,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use api::{ClusterConfig, NicAttachment, PortForward, Timestamp, VirtualIpPort};
+use api::{ClusterConfig, GroupFirewall, NicAttachment, PortForward, Timestamp, VirtualIpPort};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -61,6 +65,7 @@ pub use self::address::{
 };
 pub use self::conflicts::NetworkStatus;
 pub use self::dnsmasq::DNS_PORT;
+pub use self::filter::PROBE_MARK;
 pub use self::interfaces::is_container_interface;
 pub use self::isolated_id::IsolatedNetworkId;
 pub use self::port_reservations::PortReservation;
@@ -69,11 +74,13 @@ pub use self::switch_port::{SwitchPort, SwitchedNetwork};
 pub use self::tap::has_ipv6;
 
 use self::address::has_conflicting_route;
+use self::filter::{PacketFilter, Policies};
 use self::forwarding::IpFamily;
 use self::interfaces::HostInterface;
 use self::port_reservations::PortReservationTable;
 use crate::state::db::InstanceRecord;
 use crate::state::mac_address::MacAddress;
+use crate::state::port_forwards::{PortForwards, Transport};
 use crate::state::registry::{InstanceRecords, InstanceRegistry};
 use crate::sys::fs::FileError;
 use crate::sys::periodic::Periodic;
@@ -82,6 +89,9 @@ use crate::sys::periodic::Periodic;
 pub const ETCD_CLIENT_PORT: u16 = 7775;
 /// TCP port on which etcd members connect to each other.
 pub const ETCD_PEER_PORT: u16 = 7776;
+
+/// UDP ports that the host needs as soon as a guest runs: DHCP, DHCPv6, DNS and VXLAN.
+pub const RESERVED_UDP_PORTS: [u16; 5] = [67, 547, dnsmasq::DHCP_PORT, DNS_PORT, isolated::VXLAN_PORT];
 
 /// Interval between checks for stopped guests and for a missing firewall.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(3);
@@ -121,8 +131,9 @@ struct Nic {
     /// Whether the guest is still migrating to this host. Until it arrives, its packets are routed to the
     /// source.
     is_incoming: bool,
-    /// The instance's port forwards on this host.
+    /// The instance's TCP port forwards on this host.
     forwards: Vec<PortForward>,
+    udp_forwards: Vec<PortForward>,
     /// The virtual IP ports that are forwarded to the instance.
     virtual_ip_ports: Vec<VirtualIpPort>,
     /// Whether the instance also has an interface on the host's LAN.
@@ -132,6 +143,11 @@ struct Nic {
 }
 
 impl Nic {
+    fn all_forwards(&self) -> Vec<(Transport, PortForward)> {
+        let (tcp, udp) = (self.forwards.clone(), self.udp_forwards.clone());
+        PortForwards { tcp, udp }.forwards().collect()
+    }
+
     fn from_record(record: &InstanceRecord) -> Option<Self> {
         let launch = record.launch.as_ref()?;
         let is_fenced = is_owned_elsewhere(record);
@@ -148,6 +164,11 @@ impl Nic {
             is_fenced: is_fenced && launch.has_port && !launch.ended,
             is_incoming: record.is_incoming(),
             forwards: if is_up { launch.ports.clone() } else { Vec::new() },
+            udp_forwards: if is_up {
+                launch.udp_ports.clone()
+            } else {
+                Vec::new()
+            },
             virtual_ip_ports: if is_fenced {
                 Vec::new()
             } else {
@@ -198,6 +219,12 @@ pub enum NetworkError {
     IsolatedNetworkCollision {
         /// The NIC's position, counting from 1.
         number: usize,
+    },
+    /// The firewall rules of an instance or its group cannot be loaded.
+    #[error("cannot load the firewall rules: {reason}")]
+    RulesNotLoaded {
+        /// The error of `nft`.
+        reason: String,
     },
     /// Every tap number is in use.
     #[error("too many guests on this host have NICs outside the pool network")]
@@ -257,6 +284,11 @@ pub struct PoolNetwork {
     /// Host interfaces that the administrator exempted from isolation.
     allowed_interfaces: BTreeSet<String>,
     service_ports: Mutex<Option<BTreeSet<u16>>>,
+    /// The groups that have firewall rules, by name.
+    group_firewalls: Mutex<BTreeMap<String, GroupFirewall>>,
+    filter: PacketFilter,
+    /// The UDP port forwards that the kernel's connection tracking is known to agree with.
+    udp_routes: Mutex<BTreeSet<UdpRoute>>,
     /// `None` until the cluster network has reported it. Until then the previous agent's firewall stays in
     /// place.
     topology: Mutex<Option<ClusterTopology>>,
@@ -268,6 +300,9 @@ pub struct PoolNetwork {
     /// Signals that a guest was attached to an isolated network.
     joined_isolated_network: Notify,
 }
+
+/// A UDP port forward: its host port, whether it is open, and its target.
+type UdpRoute = (u16, bool, Ipv4Addr, u16);
 
 /// The desired state of the host's network.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -283,6 +318,7 @@ struct NetworkPlan {
     /// The ports on which the load balancer serves services; `None` until it has reported them.
     service_ports: Option<BTreeSet<u16>>,
     topology: ClusterTopology,
+    policies: Policies,
 }
 
 impl NetworkPlan {
@@ -334,6 +370,9 @@ impl PoolNetwork {
             reservations: Mutex::default(),
             allowed_interfaces: BTreeSet::new(),
             service_ports: Mutex::default(),
+            group_firewalls: Mutex::default(),
+            filter: PacketFilter::default(),
+            udp_routes: Mutex::default(),
             topology: Mutex::default(),
             applied: tokio::sync::Mutex::default(),
             wake: Notify::new(),
@@ -378,6 +417,15 @@ impl PoolNetwork {
     /// interface is configured.
     pub async fn set_topology(&self, topology: ClusterTopology) -> Result<(), NetworkError> {
         *self.topology() = Some(topology);
+        self.apply_changes().await
+    }
+
+    /// Brings the network up to date without waiting for the next pass. Does nothing until the topology is
+    /// known, which it never is if this agent does not manage the network.
+    pub async fn apply_changes(&self) -> Result<(), NetworkError> {
+        if self.topology().is_none() {
+            return Ok(());
+        }
         let mut applied = self.applied.lock().await;
         let plan = self.build_plan().await;
         if applied.as_ref() == Some(&plan) {
@@ -536,7 +584,8 @@ impl PoolNetwork {
         if !has_lan_nic(&record) {
             return Ok(());
         }
-        first_failure_of(instance, lan::apply(&ports).await?)
+        let policies = self.policies().await;
+        first_failure_of(instance, lan::apply(&ports, &self.filter, &policies).await?)
     }
 
     /// Returns the isolated networks that guests on this host are attached to.
@@ -568,8 +617,10 @@ impl PoolNetwork {
     /// Reserves exactly these instances' host ports. Never uses a [`NetworkPlan`], which is seconds old by
     /// the time it is applied: by then a port may belong to the next guest.
     fn reserve_ports<'a>(&self, records: impl Iterator<Item = &'a InstanceRecord>) {
-        let wanted = (records.filter_map(Nic::from_record))
-            .flat_map(|nic| nic.forwards.into_iter().map(move |port| (nic.instance, port)));
+        let wanted = (records.filter_map(Nic::from_record)).flat_map(|nic| {
+            let forwards = nic.all_forwards().into_iter();
+            forwards.map(move |(transport, port)| (nic.instance, transport, port))
+        });
         (self.reservations.lock().unwrap_or_else(PoisonError::into_inner)).set(wanted);
     }
 
@@ -592,11 +643,11 @@ impl PoolNetwork {
             self.record_lan_addresses(&plan).await;
             let is_unchanged = applied.as_ref() == Some(&plan);
             passes = (passes + 1) % PASSES_PER_FULL_CHECK;
-            if is_unchanged && self.is_intact(&plan, passes == 0).await {
+            if is_unchanged && self.filter.is_intact().await && self.is_intact(&plan, passes == 0).await {
                 continue;
             }
             if is_unchanged {
-                tracing::warn!("part of the instance network was removed externally; restoring it");
+                tracing::warn!("part of the instance network is missing; restoring it");
             }
             match self.apply(&mut applied, plan).await {
                 Ok(failures) => log_port_failures(failures),
@@ -636,7 +687,7 @@ impl PoolNetwork {
             .await;
         self.allocated().retain(|id, _| instance_ids.contains(id));
         self.tap_numbers().retain(|id, _| instance_ids.contains(id));
-        let ports = self.switch_ports().await;
+        let (ports, policies) = (self.switch_ports().await, self.policies().await);
         let topology = self.topology().clone().unwrap_or_default();
         let mut plan = NetworkPlan {
             nics,
@@ -644,6 +695,7 @@ impl PoolNetwork {
             ports,
             service_ports: self.service_ports().clone(),
             topology,
+            policies,
             ..NetworkPlan::default()
         };
         if plan.needs_firewall() {
@@ -702,9 +754,15 @@ impl PoolNetwork {
         if !plan.needs_firewall() && !interfaces::others_may_forward(&self.allowed_interfaces) {
             forwarding::restore(&self.dir)?;
         }
-        // Load the firewall first: it protects the host from guests.
+        // Load the rules and the firewall first: they protect guests, and the host from guests.
+        let mut failures = self.filter.apply_to_pool(&plan).await;
         if plan.needs_firewall() {
-            firewall::load(&plan).await?;
+            // An exception to the isolation must not take effect without the rules that precede it.
+            let without_exceptions = (!failures.is_empty()).then(|| NetworkPlan {
+                policies: Policies::new(),
+                ..plan.clone()
+            });
+            firewall::load(without_exceptions.as_ref().unwrap_or(&plan)).await?;
             conflicts::add_docker_rules().await?;
             routing_rules::sync(&plan.networks()).await;
         } else if firewall::is_loaded().await {
@@ -712,7 +770,8 @@ impl PoolNetwork {
             conflicts::remove_docker_rules().await?;
             firewall::remove().await?;
         }
-        let mut failures = lan::apply(&plan.ports).await?;
+        self.forget_stale_udp_flows(&plan).await;
+        failures.extend(lan::apply(&plan.ports, &self.filter, &plan.policies).await?);
         failures.extend(isolated::apply(&plan.switches).await);
         forwarding::enable(&self.dir, plan.forwarded_families())?;
         if plan.has_guests() {
@@ -725,6 +784,28 @@ impl PoolNetwork {
             .await;
         *applied = Some(plan);
         Ok(failures)
+    }
+
+    /// Makes the clients of added, changed and removed UDP port forwards meet the current NAT rules.
+    async fn forget_stale_udp_flows(&self, plan: &NetworkPlan) {
+        let mut routes: BTreeSet<UdpRoute> = BTreeSet::new();
+        for nic in plan.active_nics() {
+            let forwards = nic.udp_forwards.iter();
+            routes.extend(forwards.map(|port| (port.host, port.open, nic.address, port.guest)));
+        }
+        let known = || self.udp_routes.lock().unwrap_or_else(PoisonError::into_inner);
+        let ports: BTreeSet<u16> = known()
+            .symmetric_difference(&routes)
+            .map(|route| route.0)
+            .collect();
+        if ports.is_empty() {
+            return;
+        }
+        let forgotten = tokio::task::spawn_blocking(move || conntrack::forget_udp_flows(&ports)).await;
+        match forgotten.map_err(std::io::Error::other).and_then(|result| result) {
+            Ok(()) => *known() = routes,
+            Err(error) => tracing::warn!(%error, "cannot reset the flows of changed UDP port forwards"),
+        }
     }
 }
 

@@ -5,30 +5,50 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
 
 use api::PortForward;
 use rustix::net::{Shutdown, shutdown};
 use uuid::Uuid;
 
 use super::forward_listen_address;
+use crate::state::port_forwards::Transport;
 
-/// Exclusive hold on a TCP port. Dropping it frees the port immediately.
+/// Exclusive hold on a port. Dropping it frees a TCP port immediately.
 #[derive(Debug)]
-pub struct PortReservation(TcpListener);
+pub struct PortReservation(Socket);
+
+#[derive(Debug)]
+enum Socket {
+    Tcp(TcpListener),
+    Udp(UdpSocket),
+}
 
 impl PortReservation {
-    /// Reserves `port`, or an ephemeral port if it is 0.
+    /// Reserves the TCP `port`, or an ephemeral port if it is 0.
     ///
     /// # Errors
     /// Fails if the port is in use or this user may not bind it.
     pub fn bind(port: u16, open: bool) -> io::Result<Self> {
-        TcpListener::bind((forward_listen_address(open), port)).map(Self)
+        Self::bind_for(Transport::Tcp, port, open)
+    }
+
+    /// Reserves a port of either protocol, like [`Self::bind`].
+    pub fn bind_for(transport: Transport, port: u16, open: bool) -> io::Result<Self> {
+        let address = (forward_listen_address(open), port);
+        Ok(Self(match transport {
+            Transport::Tcp => Socket::Tcp(TcpListener::bind(address)?),
+            Transport::Udp => Socket::Udp(UdpSocket::bind(address)?),
+        }))
     }
 
     /// Returns the reserved port.
     pub fn port(&self) -> io::Result<u16> {
-        Ok(self.0.local_addr()?.port())
+        let address = match &self.0 {
+            Socket::Tcp(listener) => listener.local_addr(),
+            Socket::Udp(socket) => socket.local_addr(),
+        };
+        Ok(address?.port())
     }
 }
 
@@ -36,24 +56,31 @@ impl Drop for PortReservation {
     fn drop(&mut self) {
         // Closing is not enough: a child that another thread is spawning has a copy of the socket until its
         // `exec`.
-        if let Err(error) = shutdown(&self.0, Shutdown::Read) {
+        if let Socket::Tcp(listener) = &self.0
+            && let Err(error) = shutdown(listener, Shutdown::Read)
+        {
             tracing::debug!(%error, "cannot shut down the listener; its port may stay in use briefly");
         }
     }
 }
 
-/// The reserved ports, each with its instance and whether it is bound on all addresses.
+/// The instance that holds a port, and whether it is bound on all addresses.
+type Holder = (Uuid, bool);
+
+/// The reserved ports, each with its holder.
 #[derive(Debug, Default)]
-pub(super) struct PortReservationTable(BTreeMap<u16, ((Uuid, bool), PortReservation)>);
+pub(super) struct PortReservationTable(BTreeMap<(Transport, u16), (Holder, PortReservation)>);
 
 impl PortReservationTable {
     /// Reserves the `wanted` ports that are free, and releases all others.
-    pub fn set(&mut self, wanted: impl Iterator<Item = (Uuid, PortForward)>) {
-        let wanted: BTreeMap<_, _> = wanted.map(|(id, port)| (port.host, (id, port.open))).collect();
+    pub fn set(&mut self, wanted: impl Iterator<Item = (Uuid, Transport, PortForward)>) {
+        let wanted: BTreeMap<_, _> = wanted
+            .map(|(id, transport, port)| ((transport, port.host), (id, port.open)))
+            .collect();
         (self.0).retain(|port, (holder, _)| wanted.get(port) == Some(holder));
         for (port, (instance, open)) in wanted {
             if !self.0.contains_key(&port)
-                && let Ok(reservation) = PortReservation::bind(port, open)
+                && let Ok(reservation) = PortReservation::bind_for(port.0, port.1, open)
             {
                 self.0.insert(port, ((instance, open), reservation));
             }
@@ -86,7 +113,7 @@ mod tests {
         };
         let mut reservations = PortReservationTable::default();
         for instance in [1, 2].map(Uuid::from_u128) {
-            reservations.set([(instance, forward)].into_iter());
+            reservations.set([(instance, Transport::Tcp, forward)].into_iter());
             assert!(PortReservation::bind(host_port, false).is_err());
         }
         reservations.set(std::iter::empty());

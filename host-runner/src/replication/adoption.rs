@@ -367,6 +367,7 @@ pub async fn check_can_replace(
         if let Some(mut orphan) = after.remove(&id) {
             orphan.id = Uuid::nil();
             orphan.spec.ports.clear();
+            orphan.spec.udp_ports = None;
             (orphan.intent, orphan.launch, orphan.runtime) =
                 (InstanceIntent::stopped(), None, RuntimeState::default());
             after.insert(orphan.id, orphan);

@@ -52,6 +52,11 @@ pub enum ReplicationError {
         /// The arrival's ID.
         id: Uuid,
     },
+    /// The destination's agent predates firewall rules and UDP port forwards.
+    #[error(
+        "the other host's agent does not support the firewall rules or UDP port forwards of this instance or its group; upgrade that agent"
+    )]
+    FirewallUnsupported,
     /// The replication interval is out of range.
     #[error(
         "the replication interval must be 1 to {REPLICATION_MINUTES_MAX} minutes, not {minutes}; \
@@ -308,6 +313,7 @@ impl ReplicationError {
             | Self::SyncStateNotRecorded { .. }
             | Self::StaleReplica
             | Self::HardwareUnsupported
+            | Self::FirewallUnsupported
             | Self::InstanceIsLocal { .. }
             | Self::StopTimeout
             | Self::CheckpointFailed { .. }

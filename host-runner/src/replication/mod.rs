@@ -136,6 +136,11 @@ pub struct ReplicationManager {
 }
 
 impl ReplicationManager {
+    /// Returns the cluster network over which replicas travel.
+    pub fn cluster_network(&self) -> &ClusterNetwork {
+        &self.mesh
+    }
+
     /// Creates the manager. No background work starts until [`run`](Self::run) is called.
     pub fn new(
         mesh: &Arc<ClusterNetwork>,

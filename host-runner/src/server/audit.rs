@@ -177,6 +177,8 @@ fn audit_action(method: &Method, route: &str) -> Option<AuditAction> {
         ("DELETE", "instances/{id}/snapshot-schedule") => AuditAction::SnapshotScheduleDisable,
         ("PUT", "instances/{id}/exports/{export}") => AuditAction::ExportStart,
         ("DELETE", "instances/{id}/exports/{export}") => AuditAction::ExportDelete,
+        ("PUT", "instances/{id}/firewall" | "firewall-groups/{group}") => AuditAction::FirewallSet,
+        ("PATCH", "firewall-groups") => AuditAction::FirewallMerge,
         ("PUT", "instances/{id}/copy") => AuditAction::CopyKeep,
         ("DELETE", "instances/{id}/copy") => AuditAction::CopyEnd,
         ("PUT", "instances/{id}/move") => AuditAction::InstanceMove,

@@ -63,7 +63,7 @@ impl InstanceChange {
             Self::Clone(clone) => {
                 let mut spec = current?.clone();
                 spec.name.clone_from(&clone.name);
-                for port in &mut spec.ports {
+                for port in spec.all_ports_mut() {
                     port.host = None;
                 }
                 Some(spec)

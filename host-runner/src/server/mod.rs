@@ -25,6 +25,7 @@ mod error;
 mod events;
 mod exports;
 mod extract;
+mod firewall;
 mod forwarding;
 mod ha;
 mod handlers;
@@ -239,6 +240,9 @@ fn endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(hardware::set))
         .routes(routes!(hardware::discard_pending))
         .routes(routes!(hardware::move_disk))
+        .routes(routes!(firewall::show, firewall::set))
+        .routes(routes!(firewall::list_groups, firewall::merge_group))
+        .routes(routes!(firewall::set_group))
         .routes(routes!(snapshots::take, snapshots::delete))
         .routes(routes!(exports::start, exports::show, exports::delete))
         .routes(routes!(exports::content))
@@ -363,6 +367,8 @@ fn peer_endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(hardware::set))
         .routes(routes!(hardware::discard_pending))
         .routes(routes!(hardware::move_disk))
+        .routes(routes!(firewall::show, firewall::set))
+        .routes(routes!(firewall::list_groups, firewall::merge_group))
         .routes(routes!(snapshots::take, snapshots::delete))
         .routes(routes!(exports::start, exports::show, exports::delete))
         .routes(routes!(exports::content))

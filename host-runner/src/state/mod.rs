@@ -6,6 +6,7 @@ pub mod events;
 pub mod mac_address;
 pub mod mac_assignment;
 pub mod manifest;
+pub mod port_forwards;
 pub mod registry;
 pub mod tasks;
 pub mod user_data;

@@ -116,6 +116,7 @@ impl UserManager {
     /// Returns the reports of the peers that respond.
     async fn fetch_charges(&self) -> BTreeMap<Uuid, HostCharges> {
         let requests = self
+            .cluster_network
             .reachable_peers()
             .into_iter()
             .map(|(host, client)| async move {

@@ -12,8 +12,8 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use api::client::{Client, RequestContext};
-use api::{ApiError, ClusterConfig, PeerState};
+use api::client::RequestContext;
+use api::{ApiError, ClusterConfig};
 use futures::future::join_all;
 use rand::seq::SliceRandom as _;
 use tokio_util::sync::CancellationToken;
@@ -85,6 +85,7 @@ impl UserManager {
     pub async fn announce(&self) {
         let users = &self.registry.user_set();
         let requests = self
+            .cluster_network
             .reachable_peers()
             .into_iter()
             .map(|(host, client)| async move {
@@ -109,7 +110,7 @@ impl UserManager {
     }
 
     async fn fetch_users(&self) {
-        let mut peers = self.reachable_peers();
+        let mut peers = self.cluster_network.reachable_peers();
         peers.shuffle(&mut rand::rng());
         peers.truncate(GOSSIP_FANOUT);
         let requests = peers.into_iter().map(|(_, client)| async move {
@@ -133,15 +134,6 @@ impl UserManager {
         let (own, peers): (Vec<Uuid>, Vec<Uuid>) =
             linked.map(|member| member.machine).partition(|id| *id == own_id);
         if own.is_empty() { Vec::new() } else { peers }
-    }
-
-    fn reachable_peers(&self) -> Vec<(Uuid, Client)> {
-        let host = self.instances.admission.facts.current();
-        let peers = host.links.iter().flat_map(|status| &status.machines);
-        peers
-            .filter(|peer| peer.state == PeerState::Up)
-            .filter_map(|peer| Some((peer.machine, self.cluster_network.client(peer.machine)?)))
-            .collect()
     }
 }
 

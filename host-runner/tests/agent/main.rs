@@ -30,6 +30,7 @@ mod drives;
 mod events;
 mod export;
 mod filters;
+mod firewall;
 mod full_disk;
 mod handwritten_requests;
 mod hardware;

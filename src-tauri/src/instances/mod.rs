@@ -340,7 +340,7 @@ async fn reinstall(
 
 /// Builds a create request with the instance's spec and its current host ports.
 fn recreate_request(Instance { mut spec, ports, .. }: Instance) -> CreateInstance {
-    for port in &mut spec.ports {
+    for port in spec.all_ports_mut() {
         let forward = ports.iter().find(|forward| forward.guest == port.guest);
         port.host = port.host.or(forward.map(|forward| forward.host));
     }

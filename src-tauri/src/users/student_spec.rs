@@ -53,8 +53,12 @@ pub(super) fn derive(class: &ClassSettings) -> (InstanceSpec, Vec<WithheldSettin
     }
 
     // Every instance can reach open ports, and in user-mode networking also those on the host's loopback.
-    note_if(!spec.ports.is_empty(), WithheldSetting::PortForwards);
+    note_if(
+        !spec.ports.is_empty() || !spec.udp_ports().is_empty(),
+        WithheldSetting::PortForwards,
+    );
     spec.ports.clear();
+    spec.udp_ports = None;
     note_if(
         spec.networks.len() > 1 || spec.networks.iter().any(|nic| nic.lan.is_some()),
         WithheldSetting::Networks,

@@ -24,6 +24,7 @@ use crate::hypervisor::{
 use crate::images::{BootFiles, ImageStore, direct_boot};
 use crate::replication::LocalFiles;
 use crate::state::manifest::InstanceManifest;
+use crate::state::port_forwards::PortForwards;
 use crate::storage::disks::{Disk, DiskFile};
 use crate::storage::volume::DiskBackend;
 use crate::sys::blocking::spawn_blocking_thread;
@@ -146,7 +147,7 @@ impl Sandbox {
             cgroup: self.cgroups.create(restored.id, limits),
             // The guest has the original's identity and credentials, so it must reach nothing.
             nics: Vec::new(),
-            ports: Vec::new(),
+            ports: PortForwards::default(),
             passthrough: GuestPassthrough::default(),
             peer_cpu_models: Vec::new(),
             restores_state: false,

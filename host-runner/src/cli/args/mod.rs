@@ -8,6 +8,7 @@ mod backup_target;
 #[cfg(test)]
 mod coverage;
 mod device;
+mod firewall;
 mod ha;
 mod hardware;
 mod host;
@@ -63,6 +64,7 @@ pub use backup_target::{
     BackupTargetCommand, OffsiteCommand, SetOffsiteArgs, SetS3TargetArgs, SetSftpTargetArgs,
 };
 pub use device::{DeviceCommand, FolderCommand};
+pub use firewall::{FirewallCommand, FirewallEdit, FirewallSubjectArgs};
 pub use ha::HaCommand;
 pub use hardware::{HardwareCommand, HardwareInstanceArgs, HardwareSetting};
 pub use host::{HostAddArgs, HostCommand, HostDrainArgs, HostNameArgs, HostPowerArgs, OptionalHostArgs};
@@ -267,6 +269,11 @@ pub enum Command {
     },
     /// Show the recorded CPU, memory, disk and network usage of a host or an instance
     Metrics(MetricsArgs),
+    /// Manage the firewall rules of instances and groups
+    Firewall {
+        #[command(subcommand)]
+        command: FirewallCommand,
+    },
     /// Serve metrics to Prometheus
     Prometheus {
         #[command(subcommand)]

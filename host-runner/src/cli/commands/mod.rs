@@ -12,6 +12,7 @@ mod doctor;
 mod executions;
 mod exit;
 mod export;
+mod firewall;
 mod folder;
 mod formatting;
 mod guests;
@@ -145,6 +146,7 @@ pub async fn run(cli: Cli) -> ExitCode {
         Command::RecycleBin { command } => Box::pin(recycle_bin::run(&cli.common, command)).await,
         Command::Backup { command } => Box::pin(backup::run(&cli.common, command)).await,
         Command::Import { command } => Box::pin(import::run(&cli.common, command)).await,
+        Command::Firewall { command } => Box::pin(firewall::run(&cli.common, command)).await,
         Command::Metrics(args) => Box::pin(metrics::run(&cli.common, args)).await,
         Command::Prometheus { command } => Box::pin(prometheus::run(&cli.common, command)).await,
         Command::Service { command } => Box::pin(service::run(&cli.common, command)).await,

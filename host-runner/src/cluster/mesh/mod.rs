@@ -14,6 +14,7 @@
 
 mod endpoint_discovery;
 mod error;
+mod firewall_gossip;
 mod ingress;
 mod isolated_networks;
 mod keys;
@@ -56,6 +57,7 @@ use self::keys::{MeshKeys, WireGuardKey, decode_key};
 use self::peer_api::{PeerConnector, poll_announcements, serve_peers};
 use self::removed_hosts::{RemovedHost, removed_hosts};
 use self::wireguard::{PeerChange, WireGuardPeer};
+use crate::cluster::group_firewalls::GroupFirewalls;
 use crate::cluster::service_registry::ServiceRegistry;
 use crate::host::{HostError, HostInfoCache, LocalAddress, local_addresses, revision};
 use crate::network::{
@@ -67,6 +69,7 @@ use crate::state::events::EventLog;
 use crate::state::registry::InstanceRegistry;
 use crate::state::validation::is_valid_name;
 use crate::sys::clock::now;
+use crate::sys::fs::FileError;
 use crate::sys::paths::AgentPaths;
 use crate::sys::periodic::Periodic;
 use crate::sys::state_file::{OnCorruption, StateFile};
@@ -88,6 +91,8 @@ pub struct ClusterNetwork {
     events: Arc<EventLog>,
     network: Arc<PoolNetwork>,
     services: Arc<ServiceRegistry>,
+    /// This host's copy of the groups' firewall rules.
+    pub group_firewalls: GroupFirewalls,
     /// Whether pool networking is enabled. Without it, instances have no addresses for peers to reach.
     is_enabled: bool,
     /// The instances that each peer last announced.
@@ -106,7 +111,7 @@ pub struct ClusterNetwork {
 }
 
 impl ClusterNetwork {
-    /// Loads the cached remote instances. Does not change the host's network.
+    /// Loads the cached remote instances and the groups' firewall rules. Does not change the host's network.
     pub fn new(
         paths: &AgentPaths,
         host_info: &Arc<HostInfoCache>,
@@ -114,11 +119,11 @@ impl ClusterNetwork {
         events: &Arc<EventLog>,
         network: &Arc<PoolNetwork>,
         services: &Arc<ServiceRegistry>,
-    ) -> Self {
+    ) -> Result<Self, FileError> {
         let announced_file = paths.runtime_dir.join("neighbours.json");
         let announced_file = StateFile::new(announced_file, 1, OnCorruption::Discard);
         let announced = announced_file.load_or_log();
-        Self {
+        Ok(Self {
             state_dir: paths.state_dir.clone(),
             announced_file,
             host_info: Arc::clone(host_info),
@@ -126,6 +131,7 @@ impl ClusterNetwork {
             events: Arc::clone(events),
             network: Arc::clone(network),
             services: Arc::clone(services),
+            group_firewalls: GroupFirewalls::open(&paths.state_dir, network)?,
             is_enabled: false,
             announced: Mutex::new(announced.unwrap_or_default()),
             peer_networks: PeerNetworks::load(&paths.runtime_dir),
@@ -134,7 +140,7 @@ impl ClusterNetwork {
             ingress_ports: Mutex::default(),
             announcement: watch::Sender::new(None),
             wake: Notify::new(),
-        }
+        })
     }
 
     /// Sets whether pool networking is enabled. The cluster network depends on it.
@@ -290,6 +296,11 @@ impl ClusterNetwork {
     /// Returns the cached information about this host.
     pub fn host_info(&self) -> &Arc<HostInfoCache> {
         &self.host_info
+    }
+
+    /// Returns this host's instance network.
+    pub fn network(&self) -> &PoolNetwork {
+        &self.network
     }
 
     /// Returns this host's etcd credentials, or `None` if it has not joined.

@@ -32,10 +32,10 @@ impl GuestNetwork {
     /// Those of [`Self::without_taps`], if the host cannot provide it.
     pub async fn allocate(context: &ReconcilerContext, record: &InstanceRecord) -> Result<Self, ApiError> {
         if context.start_checks.facts.current().network != NetworkMode::Pool {
-            return Self::without_taps(record, NetworkFallback::from_host_facts(context));
+            return Self::without_taps(context, record, NetworkFallback::from_host_facts(context));
         }
         let allocated = Self::with_taps(context, record).await;
-        allocated.or_else(|fallback| Self::without_taps(record, Some(fallback)))
+        allocated.or_else(|fallback| Self::without_taps(context, record, Some(fallback)))
     }
 
     async fn with_taps(
@@ -63,13 +63,20 @@ impl GuestNetwork {
     /// for user-mode networking.
     ///
     /// # Errors
-    /// Fails if a NIC outside the pool network is connected.
+    /// Fails if a NIC outside the pool network is connected, or if the instance or its group has firewall rules.
     pub fn without_taps(
+        context: &ReconcilerContext,
         record: &InstanceRecord,
         fallback: Option<NetworkFallback>,
     ) -> Result<Self, ApiError> {
         if network_fallback::needs_taps(&record.spec) {
-            return Err(fallback.unwrap_or_else(NetworkFallback::configured).to_error());
+            let fallback = fallback.unwrap_or_else(NetworkFallback::configured);
+            return Err(fallback.to_error("a NIC on the LAN or on an isolated network"));
+        }
+        if context.network.needs_filtering(&record.spec) {
+            let fallback = fallback.unwrap_or_else(NetworkFallback::configured);
+            let error = fallback.to_error("an instance with firewall rules, its own or its group's,");
+            return Err(error.with("why", "firewall"));
         }
         Ok(Self {
             fallback,

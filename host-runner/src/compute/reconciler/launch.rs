@@ -3,7 +3,6 @@
 
 use api::{
     ApiError, BootProgress, DiskSpec, ErrorCode, FirstBootProgress, HypervisorChoice, HypervisorRequest,
-    PortForward,
 };
 
 use super::disk_steps::{self, run_disk_io};
@@ -21,6 +20,7 @@ use crate::images::direct_boot::{self, DirectBootError};
 use crate::images::{BootFiles, KernelFiles};
 use crate::network::NetworkError;
 use crate::state::db::{InstanceDbError, InstanceRecord, LaunchRecord};
+use crate::state::port_forwards::{PortForwards, Transport};
 use crate::state::registry::InstanceRecords;
 use crate::storage::disks::Disk;
 use crate::sys::blocking::spawn_blocking_thread;
@@ -190,7 +190,7 @@ impl GuestLauncher<'_> {
                 .get(describe(choice.kind).wire_name)
                 .cloned()
                 .unwrap_or_default(),
-            ports: Vec::new(),
+            ports: PortForwards::default(),
             cgroup: GuestCgroup::default(),
             restores_state: record.is_incoming() || record.intent.resume_from.is_some(),
             memory_file: (record.intent.resume_from)
@@ -226,7 +226,7 @@ impl GuestLauncher<'_> {
                 && let Err(error) = attach(context, hypervisor, &order).await
             {
                 let fallback = NetworkFallback::from_setup_error(&error);
-                network = GuestNetwork::without_taps(record, Some(fallback)).map_err(|_| {
+                network = GuestNetwork::without_taps(context, record, Some(fallback)).map_err(|_| {
                     LaunchFailure::Setup(ApiError::new(ErrorCode::NoNetwork, error.to_string()))
                 })?;
                 order.nics = network.nics(record, choice.accelerated);
@@ -302,7 +302,7 @@ async fn record_launch(
     order: &LaunchConfig,
     network: &GuestNetwork,
     refused: &[u16],
-) -> Result<Option<Vec<PortForward>>, LaunchFailure> {
+) -> Result<Option<PortForwards>, LaunchFailure> {
     let run = record.intent.run;
     let address = network.address;
     let previous_address = (record.launch.as_ref())
@@ -344,11 +344,15 @@ async fn record_launch(
             return Ok(None);
         };
         context.network.release_ports(record.id, records);
-        let previous = ports::previous_ports(&current, &context.released_ports);
-        let mut others = ports::used_by_others(&current, records, &context.boot_id);
-        others.assigned.extend(refused);
-        launch.ports = ports::choose(&mut current, &previous, others).map_err(LaunchFailure::Hypervisor)?;
-        chosen = Some(launch.ports.clone());
+        let previous = ports::previous_ports(&current, Transport::Tcp, &context.released_ports);
+        let mut choose = |transport| {
+            let previous = ports::previous_ports(&current, transport, &context.released_ports);
+            let mut others = ports::used_by_others(&current, transport, records, &context.boot_id);
+            others.assigned.extend(refused);
+            ports::choose(&mut current, &previous, others).map_err(LaunchFailure::Hypervisor)
+        };
+        (launch.ports, launch.udp_ports) = (choose(Transport::Tcp)?, choose(Transport::Udp)?);
+        chosen = Some(launch.port_forwards());
         for port in launch.ports.iter_mut().filter(|port| port.open) {
             let old = previous.iter().find(|old| old.guest == port.guest);
             port.pool = old.and_then(|old| old.pool);

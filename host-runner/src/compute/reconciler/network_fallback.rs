@@ -54,12 +54,10 @@ impl NetworkFallback {
         Self::new(cause, "fix that on the host (`host-runner doctor` checks it)")
     }
 
-    /// Builds the error for an instance that requires pool networking.
-    pub fn to_error(&self) -> ApiError {
+    /// Builds the error for a `subject` that requires pool networking.
+    pub fn to_error(&self, subject: &str) -> ApiError {
         let Self { cause, remedy } = self;
-        let message = format!(
-            "a NIC on the LAN or on an isolated network needs pool networking, but {cause}; {remedy}"
-        );
+        let message = format!("{subject} needs pool networking, but {cause}; {remedy}");
         ApiError::new(ErrorCode::NoNetwork, message).with("remedy", remedy.as_str())
     }
 

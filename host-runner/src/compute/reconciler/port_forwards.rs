@@ -10,6 +10,7 @@ use api::{ApiError, ErrorCode, InstanceSpec, PortForward, PortForwardSpec};
 use super::{ReconcilerContext, ports};
 use crate::hypervisor::{Guest, HypervisorError, PortReservations, allocate_ports, candidate_ports};
 use crate::state::db::{InstanceDbError, InstanceRecord, LaunchRecord};
+use crate::state::port_forwards::{PortForwards, Transport};
 use crate::state::registry::InstanceRecords;
 
 /// Bounds the search for a host port when the hypervisor refuses every one.
@@ -19,7 +20,7 @@ const MAX_REFUSED_PORTS: usize = 32;
 #[derive(Debug, Default)]
 pub struct PortForwarder {
     /// The forwards that the hypervisor is known to have.
-    applied: Option<Vec<PortForward>>,
+    applied: Option<PortForwards>,
     /// Whether the hypervisor's forwards have been compared with the database since attaching to the guest.
     is_checked: bool,
     /// Host ports that the hypervisor could not bind, and the spec generation for which it tried.
@@ -63,16 +64,19 @@ impl PortForwarder {
             self.generation = record.generation;
             self.refused.clear();
         }
-        if !satisfies(&launch.ports, &record.spec.ports) && self.update_record(context, record).await? {
+        let is_satisfied =
+            |transport: Transport| satisfies(launch.forwards(transport), transport.requests(&record.spec));
+        if !Transport::ALL.into_iter().all(is_satisfied) && self.update_record(context, record).await? {
             return Ok(true);
         }
-        if launch.has_port || self.applied.as_ref() == Some(&launch.ports) {
+        let forwards = launch.port_forwards();
+        if launch.has_port || self.applied.as_ref() == Some(&forwards) {
             return Ok(false);
         }
         self.applied = None;
         let is_first_check = !std::mem::replace(&mut self.is_checked, true);
-        match guest.set_port_forwards(&launch.ports).await {
-            Ok(()) => self.applied = Some(launch.ports.clone()),
+        match guest.set_port_forwards(&forwards).await {
+            Ok(()) => self.applied = Some(forwards),
             Err(HypervisorError::PortTaken { port }) if self.refused.len() < MAX_REFUSED_PORTS => {
                 self.refused.insert(port);
                 return self.update_record(context, record).await;
@@ -80,7 +84,7 @@ impl PortForwarder {
             // The first check only covers a change that an earlier agent left unfinished.
             Err(error) if is_first_check => {
                 tracing::debug!(%error, "cannot check the guest's port forwards");
-                self.applied = Some(launch.ports.clone());
+                self.applied = Some(forwards);
             }
             Err(error) => self.problem = Some(not_applied(&error.to_api())),
         }
@@ -101,17 +105,19 @@ impl PortForwarder {
             let Some(launch) = &current.launch else {
                 return Ok(None);
             };
-            let others = ports::used_by_others(&current, records, &context.boot_id);
-            let (assigned, error) = assign(&current.spec.ports, launch, others, &self.refused);
-            self.problem = error.map(|error| self.explain(&error));
-            changed = assigned != launch.ports;
+            let [(tcp, tcp_error), (udp, udp_error)] = Transport::ALL.map(|transport| {
+                let others = ports::used_by_others(&current, transport, records, &context.boot_id);
+                assign(transport.requests(&current.spec), launch, others, &self.refused)
+            });
+            self.problem = tcp_error.or(udp_error).map(|error| self.explain(&error));
+            changed = tcp != launch.ports || udp != launch.udp_ports;
             if !changed {
                 return Ok(None);
             }
             // A removed port must be free by the time the API reports the removal.
             context.network.release_ports(record.id, records);
             if let Some(launch) = &mut current.launch {
-                launch.ports = assigned;
+                (launch.ports, launch.udp_ports) = (tcp, udp);
             }
             Ok(Some(current))
         };
@@ -162,9 +168,11 @@ pub fn check_port_change(
     let Some(launch) = record.launch.as_ref().filter(|launch| !launch.ended) else {
         return Ok(());
     };
-    let others = ports::used_by_others(record, records, &launch.boot_id);
-    let (_, error) = assign(&spec.ports, launch, others, &BTreeSet::new());
-    error.map_or(Ok(()), Err)
+    Transport::ALL.into_iter().try_for_each(|transport| {
+        let others = ports::used_by_others(record, transport, records, &launch.boot_id);
+        let (_, error) = assign(transport.requests(spec), launch, others, &BTreeSet::new());
+        error.map_or(Ok(()), Err)
+    })
 }
 
 fn fulfils(port: PortForward, request: PortForwardSpec) -> bool {
@@ -195,7 +203,11 @@ fn assign(
             && !refused.contains(&port.host)
             && !is_requested_by_another(port)
     };
-    let (mut assigned, released): (Vec<_>, Vec<_>) = launch.ports.iter().copied().partition(is_unchanged);
+    let (mut assigned, released): (Vec<_>, Vec<_>) = launch
+        .forwards(others.transport)
+        .iter()
+        .copied()
+        .partition(is_unchanged);
     others.assigned.extend(refused);
     others.assigned.extend(assigned.iter().map(|port| port.host));
     others.releasing.extend(released.iter().map(|port| port.host));

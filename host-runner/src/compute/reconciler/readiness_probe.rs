@@ -1,13 +1,16 @@
 //! TCP readiness probe for guests that print no login prompt on the serial console, such as appliances and
 //! Windows.
 
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use api::{BootProgress, Timestamp};
 use futures::future::join_all;
-use tokio::net::TcpStream;
+use nix::sys::socket::{setsockopt, sockopt};
+use tokio::net::{TcpSocket, TcpStream};
 
+use crate::network::PROBE_MARK;
 use crate::state::db::LaunchRecord;
 
 /// Time after power-on during which only the console signals readiness, because a port may accept connections
@@ -28,12 +31,21 @@ pub async fn accepts_connections(launch: &LaunchRecord, now: Timestamp) -> bool 
     let Some(address) = launch.address.filter(|_| should_probe) else {
         return false;
     };
-    let probes = launch.ports.iter().map(|port| {
-        let connect = TcpStream::connect(SocketAddr::from((address, port.guest)));
-        tokio::time::timeout(CONNECT_TIMEOUT, connect)
-    });
+    let probes = launch
+        .ports
+        .iter()
+        .map(|port| tokio::time::timeout(CONNECT_TIMEOUT, connect(SocketAddr::from((address, port.guest)))));
     let results = join_all(probes).await;
     results.iter().any(|result| matches!(result, Ok(Ok(_))))
+}
+
+/// Connects past the instance's firewall rules, which may admit only its real clients.
+async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = TcpSocket::new_v4()?;
+    if let Err(error) = setsockopt(&socket, sockopt::Mark, &PROBE_MARK) {
+        tracing::debug!(%error, "cannot exempt the readiness probe from firewall rules");
+    }
+    socket.connect(address).await
 }
 
 #[cfg(test)]

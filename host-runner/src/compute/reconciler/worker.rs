@@ -681,7 +681,8 @@ impl InstanceWorker {
         if !matches!(state, RunState::Running | RunState::Paused) {
             return None;
         }
-        (self.port_forwarder.problem().cloned())
+        (self.context.network.firewall_problem(record))
+            .or_else(|| self.port_forwarder.problem().cloned())
             .or_else(|| network_fallback::warning(&self.context, record))
             .or_else(|| self.live_hardware.problem().cloned())
     }

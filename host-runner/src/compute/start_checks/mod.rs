@@ -25,6 +25,7 @@ use crate::hypervisor::{HypervisorError, Hypervisors};
 use crate::images::downloads::DownloadManager;
 use crate::images::{BootFiles, BootMethod, ImageError, ImageRef, ImageStore};
 use crate::state::db::InstanceRecord;
+use crate::state::port_forwards::Transport;
 use crate::state::registry::{InstanceRecords, InstanceRegistry};
 use crate::state::validation;
 use crate::storage::pools::StorageStatus;
@@ -549,36 +550,50 @@ pub fn check_ports_free(
     spec: &InstanceSpec,
     records: &InstanceRecords,
 ) -> Result<(), InstanceError> {
-    for port in spec.ports.iter().filter_map(|request| request.host) {
-        let holder = records
-            .values()
-            .find(|other| other.id != id && uses_host_port(other, port));
-        if let Some(holder) = holder {
-            return Err(InstanceError::PortTaken {
-                port,
-                holder: holder.spec.name.clone(),
-            });
+    match find_port_conflict(id, spec, records) {
+        Some((_, port, holder)) => Err(InstanceError::PortTaken { port, holder }),
+        None => Ok(()),
+    }
+}
+
+/// Returns the first fixed host port that another instance uses, and that instance's name.
+fn find_port_conflict(
+    id: Uuid,
+    spec: &InstanceSpec,
+    records: &InstanceRecords,
+) -> Option<(Transport, u16, String)> {
+    for transport in Transport::ALL {
+        for port in transport.requests(spec).iter().filter_map(|request| request.host) {
+            let mut others = records.values().filter(|other| other.id != id);
+            if let Some(holder) = others.find(|other| uses_host_port(other, transport, port)) {
+                return Some((transport, port, holder.spec.name.clone()));
+            }
         }
     }
-    Ok(())
+    None
 }
 
 /// Releases the fixed host ports that are allocated to other instances, if the instance [may be given
 /// different ones](crate::state::db::InstanceIntent::may_reassign_ports). Pure.
 pub fn release_conflicting_ports(record: &mut InstanceRecord, records: &InstanceRecords) {
     while record.intent.may_reassign_ports
-        && let Err(InstanceError::PortTaken { port, .. }) = check_ports_free(record.id, &record.spec, records)
+        && let Some((transport, port, _)) = find_port_conflict(record.id, &record.spec, records)
     {
-        record.release_fixed_port(port);
+        record.release_fixed_port(transport, port);
     }
 }
 
-fn uses_host_port(record: &InstanceRecord, port: u16) -> bool {
-    let fixed = record.spec.ports.iter().any(|request| request.host == Some(port));
-    let assigned = record
-        .launch
-        .as_ref()
-        .is_some_and(|launch| launch.ports.iter().any(|forward| forward.host == port));
+fn uses_host_port(record: &InstanceRecord, transport: Transport, port: u16) -> bool {
+    let fixed = transport
+        .requests(&record.spec)
+        .iter()
+        .any(|request| request.host == Some(port));
+    let assigned = record.launch.as_ref().is_some_and(|launch| {
+        launch
+            .forwards(transport)
+            .iter()
+            .any(|forward| forward.host == port)
+    });
     (fixed && record.memory_allocated() > Mib::ZERO) || (assigned && record.may_be_running())
 }
 

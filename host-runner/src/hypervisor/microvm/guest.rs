@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use api::{Consistency, HypervisorKind, Mib, PortForward};
+use api::{Consistency, HypervisorKind, Mib};
 use async_trait::async_trait;
 use microvm_api::{
     BackingChainRequest, DiskRequest, OverlayRequest, Route, RunState, SnapshotRequest, VmStatus,
@@ -28,6 +28,7 @@ use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::hypervisor::process::{self, ProcessHandle};
 use crate::hypervisor::{Guest, GuestIoCounters, GuestReport, HypervisorError};
 use crate::state::device_name::device_name;
+use crate::state::port_forwards::PortForwards;
 use crate::storage::disks::DiskFile;
 use crate::storage::volume::LiveSnapshot;
 use crate::sys::fs::{file_error, remove_file_if_exists, write_private};
@@ -425,7 +426,7 @@ impl Guest for MicrovmGuest {
         .await
     }
 
-    async fn set_port_forwards(&mut self, ports: &[PortForward]) -> Result<(), HypervisorError> {
+    async fn set_port_forwards(&mut self, ports: &PortForwards) -> Result<(), HypervisorError> {
         let Some(network) = &mut self.network else {
             return Err(control_error(
                 "find the guest's passt process",

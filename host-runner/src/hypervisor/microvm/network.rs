@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use api::{HypervisorKind, PortForward};
+use api::HypervisorKind;
 use serde::{Deserialize, Serialize};
 use tokio::net::UnixListener;
 use tokio::time::{Instant, sleep};
@@ -30,6 +30,7 @@ use super::vm_config::NETWORK_SOCKET;
 use crate::hypervisor::cgroups::GuestCgroup;
 use crate::hypervisor::process::{self, ProcessHandle, SpawnOptions};
 use crate::hypervisor::{HypervisorError, guest_user};
+use crate::state::port_forwards::PortForwards;
 use crate::sys::fs::{FileError, remove_file_if_exists, write_private};
 use crate::sys::process_stat::process_start_ticks;
 
@@ -51,7 +52,7 @@ pub struct PasstNetwork {
     dir: PathBuf,
     /// `None` once its exit has been handled.
     passt: Option<ProcessHandle>,
-    ports: Vec<PortForward>,
+    ports: PortForwards,
     /// Listens for the VMM's reconnection while passt is down.
     listener: Option<UnixListener>,
     last_restart: Option<Instant>,
@@ -65,17 +66,18 @@ struct PasstRecord {
     /// Process start time, to detect PID reuse.
     #[serde(rename = "began_ticks")]
     start_ticks: Option<u64>,
-    ports: Vec<PortForward>,
+    #[serde(flatten)]
+    ports: PortForwards,
 }
 
 impl PasstRecord {
     /// Builds the record for a newly spawned passt. Without it, the next agent would assume that passt is
     /// down and wait for a reconnection that never comes.
-    fn for_process(process: &ProcessHandle, ports: &[PortForward]) -> Self {
+    fn for_process(process: &ProcessHandle, ports: &PortForwards) -> Self {
         Self {
             pid: Some(process.pid()),
             start_ticks: process_start_ticks(process.pid()),
-            ports: ports.to_vec(),
+            ports: ports.clone(),
         }
     }
 
@@ -87,9 +89,9 @@ impl PasstRecord {
 }
 
 /// Records a guest's port forwards before launch, in case another agent has to start its network.
-pub fn record_ports(dir: &Path, ports: &[PortForward]) -> Result<(), FileError> {
+pub fn record_ports(dir: &Path, ports: &PortForwards) -> Result<(), FileError> {
     let record = PasstRecord {
-        ports: ports.to_vec(),
+        ports: ports.clone(),
         ..PasstRecord::default()
     };
     record.write(dir)
@@ -97,11 +99,11 @@ pub fn record_ports(dir: &Path, ports: &[PortForward]) -> Result<(), FileError> 
 
 impl PasstNetwork {
     /// Wraps the passt process of a newly launched guest.
-    pub fn new(dir: &Path, passt: ProcessHandle, ports: &[PortForward]) -> Self {
+    pub fn new(dir: &Path, passt: ProcessHandle, ports: &PortForwards) -> Self {
         Self {
             dir: dir.to_owned(),
             passt: Some(passt),
-            ports: ports.to_vec(),
+            ports: ports.clone(),
             listener: None,
             last_restart: None,
         }
@@ -151,17 +153,17 @@ impl PasstNetwork {
     pub async fn set_ports(
         &mut self,
         passt: &Path,
-        ports: &[PortForward],
+        ports: &PortForwards,
         cgroup: &GuestCgroup,
     ) -> Result<(), HypervisorError> {
-        if self.ports != ports {
+        if self.ports != *ports {
             if let Some(old) = self.passt.as_ref().filter(|passt| !passt.has_exited()) {
                 let failed = |err| control_error("stop passt", err);
                 old.kill().map_err(failed)?;
                 let exited = tokio::time::timeout(PORT_RELEASE_TIMEOUT, old.exited()).await;
                 exited.map_err(|elapsed| failed(elapsed.into()))?;
             }
-            self.ports = ports.to_vec();
+            self.ports.clone_from(ports);
             self.last_restart = None;
         }
         self.restart_if_exited(passt, cgroup).await?;
@@ -242,7 +244,7 @@ pub async fn start_passt(
     passt: &Path,
     dir: &Path,
     connection: UnixStream,
-    ports: &[PortForward],
+    ports: &PortForwards,
     cgroup: &GuestCgroup,
 ) -> Result<ProcessHandle, HypervisorError> {
     // passt uses epoll and expects a blocking socket, as it gets with QEMU.
@@ -269,7 +271,7 @@ pub async fn start_passt(
     // Check for an exit first: if passt has exited, a listener on its ports belongs to another process.
     while process.has_exited()
         || !has_seccomp_filter(process.pid()).unwrap_or(true)
-        || !ports.iter().all(|port| has_listener(*port))
+        || !ports.forwards().all(has_listener)
     {
         if process.has_exited() {
             return Err(startup_error(
@@ -293,9 +295,9 @@ pub async fn start_passt(
 
 /// Waits until the ports have no listener; the previous passt may still be exiting. A remaining listener
 /// would be mistaken for the new passt.
-async fn wait_for_free_ports(ports: &[PortForward]) -> Result<(), HypervisorError> {
+async fn wait_for_free_ports(ports: &PortForwards) -> Result<(), HypervisorError> {
     let started = Instant::now();
-    while let Some(taken) = ports.iter().find(|port| has_listener(**port)) {
+    while let Some((_, taken)) = ports.forwards().find(|forward| has_listener(*forward)) {
         if started.elapsed() > PORT_RELEASE_TIMEOUT {
             return Err(HypervisorError::PortTaken { port: taken.host });
         }
@@ -361,6 +363,7 @@ mod tests {
             open: false,
         }];
         let ports = allocate_ports(&requests, &[], &PortReservations::default(), candidate_ports()).unwrap();
+        let ports = PortForwards::only_tcp(&ports);
         let (mut guest, connection) = UnixStream::pair().unwrap();
         let process = start_passt(
             Path::new(super::super::PASST),
@@ -371,7 +374,7 @@ mod tests {
         )
         .await
         .unwrap();
-        assert!(has_listener(ports[0]));
+        assert!(ports.forwards().any(has_listener));
         let (_other_guest, connection) = UnixStream::pair().unwrap();
         let cgroup = GuestCgroup::default();
         let second = start_passt(
@@ -382,7 +385,7 @@ mod tests {
             &cgroup,
         );
         let error = second.await.unwrap_err();
-        assert!(matches!(error, HypervisorError::PortTaken { port } if port == ports[0].host));
+        assert!(matches!(error, HypervisorError::PortTaken { port } if port == ports.tcp[0].host));
         guest.write_all(&dhcp_discover()).unwrap();
         guest.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
         let offer = next_packet(&mut guest);
@@ -392,14 +395,21 @@ mod tests {
         tokio::time::timeout(Duration::from_secs(10), process.exited())
             .await
             .unwrap();
-        assert!(!has_listener(ports[0]));
+        assert!(!ports.forwards().any(has_listener));
     }
     #[tokio::test]
     async fn passt_exit_is_detected_without_port_forwards() {
         let dir = tempfile::tempdir().unwrap();
         let (_guest, connection) = UnixStream::pair().unwrap();
         let cgroup = GuestCgroup::default();
-        let starting = start_passt(Path::new("/bin/false"), dir.path(), connection, &[], &cgroup);
+        let no_ports = PortForwards::default();
+        let starting = start_passt(
+            Path::new("/bin/false"),
+            dir.path(),
+            connection,
+            &no_ports,
+            &cgroup,
+        );
         let error = starting.await.unwrap_err();
         assert!(matches!(error, HypervisorError::PasstExited { .. }), "{error}");
     }
@@ -414,6 +424,7 @@ mod tests {
             open: false,
         }];
         let ports = allocate_ports(&requests, &[], &PortReservations::default(), candidate_ports()).unwrap();
+        let ports = PortForwards::only_tcp(&ports);
         assert!(PasstNetwork::adopt(dir.path()).is_none());
         record_ports(dir.path(), &ports).unwrap();
         let mut next = PasstNetwork::adopt(dir.path()).unwrap();
@@ -425,7 +436,7 @@ mod tests {
         let (restarted, _vmm) =
             tokio::join!(next.restart_if_exited(passt, &cgroup), reconnect_as_vmm(&socket));
         restarted.unwrap();
-        assert!(next.is_up() && has_listener(ports[0]));
+        assert!(next.is_up() && ports.forwards().any(has_listener));
 
         // If passt exits again immediately, the next restart is delayed.
         next.passt.as_ref().unwrap().kill().unwrap();
@@ -447,7 +458,13 @@ mod tests {
             open: false,
         });
         let ports = allocate_ports(&requests, &[], &PortReservations::default(), candidate_ports()).unwrap();
-        let (before, after) = ports.split_at(1);
+        let ports = PortForwards::only_tcp(&ports);
+        // The second forward is for UDP.
+        let before = &PortForwards::only_tcp(&ports.tcp[..1]);
+        let after = &PortForwards {
+            tcp: Vec::new(),
+            udp: ports.tcp[1..].to_vec(),
+        };
         let (_vmm, connection) = UnixStream::pair().unwrap();
         let first = start_passt(passt, dir.path(), connection, before, &cgroup)
             .await
@@ -463,8 +480,8 @@ mod tests {
             reconnect_as_vmm(&socket)
         );
         changed.unwrap();
-        assert!(has_listener(after[0]) && !has_listener(before[0]));
-        assert_eq!(PasstNetwork::adopt(dir.path()).unwrap().ports, after);
+        assert!(after.forwards().all(has_listener) && !before.forwards().any(has_listener));
+        assert_eq!(PasstNetwork::adopt(dir.path()).unwrap().ports, *after);
     }
 
     /// Simulates a VMM that retries connecting after passt exits, and sends the guest's ARP reply.
@@ -491,6 +508,7 @@ mod tests {
             open: false,
         }];
         let ports = allocate_ports(&requests, &[], &PortReservations::default(), candidate_ports()).unwrap();
+        let ports = PortForwards::only_tcp(&ports);
         let (_vmm, connection) = UnixStream::pair().unwrap();
         let first = start_passt(passt, dir.path(), connection, &ports, &cgroup)
             .await
@@ -505,7 +523,7 @@ mod tests {
             let (restarted, vmm) =
                 tokio::join!(next.restart_if_exited(passt, &cgroup), reconnect_as_vmm(&socket));
             restarted.unwrap();
-            assert!(next.is_up() && has_listener(ports[0]));
+            assert!(next.is_up() && ports.forwards().any(has_listener));
             let adopted = PasstNetwork::adopt(dir.path()).unwrap();
             assert!(adopted.is_up(), "next agent should adopt the new passt");
             drop(vmm);

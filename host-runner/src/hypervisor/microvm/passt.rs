@@ -9,6 +9,7 @@ use api::PortForward;
 
 use crate::hypervisor::HypervisorError;
 use crate::network::{PortReservation, forward_listen_address};
+use crate::state::port_forwards::{PortForwards, Transport};
 
 /// The same addresses as in QEMU's user-mode network, so a guest sees the same network on both hypervisors.
 const GUEST_IP: &str = "10.0.2.15";
@@ -18,16 +19,17 @@ const GATEWAY_MAC: &str = "52:55:0a:00:02:02";
 
 /// Builds the error for a passt that failed to start. Detects a port conflict by binding the port, because
 /// passt's messages vary between releases.
-pub fn startup_error(log: String, exit_status: String, ports: &[PortForward]) -> HypervisorError {
-    match ports.iter().find(|port| is_port_in_use(**port)) {
-        Some(taken) => HypervisorError::PortTaken { port: taken.host },
+pub fn startup_error(log: String, exit_status: String, ports: &PortForwards) -> HypervisorError {
+    match ports.forwards().find(|forward| is_port_in_use(*forward)) {
+        Some((_, taken)) => HypervisorError::PortTaken { port: taken.host },
         None => HypervisorError::PasstExited { exit_status, log },
     }
 }
 
 /// Returns whether the forward's host address and port are already bound.
-fn is_port_in_use(port: PortForward) -> bool {
-    PortReservation::bind(port.host, port.open).is_err_and(|err| err.kind() == io::ErrorKind::AddrInUse)
+fn is_port_in_use((transport, port): (Transport, PortForward)) -> bool {
+    PortReservation::bind_for(transport, port.host, port.open)
+        .is_err_and(|err| err.kind() == io::ErrorKind::AddrInUse)
 }
 
 /// Builds arguments that every passt release since 2023 accepts:
@@ -38,7 +40,7 @@ fn is_port_in_use(port: PortForward) -> bool {
 ///   looking for `--fd` at the first non-option argument and then closes the descriptor.
 /// - `--stderr` is omitted because it is due to be removed. In the foreground, all releases log startup
 ///   errors there anyway.
-pub fn passt_arguments(connection: RawFd, ports: &[PortForward], has_route: bool) -> Vec<OsString> {
+pub fn passt_arguments(connection: RawFd, ports: &PortForwards, has_route: bool) -> Vec<OsString> {
     let mut arguments = vec![format!("--fd={connection}")];
     arguments.extend(["--foreground", "--quiet", "--ipv4-only"].map(str::to_owned));
     arguments.extend([
@@ -52,12 +54,15 @@ pub fn passt_arguments(connection: RawFd, ports: &[PortForward], has_route: bool
         // reach the guest.
         arguments.push("--interface=lo".to_owned());
     }
-    for PortForward {
-        guest, host, open, ..
-    } in ports
+    for (
+        transport,
+        PortForward {
+            guest, host, open, ..
+        },
+    ) in ports.forwards()
     {
-        let address = forward_listen_address(*open);
-        arguments.push(format!("--tcp-ports={address}/{host}:{guest}"));
+        let address = forward_listen_address(open);
+        arguments.push(format!("--{}-ports={address}/{host}:{guest}", transport.name()));
     }
     arguments.into_iter().map(OsString::from).collect()
 }
@@ -101,17 +106,20 @@ fn has_more_filters(child_status: &str, parent: &str) -> Option<bool> {
 }
 
 /// Returns whether any process listens on the forward's host address and port.
-pub fn has_listener(port: PortForward) -> bool {
-    fs::read_to_string("/proc/net/tcp").is_ok_and(|table| contains_listener(&table, port))
+pub fn has_listener(forward: (Transport, PortForward)) -> bool {
+    let table = fs::read_to_string(format!("/proc/net/{}", forward.0.name()));
+    table.is_ok_and(|table| contains_listener(&table, forward))
 }
 
-/// Searches the contents of `/proc/net/tcp` for the local address in state `0A` (LISTEN).
-fn contains_listener(table: &str, port: PortForward) -> bool {
+/// Searches the contents of `/proc/net/tcp` or `/proc/net/udp` for the local address in state `0A` (LISTEN) or `07`
+/// (unconnected).
+fn contains_listener(table: &str, (transport, port): (Transport, PortForward)) -> bool {
+    let state = if transport == Transport::Tcp { "0A" } else { "07" };
     let address = u32::from_ne_bytes(forward_listen_address(port.open).octets());
     let local_address = format!("{address:08X}:{:04X}", port.host);
     table.lines().any(|line| {
         let mut fields = line.split_whitespace().skip(1);
-        fields.next() == Some(&local_address) && fields.nth(1) == Some("0A")
+        fields.next() == Some(&local_address) && fields.nth(1) == Some(state)
     })
 }
 
@@ -136,7 +144,7 @@ mod tests {
 
     #[test]
     fn forwards_bind_to_loopback_by_default() {
-        let command_line = passt_arguments(7, &PORTS, true);
+        let command_line = passt_arguments(7, &PortForwards::only_tcp(&PORTS), true);
         let [.., first, second] = command_line.as_slice() else {
             panic!("{command_line:?}");
         };
@@ -148,7 +156,7 @@ mod tests {
     #[test]
     fn loopback_is_used_without_default_route() {
         assert!(
-            passt_arguments(7, &[], false)
+            passt_arguments(7, &PortForwards::default(), false)
                 .iter()
                 .any(|argument| argument == "--interface=lo")
         );
@@ -181,11 +189,16 @@ mod tests {
     #[test]
     fn listener_must_match_address_port_and_state() {
         let table = "  sl  local_address rem_address   st\n   0: 0100007F:1F90 00000000:0000 0A 0\n   1: 0100007F:1F91 0100007F:9999 01 0\n   2: 00000000:1F92 00000000:0000 0A 0";
-        let forward = |host, open| PortForward {
-            guest: 80,
-            host,
-            open,
-            pool: None,
+        let forward = |host, open| {
+            (
+                Transport::Tcp,
+                PortForward {
+                    guest: 80,
+                    host,
+                    open,
+                    pool: None,
+                },
+            )
         };
         assert!(contains_listener(table, forward(8080, false)));
         assert!(

@@ -18,6 +18,7 @@ use super::network::start_passt;
 use super::passt::has_listener;
 use crate::hypervisor::HypervisorError;
 use crate::hypervisor::cgroups::GuestCgroup;
+use crate::state::port_forwards::PortForwards;
 
 /// Shell helpers. `find` parses `--fd=N` or `--fd N` into `fd`, stopping where `$1` specifies. `close_others`
 /// closes every other descriptor above 2.
@@ -99,7 +100,8 @@ async fn every_release_starts_or_reports_why_not() {
         };
         let start = async |ports: &[PortForward]| {
             let (guest, connection) = UnixStream::pair().unwrap();
-            let started = start_passt(&passt, dir.path(), connection, ports, &GuestCgroup::default()).await;
+            let ports = PortForwards::only_tcp(ports);
+            let started = start_passt(&passt, dir.path(), connection, &ports, &GuestCgroup::default()).await;
             started.map(|process| (guest, process))
         };
 

@@ -487,7 +487,7 @@ mod tests {
     #[test]
     fn forwards_bind_to_loopback_by_default() {
         let mut config = launch_config();
-        config.ports = vec![
+        config.ports.tcp = vec![
             PortForward {
                 guest: 80,
                 host: 8080,
@@ -501,16 +501,19 @@ mod tests {
                 pool: None,
             },
         ];
+        config.ports.udp = config.ports.tcp[..1].to_vec();
         assert_eq!(
             values(&config, Accelerator::Tcg, "-netdev"),
-            ["user,id=net,hostfwd=tcp:127.0.0.1:8080-:80,hostfwd=tcp:127.0.0.1:2222-:22"]
+            [
+                "user,id=net,hostfwd=tcp:127.0.0.1:8080-:80,hostfwd=tcp:127.0.0.1:2222-:22,hostfwd=udp:127.0.0.1:8080-:80"
+            ]
         );
     }
 
     #[test]
     fn tap_nic_has_no_host_forwards() {
         let mut config = launch_config();
-        config.ports = vec![PortForward {
+        config.ports.tcp = vec![PortForward {
             guest: 80,
             host: 8080,
             open: false,

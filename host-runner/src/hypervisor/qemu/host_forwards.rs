@@ -10,11 +10,13 @@ use super::qmp::Qmp;
 use crate::hypervisor::HypervisorError;
 use crate::network::forward_listen_address;
 use crate::state::device_name::device_name;
+use crate::state::port_forwards::{PortForwards, Transport};
 
 const OPERATION: &str = "change the guest's port forwards";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct HostForward {
+    transport: Transport,
     address: Ipv4Addr,
     host: u16,
     guest: u16,
@@ -24,10 +26,16 @@ impl HostForward {
     /// Parses a line of `info usernet`: state, descriptor, host address and port, guest address and port.
     fn parse(line: &str) -> Option<Self> {
         let fields: Vec<&str> = line.split_whitespace().collect();
-        let &["TCP[HOST_FORWARD]", _, address, host, _, guest, ..] = fields.as_slice() else {
+        let &[state, _, address, host, _, guest, ..] = fields.as_slice() else {
             return None;
         };
+        let transport = match state {
+            "TCP[HOST_FORWARD]" => Transport::Tcp,
+            "UDP[HOST_FORWARD]" => Transport::Udp,
+            _ => return None,
+        };
         Some(Self {
+            transport,
             address: if address == "*" {
                 Ipv4Addr::UNSPECIFIED
             } else {
@@ -41,29 +49,44 @@ impl HostForward {
 
 impl Qmp {
     /// Sets the forwards of the first NIC to `ports`. Established connections stay open.
-    pub(super) async fn set_host_forwards(&mut self, ports: &[PortForward]) -> Result<(), HypervisorError> {
+    pub(super) async fn set_host_forwards(&mut self, ports: &PortForwards) -> Result<(), HypervisorError> {
         let netdev = device_name("net", 0);
         let listed = self.execute_hmp("info usernet").await?;
         let current: Vec<HostForward> = listed.lines().filter_map(HostForward::parse).collect();
-        let to_forward = |port: &PortForward| HostForward {
+        let to_forward = |(transport, port): (Transport, PortForward)| HostForward {
+            transport,
             address: forward_listen_address(port.open),
             host: port.host,
             guest: port.guest,
         };
-        let desired: Vec<HostForward> = ports.iter().map(to_forward).collect();
-        for HostForward { address, host, .. } in current.iter().filter(|forward| !desired.contains(forward)) {
+        let desired: Vec<HostForward> = ports.forwards().map(to_forward).collect();
+        for HostForward {
+            transport,
+            address,
+            host,
+            ..
+        } in current.iter().filter(|forward| !desired.contains(forward))
+        {
+            let protocol = transport.name();
             let reply = self
-                .execute_hmp(&format!("hostfwd_remove {netdev} tcp:{address}:{host}"))
+                .execute_hmp(&format!("hostfwd_remove {netdev} {protocol}:{address}:{host}"))
                 .await?;
             if !reply.trim_end().ends_with("removed") {
                 return Err(hmp_error(&reply));
             }
         }
-        for HostForward { address, host, guest } in
-            desired.iter().filter(|forward| !current.contains(forward))
+        for HostForward {
+            transport,
+            address,
+            host,
+            guest,
+        } in desired.iter().filter(|forward| !current.contains(forward))
         {
+            let protocol = transport.name();
             let reply = self
-                .execute_hmp(&format!("hostfwd_add {netdev} tcp:{address}:{host}-:{guest}"))
+                .execute_hmp(&format!(
+                    "hostfwd_add {netdev} {protocol}:{address}:{host}-:{guest}"
+                ))
                 .await?;
             if reply.contains("set up host forwarding rule") {
                 return Err(HypervisorError::PortTaken { port: *host });

@@ -48,7 +48,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use api::{Consistency, HardwareVirtualization, HypervisorKind, Mib, PortForward};
+use api::{Consistency, HardwareVirtualization, HypervisorKind, Mib};
 use async_trait::async_trait;
 use serde::Deserialize as _;
 use tokio::net::UnixStream;
@@ -88,6 +88,7 @@ use super::{
 use crate::hypervisor::GuestStatus;
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::state::device_name::device_name;
+use crate::state::port_forwards::PortForwards;
 use crate::storage::disks::DiskFile;
 use crate::storage::volume::LiveSnapshot;
 use crate::sys::blocking::spawn_blocking_thread;
@@ -260,13 +261,13 @@ impl QemuDriver {
 }
 
 /// Returns the host port that QEMU failed to bind, according to its log.
-fn failed_forward_port(log: &str, ports: &[PortForward]) -> Option<u16> {
+fn failed_forward_port(log: &str, ports: &PortForwards) -> Option<u16> {
     let error_line = log
         .lines()
         .find(|line| line.contains("set up host forwarding rule"))?;
     ports
-        .iter()
-        .map(|port| port.host)
+        .forwards()
+        .map(|(_, port)| port.host)
         .find(|host| error_line.contains(&format!(":{host}-")))
 }
 
@@ -813,7 +814,7 @@ impl Guest for QemuGuest {
         self.free_root_ports > 0
     }
 
-    async fn set_port_forwards(&mut self, ports: &[PortForward]) -> Result<(), HypervisorError> {
+    async fn set_port_forwards(&mut self, ports: &PortForwards) -> Result<(), HypervisorError> {
         let result = self.qmp().await?.set_host_forwards(ports).await;
         self.disconnect_on_timeout(result)
     }
@@ -876,19 +877,20 @@ mod tests {
     #[test]
     fn failed_forward_is_parsed_from_log() {
         let ports = [
-            PortForward {
+            api::PortForward {
                 guest: 80,
                 host: 8080,
                 open: false,
                 pool: None,
             },
-            PortForward {
+            api::PortForward {
                 guest: 22,
                 host: 2222,
                 open: false,
                 pool: None,
             },
         ];
+        let ports = PortForwards::only_tcp(&ports);
         let log = "qemu-system-x86_64: -netdev user,id=net,hostfwd=…: Could not set up host forwarding rule 'tcp:127.0.0.1:2222-:22'";
         assert_eq!(failed_forward_port(log, &ports), Some(2222));
         assert_eq!(failed_forward_port("something else", &ports), None);

@@ -3,7 +3,7 @@
 
 use std::fmt::Write as _;
 
-use api::{BootDeviceKind, NicModel, PortForward};
+use api::{BootDeviceKind, NicModel};
 
 use super::arguments::CommandLine;
 use super::hardware::PinnedHardware;
@@ -13,6 +13,7 @@ use super::{boot_order, guest_os, machine_type};
 use crate::hypervisor::{GuestNic, LaunchConfig};
 use crate::network::forward_listen_address;
 use crate::state::device_name::device_name;
+use crate::state::port_forwards::PortForwards;
 
 /// Each queue pair takes a vhost thread and two interrupt vectors, and more than this rarely helps.
 const QUEUE_PAIRS_MAX: u32 = 8;
@@ -111,11 +112,17 @@ fn backend(config: &LaunchConfig, hardware: &PinnedHardware, nic: &GuestNic, ind
     backend
 }
 
-fn user_backend(name: &str, ports: &[PortForward]) -> String {
+fn user_backend(name: &str, ports: &PortForwards) -> String {
     let mut backend = format!("user,id={name}");
-    for port in ports {
+    for (transport, port) in ports.forwards() {
         let address = forward_listen_address(port.open);
-        let _ = write!(backend, ",hostfwd=tcp:{address}:{}-:{}", port.host, port.guest);
+        let _ = write!(
+            backend,
+            ",hostfwd={}:{address}:{}-:{}",
+            transport.name(),
+            port.host,
+            port.guest
+        );
     }
     backend
 }

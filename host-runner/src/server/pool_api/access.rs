@@ -31,6 +31,8 @@ const RULES: &[(&str, &str, &[UserRole])] = &[
     ("POST", "/v1/instances/{id}/reset", MANAGE),
     ("PUT", "/v1/instances/{id}/hardware", MANAGE),
     ("DELETE", "/v1/instances/{id}/pending-hardware", MANAGE),
+    ("GET", "/v1/instances/{id}/firewall", EVERYONE),
+    ("PUT", "/v1/instances/{id}/firewall", MANAGE),
     ("POST", "/v1/instances/{id}/start", OPERATE),
     ("POST", "/v1/instances/{id}/stop", OPERATE),
     ("POST", "/v1/instances/{id}/restart", OPERATE),
@@ -108,7 +110,9 @@ pub fn check_group_token(method: &Method, below_instance: &[&str], path: &str) -
     match (method, below_instance) {
         (&Method::GET | &Method::HEAD | &Method::DELETE, _)
         | (&Method::POST, ["start" | "stop" | "restart"] | ["snapshots", _, "revert" | "clone"])
-        | (&Method::PUT, [] | ["hardware" | "copy" | "move"] | ["snapshots" | "exports", _]) => Ok(()),
+        | (&Method::PUT, [] | ["hardware" | "firewall" | "copy" | "move"] | ["snapshots" | "exports", _]) => {
+            Ok(())
+        }
         _ => {
             let message = format!("a token that is restricted to groups cannot {method} {path}");
             Err(ApiError::new(ErrorCode::NotAllowed, message))
@@ -164,6 +168,8 @@ mod tests {
         assert!(check_role(Admin, &Method::POST, &["v1", "instances", "7", "start"]).is_ok());
         assert!(check_role(Admin, &Method::POST, &["v1", "instances", "7", "start", "now"]).is_err());
         assert!(check_role(Admin, &Method::PATCH, &["v1", "instances", "7"]).is_err());
+        // A group's rules can open the isolation, so no user may set them.
+        assert!(check_role(Owner, &Method::PUT, &["v1", "firewall-groups", "mei-1"]).is_err());
         assert!(check_role(UserRole::Unknown, &Method::GET, &["v1", "me"]).is_err());
 
         assert!(check_group_token(&Method::POST, &["snapshots", "8", "clone"], "").is_ok());

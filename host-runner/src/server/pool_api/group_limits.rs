@@ -17,6 +17,7 @@ use super::find_instance;
 use super::principal::Principal;
 use crate::network::{DNS_PORT, ETCD_PEER_PORT};
 use crate::server::instance_change::InstanceChange;
+use crate::state::port_forwards::Transport;
 
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 /// The ports of the cluster network and the cluster store.
@@ -94,7 +95,7 @@ fn undoes_pending_access(current: &InstanceSpec, pending: &HardwareConfig, chang
 }
 
 /// Host and virtual IP ports of services and of other groups' instances. They are collected from all hosts
-/// because instances migrate.
+/// because instances migrate. A number is reserved for both TCP and UDP.
 #[derive(Debug, Default)]
 struct ReservedPorts {
     /// Ports in use. Hosts skip these when they pick a port automatically.
@@ -108,19 +109,16 @@ impl ReservedPorts {
         let published = instance
             .ports
             .iter()
+            .chain(&instance.udp_ports)
             .flat_map(|port| [Some(port.host), port.pool]);
         self.in_use.extend(published.flatten());
-        if instance.ports.is_empty() {
+        let requests = || instance.spec.ports.iter().chain(instance.spec.udp_ports());
+        if instance.ports.is_empty() && instance.udp_ports.is_empty() {
             // Reserve the ports that the instance most likely had and will request at its next start.
-            let open = instance
-                .spec
-                .ports
-                .iter()
-                .filter(|port| port.open && port.host.is_none());
+            let open = requests().filter(|port| port.open && port.host.is_none());
             self.in_use.extend(open.map(|port| port.guest));
         }
-        self.requested
-            .extend(instance.spec.ports.iter().filter_map(|port| port.host));
+        self.requested.extend(requests().filter_map(|port| port.host));
     }
 }
 
@@ -168,11 +166,17 @@ fn check_spec(
     reserved: &ReservedPorts,
 ) -> Result<(), Denial> {
     check_hardware(spec, granted)?;
-    let is_new = |port: &&PortForwardSpec| !granted.is_some_and(|granted| granted.ports.contains(port));
-    spec.ports
-        .iter()
-        .filter(is_new)
-        .try_for_each(|port| check_port(*port, reserved))
+    for transport in Transport::ALL {
+        let granted = granted
+            .map(|granted| transport.requests(granted))
+            .unwrap_or_default();
+        let mut added = transport
+            .requests(spec)
+            .iter()
+            .filter(|port| !granted.contains(port));
+        added.try_for_each(|port| check_port(*port, reserved))?;
+    }
+    Ok(())
 }
 
 fn check_hardware(spec: &InstanceSpec, granted: Option<&InstanceSpec>) -> Result<(), Denial> {

@@ -5,6 +5,8 @@
 
 use api::{Autostart, InstanceSpec, Placement, PortForwardSpec};
 
+use crate::state::port_forwards::Transport;
+
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denial {
     /// Names are unique in the pool, so a free choice would reveal and block the names of others.
@@ -63,11 +65,14 @@ pub fn check(
         return Err(Denial::Placement);
     }
 
-    let is_allowed_port = |port: &PortForwardSpec| {
-        (!port.open && port.host.is_none()) || granted.is_some_and(|granted| granted.ports.contains(port))
-    };
-    if !spec.ports.iter().all(is_allowed_port) {
-        return Err(Denial::Port);
+    for transport in Transport::ALL {
+        let is_allowed_port = |port: &PortForwardSpec| {
+            (!port.open && port.host.is_none())
+                || granted.is_some_and(|granted| transport.requests(granted).contains(port))
+        };
+        if !transport.requests(spec).iter().all(is_allowed_port) {
+            return Err(Denial::Port);
+        }
     }
 
     let current_nics = current
@@ -135,6 +140,7 @@ mod tests {
             ("autostart", json!({"delay_s": 3600}), "placement"),
             ("ports", json!([{"guest": 8080, "open": true}]), "ports"),
             ("ports", json!([{"guest": 80, "host": 8080}]), "ports"),
+            ("udp_ports", json!([{"guest": 5353, "open": true}]), "ports"),
             (
                 "hardware",
                 json!({"nics": [{"mac": "bc:24:11:00:00:0a"}]}),

@@ -20,6 +20,7 @@ use uuid::Uuid;
 
 use super::mirror::{Mirror, MirrorPhase};
 use crate::state::mac_address::MacAddress;
+use crate::state::port_forwards::{PortForwards, Transport};
 
 /// Desired state of an instance. It changes only on request, or when the guest exits on its own.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,6 +94,9 @@ pub struct InstanceIntent {
     /// The original requests of the port forwards that were reassigned.
     #[serde(rename = "ports_given_up", default, skip_serializing_if = "Vec::is_empty")]
     pub reassigned_ports: Vec<PortForwardSpec>,
+    /// The same for UDP.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reassigned_udp_ports: Vec<PortForwardSpec>,
     /// For an orphaned instance, the name of the instance that owned these disks before it was restarted from
     /// a replica or backup.
     #[serde(rename = "left_of", default, skip_serializing_if = "Option::is_none")]
@@ -328,6 +332,7 @@ impl InstanceIntent {
             recovered: None,
             may_reassign_ports: false,
             reassigned_ports: Vec::new(),
+            reassigned_udp_ports: Vec::new(),
             orphan_of: None,
             was_running: false,
             reinstalled_as: None,
@@ -344,6 +349,7 @@ impl InstanceIntent {
         (self.incoming_migration, self.recovered) = (None, None);
         (self.may_reassign_ports, self.defers_hardware) = (false, false);
         self.reassigned_ports.clear();
+        self.reassigned_udp_ports.clear();
         self.wanted_running = true;
         self.run = self.run.saturating_add(1);
     }
@@ -398,6 +404,22 @@ pub struct LaunchRecord {
 }
 
 impl LaunchRecord {
+    /// Returns the port forwards of one protocol.
+    pub fn forwards(&self, transport: Transport) -> &[PortForward] {
+        match transport {
+            Transport::Tcp => &self.ports,
+            Transport::Udp => &self.udp_ports,
+        }
+    }
+
+    /// Returns the port forwards of both protocols.
+    pub fn port_forwards(&self) -> PortForwards {
+        PortForwards {
+            tcp: self.ports.clone(),
+            udp: self.udp_ports.clone(),
+        }
+    }
+
     /// Returns the instance's ports on the pool's virtual IP, which stay reserved while it is stopped.
     pub fn pool_ports(&self) -> Vec<VirtualIpPort> {
         let to_pool_port = |port: &PortForward| {
@@ -646,10 +668,16 @@ impl InstanceRecord {
     }
 
     /// Lets the host assign a port to the forward that requested `port`, which is in use.
-    pub fn release_fixed_port(&mut self, port: u16) {
-        let mut requests = self.spec.ports.iter_mut();
-        if let Some(request) = requests.find(|request| request.host == Some(port)) {
-            self.intent.reassigned_ports.push(*request);
+    pub fn release_fixed_port(&mut self, transport: Transport, port: u16) {
+        let (requests, reassigned) = match transport {
+            Transport::Tcp => (self.spec.ports.as_mut_slice(), &mut self.intent.reassigned_ports),
+            Transport::Udp => (
+                self.spec.udp_ports.as_deref_mut().unwrap_or_default(),
+                &mut self.intent.reassigned_udp_ports,
+            ),
+        };
+        if let Some(request) = requests.iter_mut().find(|request| request.host == Some(port)) {
+            reassigned.push(*request);
             request.host = None;
             self.generation = self.generation.saturating_add(1);
         }

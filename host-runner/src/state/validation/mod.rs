@@ -2,6 +2,7 @@
 //! come from [the API contract](api::SPEC_BOUNDS).
 
 pub mod devices;
+mod firewall;
 mod hardware;
 mod networks;
 pub mod windows_setup;
@@ -15,7 +16,10 @@ use api::{
     StopInstance, StopMode, TakeSnapshot,
 };
 
+pub use self::firewall::check_firewall;
+
 use self::hardware::HardwareViolation;
+use crate::state::port_forwards::Transport;
 use crate::state::user_data::{self, UserDataError};
 
 /// Maximum length of a hostname label (RFC 1123).
@@ -74,9 +78,19 @@ pub enum ValidationError {
     /// A schedule is invalid.
     #[error("{field} {0}", field = .0.field())]
     Schedule(ScheduleError),
+    /// A firewall rule is invalid.
+    #[error("firewall rule {number}, {field}: {reason}")]
+    FirewallRule {
+        /// Position of the rule, counting from 1.
+        number: usize,
+        field: &'static str,
+        reason: String,
+    },
     /// Two port forwards use the same port.
     #[error("{side} port {port} is forwarded twice")]
     DuplicatePort {
+        /// `ports` or `udp_ports`.
+        field: &'static str,
         /// "guest" or "host".
         side: &'static str,
         port: u16,
@@ -112,6 +126,7 @@ impl ValidationError {
             }
             Self::InvalidNic { field, .. }
             | Self::UnknownValue { field, .. }
+            | Self::DuplicatePort { field, .. }
             | Self::Hardware(HardwareViolation { field, .. }) => {
                 ApiError::new(ErrorCode::MalformedRequest, message).with("field", *field)
             }
@@ -121,8 +136,8 @@ impl ValidationError {
             Self::Schedule(error) => {
                 ApiError::new(ErrorCode::MalformedRequest, message).with("field", error.field())
             }
-            Self::DuplicatePort { .. } => {
-                ApiError::new(ErrorCode::MalformedRequest, message).with("field", "ports")
+            Self::FirewallRule { field, .. } => {
+                ApiError::new(ErrorCode::MalformedRequest, message).with("field", format!("firewall.{field}"))
             }
         }
     }
@@ -138,7 +153,8 @@ pub fn check_name(given: &str) -> Result<(), ValidationError> {
     check_label("name", given)
 }
 
-fn check_label(field: &'static str, given: &str) -> Result<(), ValidationError> {
+/// Checks that `given`, the value of `field`, has the syntax of an instance name.
+pub fn check_label(field: &'static str, given: &str) -> Result<(), ValidationError> {
     let invalid = |rule| {
         Err(ValidationError::InvalidName {
             field,
@@ -179,21 +195,27 @@ fn check_count<T>(field: &'static str, list: &[T], bounds: Bounds) -> Result<(),
     check_range(field, u32::try_from(list.len()).unwrap_or(u32::MAX), bounds)
 }
 
-fn check_ports(spec: &InstanceSpec) -> Result<(), ValidationError> {
-    check_count("ports", &spec.ports, SPEC_BOUNDS.ports)?;
+fn check_ports(spec: &InstanceSpec, transport: Transport) -> Result<(), ValidationError> {
+    let [field, guest_field, host_field] = match transport {
+        Transport::Tcp => ["ports", "ports.guest", "ports.host"],
+        Transport::Udp => ["udp_ports", "udp_ports.guest", "udp_ports.host"],
+    };
+    check_count(field, transport.requests(spec), SPEC_BOUNDS.ports)?;
     let (mut guest_ports, mut host_ports) = (HashSet::new(), HashSet::new());
-    for port in &spec.ports {
-        check_range("ports.guest", u32::from(port.guest), PORT_BOUNDS)?;
+    for port in transport.requests(spec) {
+        check_range(guest_field, u32::from(port.guest), PORT_BOUNDS)?;
         if !guest_ports.insert(port.guest) {
             return Err(ValidationError::DuplicatePort {
+                field,
                 side: "guest",
                 port: port.guest,
             });
         }
         let Some(host) = port.host else { continue };
-        check_range("ports.host", u32::from(host), PORT_BOUNDS)?;
+        check_range(host_field, u32::from(host), PORT_BOUNDS)?;
         if !host_ports.insert(host) {
             return Err(ValidationError::DuplicatePort {
+                field,
                 side: "host",
                 port: host,
             });
@@ -317,7 +339,9 @@ pub fn check_create(body: &CreateInstance) -> Result<(), ValidationError> {
     hardware::check(spec)?;
     devices::check(spec.hardware())?;
     windows_setup::check(spec)?;
-    check_ports(spec)?;
+    check_ports(spec, Transport::Tcp)?;
+    check_ports(spec, Transport::Udp)?;
+    check_firewall(spec.firewall())?;
     check_range(
         "autostart.priority",
         spec.autostart.priority,

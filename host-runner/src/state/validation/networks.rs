@@ -110,7 +110,7 @@ fn check_pool_network(spec: &InstanceSpec) -> Result<(), ValidationError> {
     if spec.is_on_pool_network() {
         return Ok(());
     }
-    if !spec.ports.is_empty() {
+    if !spec.ports.is_empty() || !spec.udp_ports().is_empty() {
         return invalid(
             "ports",
             "port forwards need a pool address; remove them, or put the first NIC on the pool network",
