@@ -64,6 +64,7 @@ impl ReplicationManager {
         if let Some(record) = &record {
             self.check_can_keep_mirror(record, request.machine).await?;
             self.check_reaches_ceph(record, request.machine).await?;
+            self.check_keeps_firewall(record, request.machine).await?;
         }
         let is_new = record.is_some_and(|record| {
             record

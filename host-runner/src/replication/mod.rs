@@ -30,6 +30,7 @@ mod claims;
 mod cpu_compatibility;
 mod disk_move;
 mod error;
+mod firewall;
 mod gc;
 mod guest_socket;
 mod images;

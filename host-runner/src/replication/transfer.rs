@@ -296,30 +296,6 @@ impl ReplicationManager {
         self.update_record(id, mark_deleting).await;
     }
 
-    /// Makes sure that the receiver can start the instance with all of its firewall rules and UDP port forwards. An
-    /// older agent would store the replica, and later start it without them.
-    async fn send_group_firewall(
-        &self,
-        client: &Client,
-        spec: &api::InstanceSpec,
-    ) -> Result<(), ReplicationError> {
-        let group = self.network.group_firewall(spec);
-        if group.is_none() && spec.firewall.is_none() && spec.udp_ports.is_none() {
-            return Ok(());
-        }
-        let context = RequestContext::generate();
-        let known = match client.group_firewalls(&context).await {
-            Err(error) if error.to_api().code == api::ErrorCode::NoSuchEndpoint => {
-                return Err(ReplicationError::FirewallUnsupported);
-            }
-            known => known?,
-        };
-        if let Some(group) = group.filter(|group| !known.contains(group)) {
-            client.merge_group_firewall(&context, &group).await?;
-        }
-        Ok(())
-    }
-
     /// Offers the checkpoint and uploads missing files until the receiver has them all.
     pub(super) async fn upload_checkpoint(
         &self,
@@ -346,7 +322,7 @@ impl ReplicationManager {
             }
             omit_newer_sidecars(&mut offer.beside, &mut offer.files);
         }
-        self.send_group_firewall(client, &record.spec).await?;
+        self.prepare_firewall(client, &record).await?;
         let (mut offers, mut retries) = (0, 0);
         while offers < OFFERS_MAX {
             let response = match client.offer_replica(&context, id, &offer).await {
