@@ -16,6 +16,7 @@ use uuid::Uuid;
 
 use crate::app::App;
 use crate::clock;
+use crate::cluster::firewall;
 use crate::cluster::ingress;
 use crate::cluster::notifications;
 use crate::cluster::pool_sync::SyncSchedule;
@@ -79,6 +80,7 @@ async fn sync_shared_state(app: &App, schedule: &mut SyncSchedule) {
         let context = RequestContext::generate();
         backup_jobs::sync(app, &context, &hosts).await;
         directory::sync_quietly(app, &context, &hosts).await;
+        firewall::sync_quietly(app, &context, &hosts).await;
     }
 }
 

@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use crate::app::App;
 use crate::cluster::membership::connected_memberships;
+use crate::contract::ConnectionState;
 
 /// How often the copies are compared while the same hosts stay connected.
 const SYNC_INTERVAL: Duration = Duration::from_secs(60);
@@ -37,6 +38,23 @@ impl SyncSchedule {
 pub(crate) fn pool_members(app: &App, host: Uuid) -> Vec<Uuid> {
     let mut pools = connected_pools(app).into_values();
     pools.find(|hosts| hosts.contains(&host)).unwrap_or_default()
+}
+
+/// Returns the connected hosts of the pool, preferring a pool that has a cluster network.
+pub(crate) fn managed_hosts(app: &App) -> Vec<Uuid> {
+    let first = app.pool().read(|view| {
+        let connected = view
+            .hosts()
+            .filter(|host| matches!(host.connection, ConnectionState::Connected { .. }));
+        let agents = connected.filter_map(|host| Some((host.id, host.info.as_ref()?)));
+        let members = agents.filter(|(_, info)| info.door.is_none());
+        members
+            .min_by_key(|(_, info)| (info.links.is_none(), info.pool.is_none()))
+            .map(|(host, _)| host)
+    });
+    let Some(first) = first else { return Vec::new() };
+    let others = pool_members(app, first).into_iter().filter(|host| *host != first);
+    std::iter::once(first).chain(others).collect()
 }
 
 /// Returns the connected hosts by pool ID, except ingress gateways: they are not trusted to name a backup target, a

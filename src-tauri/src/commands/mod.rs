@@ -12,6 +12,7 @@ use tracing::Instrument as _;
 use uuid::Uuid;
 
 use crate::app::App;
+use crate::cluster::firewall;
 use crate::cluster::ha;
 use crate::cluster::ingress;
 use crate::cluster::maintenance;
@@ -401,6 +402,18 @@ async fn run(app: &Arc<App>, context: &RequestContext, command: Command) -> Resu
             instance,
             policy,
         } => to_json(snapshot_schedule::set(app, context, host, instance, policy).await?),
+        Command::FirewallGet { host, instance } => {
+            to_json(firewall::of_instance(app, context, host, instance, None).await?)
+        }
+        Command::FirewallSet {
+            host,
+            instance,
+            request,
+        } => to_json(firewall::of_instance(app, context, host, instance, Some(request)).await?),
+        Command::GroupFirewallsList {} => to_json(firewall::list_groups(app, context).await?),
+        Command::GroupFirewallSet { group, request } => {
+            to_json(firewall::set_group(app, context, &group, &request).await?)
+        }
         Command::HardwareSet {
             host,
             instance,
@@ -660,6 +673,10 @@ fn wire_name(command: &Command) -> &'static str {
         Command::PortTunnelOpen { .. } => "port_open",
         Command::InstanceSnapshot { .. } => "instance_snapshot",
         Command::SnapshotScheduleSet { .. } => "snapshot_schedule_set",
+        Command::FirewallGet { .. } => "firewall_get",
+        Command::FirewallSet { .. } => "firewall_set",
+        Command::GroupFirewallsList {} => "group_firewalls_list",
+        Command::GroupFirewallSet { .. } => "group_firewall_set",
         Command::HardwareSet { .. } => "hardware_set",
         Command::HardwareDiscard { .. } => "hardware_discard",
         Command::DiskMove { .. } => "disk_move",
@@ -716,6 +733,7 @@ impl CommandTarget {
             Command::InstanceAct { host, instance, .. }
             | Command::InstanceSnapshot { host, instance, .. }
             | Command::SnapshotScheduleSet { host, instance, .. }
+            | Command::FirewallSet { host, instance, .. }
             | Command::HardwareSet { host, instance, .. }
             | Command::HardwareDiscard { host, instance }
             | Command::DiskMove { host, instance, .. }
@@ -787,6 +805,7 @@ impl CommandTarget {
             | Command::NotificationsSet { .. }
             | Command::NotificationsTest {}
             | Command::MetricsListenersSet { .. }
+            | Command::GroupFirewallSet { .. }
             | Command::SettingsSet { .. }
             | Command::TemplateSave { .. }
             | Command::TemplateRemove { .. }
@@ -817,6 +836,8 @@ impl CommandTarget {
             Command::HostSuggest {}
             | Command::TokensList {}
             | Command::MetricsListenersList {}
+            | Command::FirewallGet { .. }
+            | Command::GroupFirewallsList {}
             | Command::UsersList {}
             | Command::RosterDecode { .. }
             | Command::ClassPreview { .. }

@@ -7,10 +7,11 @@ use std::net::SocketAddr;
 
 use api::{
     ApiError, AuditPage, Autostart, BackupInfo, BackupLocation, ConsoleLogin, CreateToken, CreatedToken,
-    DeletedInstance, DownloadImage, HardwareConfig, HypervisorRequest, ImageDownload, IngressPort, Instance,
-    InstanceSpec, LogLine, MetricsRange, Mib, NetworkSpec, PoolToken, PortForwardSpec, PowerAction, Role,
-    SavedUser, ScalingSchedule, ServiceBudget, ServiceScale, ServiceSpec, SetPoolAutomation, SetUsers,
-    SnapshotPolicy, StackPlan, StackTemplate,
+    DeletedInstance, DownloadImage, FirewallStatus, GroupFirewall, HardwareConfig, HypervisorRequest,
+    ImageDownload, IngressPort, Instance, InstanceSpec, LogLine, MetricsRange, Mib, NetworkSpec, PoolToken,
+    PortForwardSpec, PowerAction, Role, SavedGroupFirewall, SavedUser, ScalingSchedule, ServiceBudget,
+    ServiceScale, ServiceSpec, SetFirewall, SetPoolAutomation, SetUsers, SnapshotPolicy, StackPlan,
+    StackTemplate,
 };
 use planner::placement::PlacementPreview;
 use serde::{Deserialize, Serialize};
@@ -416,6 +417,26 @@ pub enum Command {
         host: Uuid,
         instance: Uuid,
         action: SnapshotAction,
+    },
+    /// Returns an instance's firewall rules, its group's, and their hit counters.
+    FirewallGet {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        instance: Uuid,
+    },
+    /// Replaces an instance's firewall rules.
+    FirewallSet {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        instance: Uuid,
+        request: SetFirewall,
+    },
+    /// Lists the groups that have firewall rules.
+    GroupFirewallsList {},
+    /// Replaces a group's firewall rules on all connected hosts.
+    GroupFirewallSet {
+        group: String,
+        request: SetFirewall,
     },
     /// Sets an instance's snapshot schedule, or disables it if `policy` is `null`. Returns the instance.
     SnapshotScheduleSet {
@@ -1241,6 +1262,10 @@ pub struct CommandResults {
     deleted_list: Vec<RecycleBinItem>,
     instance_snapshot: Instance,
     snapshot_schedule_set: Instance,
+    firewall_get: FirewallStatus,
+    firewall_set: FirewallStatus,
+    group_firewalls_list: Vec<GroupFirewall>,
+    group_firewall_set: SavedGroupFirewall,
     file_send: FileUpload,
     file_send_cancel: bool,
     deleted_restore: Instance,
@@ -1290,8 +1315,10 @@ pub struct InstanceUpdate {
     pub hypervisor: Option<HypervisorRequest>,
     /// Public keys authorized for SSH login. Requires an image with cloud-init.
     pub ssh_keys: Option<Vec<String>>,
-    /// Port forwards.
+    /// TCP port forwards.
     pub ports: Option<Vec<PortForwardSpec>>,
+    /// UDP port forwards.
+    pub udp_ports: Option<Vec<PortForwardSpec>>,
     /// Network interfaces.
     pub networks: Option<Vec<NetworkSpec>>,
     /// Position in the start order after the host reboots.

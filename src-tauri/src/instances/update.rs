@@ -64,6 +64,7 @@ fn updated_spec(current: &InstanceSpec, change: InstanceUpdate) -> InstanceSpec 
         hypervisor,
         ssh_keys,
         ports,
+        udp_ports,
         networks,
         autostart,
         note,
@@ -87,6 +88,7 @@ fn updated_spec(current: &InstanceSpec, change: InstanceUpdate) -> InstanceSpec 
         cloud_init.ssh_keys = keys;
     }
     spec.ports = ports.unwrap_or(spec.ports);
+    spec.udp_ports = udp_ports.or(spec.udp_ports);
     spec.networks = networks.unwrap_or(spec.networks);
     spec.autostart = autostart.unwrap_or(spec.autostart);
     if let Some(note) = note {
@@ -109,6 +111,7 @@ fn requires_restart(current: &InstanceSpec, spec: &InstanceSpec, supports_disk_h
 
         placement: current.placement.clone(),
         ports: current.ports.clone(),
+        udp_ports: current.udp_ports.clone(),
         ..spec.clone()
     };
     needs_offline_disk_change || without_live_changes != *current

@@ -9,8 +9,7 @@ use futures::future::join_all;
 use uuid::Uuid;
 
 use crate::app::App;
-use crate::cluster::pool_sync::pool_members;
-use crate::contract::ConnectionState;
+use crate::cluster::pool_sync::managed_hosts;
 use crate::error::AppError;
 
 /// The latest users of the pool, and a host that has them.
@@ -53,23 +52,6 @@ pub(crate) async fn sync_quietly(app: &App, context: &RequestContext, hosts: &[U
     if let Err(error) = sync(app, context, hosts).await {
         tracing::debug!(%error, "cannot synchronize the pool's users");
     }
-}
-
-/// Returns the connected hosts of the pool, preferring a pool that has a cluster network.
-fn managed_hosts(app: &App) -> Vec<Uuid> {
-    let first = app.pool().read(|view| {
-        let connected = view
-            .hosts()
-            .filter(|host| matches!(host.connection, ConnectionState::Connected { .. }));
-        let agents = connected.filter_map(|host| Some((host.id, host.info.as_ref()?)));
-        let members = agents.filter(|(_, info)| info.door.is_none());
-        members
-            .min_by_key(|(_, info)| (info.links.is_none(), info.pool.is_none()))
-            .map(|(host, _)| host)
-    });
-    let Some(first) = first else { return Vec::new() };
-    let others = pool_members(app, first).into_iter().filter(|host| *host != first);
-    std::iter::once(first).chain(others).collect()
 }
 
 /// Merges the copies of `hosts` and updates those that differ. Returns the first host that is up to date, and

@@ -9,6 +9,7 @@
 mod backup_files;
 mod batch;
 mod commands;
+mod firewall;
 mod hardware;
 mod harness;
 mod history;

@@ -351,6 +351,7 @@ fn router(shared: Arc<SharedState>, imports: &MockImports) -> Router {
         .merge(imports.router::<Arc<SharedState>>())
         .merge(crate::backup_files::router::<Arc<SharedState>>())
         .merge(crate::prometheus::router::<Arc<SharedState>>())
+        .merge(crate::firewall::router::<Arc<SharedState>>())
         .route("/v1/snapshot", get(get_snapshot))
         .route("/v1/host", patch(update_host))
         .route("/v1/host/power", post(async || StatusCode::ACCEPTED))

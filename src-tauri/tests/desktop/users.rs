@@ -33,7 +33,7 @@ fn stored_names(agent: &MockAgent) -> Vec<String> {
 }
 
 /// Puts each agent into the pool with the given number, and waits until the app knows.
-async fn join_pools(fixture: &Fixture, agents: [(&MockAgent, u128); 2]) {
+pub async fn join_pools(fixture: &Fixture, agents: [(&MockAgent, u128); 2]) {
     for (agent, pool) in agents {
         agent.state().host.pool = Some(PoolMembership {
             id: Uuid::from_u128(pool),
