@@ -143,9 +143,9 @@ struct Nic {
 }
 
 impl Nic {
-    fn all_forwards(&self) -> Vec<(Transport, PortForward)> {
+    fn all_forwards(&self) -> std::vec::IntoIter<(Transport, PortForward)> {
         let (tcp, udp) = (self.forwards.clone(), self.udp_forwards.clone());
-        PortForwards { tcp, udp }.forwards().collect()
+        PortForwards { tcp, udp }.forwards()
     }
 
     fn from_record(record: &InstanceRecord) -> Option<Self> {
@@ -618,7 +618,7 @@ impl PoolNetwork {
     /// the time it is applied: by then a port may belong to the next guest.
     fn reserve_ports<'a>(&self, records: impl Iterator<Item = &'a InstanceRecord>) {
         let wanted = (records.filter_map(Nic::from_record)).flat_map(|nic| {
-            let forwards = nic.all_forwards().into_iter();
+            let forwards = nic.all_forwards();
             forwards.map(move |(transport, port)| (nic.instance, transport, port))
         });
         (self.reservations.lock().unwrap_or_else(PoisonError::into_inner)).set(wanted);

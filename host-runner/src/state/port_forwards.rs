@@ -50,8 +50,9 @@ impl PortForwards {
     }
 
     /// Returns all forwards, each with its protocol.
-    pub fn forwards(&self) -> impl Iterator<Item = (Transport, PortForward)> + '_ {
+    pub fn forwards(&self) -> std::vec::IntoIter<(Transport, PortForward)> {
         let tcp = self.tcp.iter().map(|port| (Transport::Tcp, *port));
-        tcp.chain(self.udp.iter().map(|port| (Transport::Udp, *port)))
+        let udp = self.udp.iter().map(|port| (Transport::Udp, *port));
+        tcp.chain(udp).collect::<Vec<_>>().into_iter()
     }
 }
