@@ -244,6 +244,22 @@ impl Contract1Response for NotificationTarget {
     fn to_contract_1(_answer: &mut Value) {}
 }
 
+impl Contract1Response for crate::RollingUpdate {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
+impl Contract1Response for crate::UpdatePreview {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
+impl Contract1Response for crate::HostUpdateStatus {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
+impl Contract1Response for crate::UpsStatus {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
 impl Contract1Response for PoolToken {
     fn to_contract_1(_answer: &mut Value) {}
 }
