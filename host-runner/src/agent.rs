@@ -28,7 +28,7 @@ use crate::compute::reconciler::{
     ReconcilerContext, ReleasedPorts,
 };
 use crate::compute::recycle_bin::{RecycleBin, run_purge_loop};
-use crate::compute::shutdown::shut_down_guests;
+use crate::compute::shutdown::shut_down_guests_in_order;
 use crate::compute::start_checks::AdmissionController;
 use crate::ha::HaManager;
 use crate::host::{self, HostError, HostInfoCache, HostProbe, HostProbeSettings};
@@ -59,6 +59,8 @@ use crate::sys::fs::FileError;
 use crate::sys::lockfile::{self, LockError};
 use crate::sys::paths::{AgentPaths, PathError};
 use crate::sys::runtime_dir::RuntimeDir;
+use crate::updates::{HostUpdater, UpdateCoordinator};
+use crate::ups::UpsMonitor;
 use crate::users::UserManager;
 use crate::vm_import::VmImporter;
 
@@ -229,8 +231,10 @@ impl RunningAgent {
         let name = |(id, record): (&Uuid, &InstanceRecord)| (*id, record.spec.name.clone());
         let names: BTreeMap<Uuid, String> =
             (self.registry.read(|records| records.iter().map(name).collect())).await;
+        let priority = |(id, record): (&Uuid, &InstanceRecord)| (*id, record.spec.autostart.priority);
+        let priorities: BTreeMap<Uuid, u32> = (self.registry.read(|records| records.iter().map(priority).collect())).await;
         self.stop().await;
-        shut_down_guests(&hypervisors, &files, &names, deadline)
+        shut_down_guests_in_order(&hypervisors, &files, &names, &priorities, deadline)
             .await
             .map(|_| ())
     }
@@ -377,7 +381,7 @@ fn build_api_state(
     config: &AgentConfig,
     core: CoreComponents,
     (tasks, stop): (&TaskTracker, &CancellationToken),
-) -> Result<server::ApiState, HostError> {
+) -> Result<server::ApiState, AgentError> {
     let AgentPaths {
         state_dir,
         runtime_dir,
@@ -409,8 +413,12 @@ fn build_api_state(
     let backups = BackupManager::open(state_dir, &instances, &replication, &leases, &users);
     let backups = Arc::new(backups);
     let (metrics_listener, listener_task) = MetricsListener::open(state_dir);
+    let ha = start_ha(config, &mesh, &replication, &leases, (tasks, stop));
+    let updater = HostUpdater::open(state_dir, &boot_id()?, &instances.admission.facts, &mesh, &ha, &events);
     let api = server::ApiState {
         audit: AuditLog::new(state_dir),
+        updates: UpdateCoordinator::open(state_dir, updater, &pool_view, &replication, &plan_executor),
+        ups: UpsMonitor::open(state_dir, &ha, &events),
         exports: ExportManager::open(state_dir, &instances, &images, (tasks, stop)),
         backup_browser: BackupBrowser::new(&backups, tasks, stop),
         backups,
@@ -419,7 +427,7 @@ fn build_api_state(
         plan_executor,
         auto_balancer: Arc::new(auto_balancer),
         pool_view,
-        ha: start_ha(config, &mesh, &replication, &leases, (tasks, stop)),
+        ha,
         notifier: Arc::new(Notifier::open(state_dir)),
         services: Arc::new(services),
         stream_permits: Arc::new(Semaphore::new(usize::from(server::EVENT_STREAMS_MAX))),
@@ -451,7 +459,7 @@ fn spawn_background_tasks(
     let health = HealthMonitor::new(admission, storage_pools, &api.notifier, &config.paths.state_dir);
     let health = health.with_sources(&api.backups, &api.ha, &api.replication);
     tasks.spawn(Arc::clone(&api.instances.task_log).run(stop.clone()));
-    tasks.spawn(health.run(stop.clone()));
+    tasks.spawn(health.with_ups(&api.ups).run(stop.clone()));
     tasks.spawn(run_sampling_loop(
         Arc::clone(&api.usage),
         Arc::clone(&api.instances),
@@ -477,6 +485,8 @@ fn spawn_background_tasks(
     tasks.spawn(Arc::clone(&api.replication).run_replica_gc(stop.clone()));
     tasks.spawn(Arc::clone(&api.replication).run_image_gc(stop.clone()));
     tasks.spawn(Arc::clone(&api.plan_executor).run(stop.clone()));
+    tasks.spawn(Arc::clone(&api.updates).run(stop.clone()));
+    tasks.spawn(Arc::clone(&api.ups).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.services).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.backups).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.backups).run_restore_tests(stop.clone()));

@@ -27,5 +27,7 @@ mod services;
 pub mod state;
 pub mod storage;
 pub mod sys;
+mod updates;
+mod ups;
 mod users;
 mod vm_import;

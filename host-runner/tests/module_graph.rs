@@ -14,7 +14,7 @@ use std::fs;
 use std::path::Path;
 
 /// The agent's top-level modules. Each may import only those before it.
-const DOMAINS: [&str; 20] = [
+const DOMAINS: [&str; 22] = [
     "sys",
     "state",
     "storage",
@@ -30,6 +30,8 @@ const DOMAINS: [&str; 20] = [
     "backup",
     "ha",
     "scheduler",
+    "updates",
+    "ups",
     "services",
     "monitoring",
     "server",

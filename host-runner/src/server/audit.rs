@@ -68,7 +68,7 @@ pub async fn record_request(State(api): State<ApiState>, request: Request, next:
         .filter(|_| {
             !matches!(
                 action,
-                AuditAction::ImportScan | AuditAction::BackupTargetsExchange
+                AuditAction::ImportScan | AuditAction::BackupTargetsExchange | AuditAction::HostUpdate
             )
         })
         .unwrap_or_default()
@@ -227,6 +227,10 @@ fn audit_action(method: &Method, route: &str) -> Option<AuditAction> {
         ("DELETE", "storages/{name}") => AuditAction::StorageRemove,
         ("PATCH", "host") => AuditAction::HostChange,
         ("POST", "host/power") => AuditAction::HostPower,
+        ("PUT", "rolling-updates/{id}") => AuditAction::RollingUpdateStart,
+        ("PUT", "host/update") => AuditAction::HostUpdate,
+        ("PUT", "ups") => AuditAction::UpsSet,
+        ("DELETE", "ups") => AuditAction::UpsDisable,
         ("PUT", "failover") => AuditAction::FailoverBegin,
         ("DELETE", "failover") => AuditAction::FailoverEnd,
         ("PUT", "upkeep") => AuditAction::UpkeepSet,
@@ -270,12 +274,13 @@ mod tests {
     fn every_mutating_route_is_audited_unless_exempt() {
         // A dry run, upload chunks (the request that starts the upload is audited), the end of reading a
         // backup, and the desktop app's automatic updates.
-        const EXEMPT: [(&str, &str); 8] = [
+        const EXEMPT: [(&str, &str); 9] = [
             ("delete", "/v1/backup-sessions/{id}"),
             ("delete", "/v1/backup-sessions/{id}/downloads/{download}"),
             ("post", "/v1/imports/uploads/{upload}/{file}"),
             ("delete", "/v1/imports/uploads/{upload}"),
             ("post", "/v1/stacks/{name}/plan"),
+            ("post", "/v1/rolling-updates/preview"),
             ("post", "/v1/downloads/{image}/file"),
             ("put", "/v1/pool"),
             ("put", "/v1/backups/templates"),

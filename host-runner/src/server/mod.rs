@@ -61,7 +61,9 @@ mod stacks;
 mod storage_pools;
 mod tasks;
 mod tokens;
+mod updates;
 mod upgrade;
+mod ups;
 mod users;
 mod vm_imports;
 
@@ -100,6 +102,8 @@ use crate::scheduler::executor::PlanExecutor;
 use crate::server::audit_log::AuditLog;
 use crate::services::ServiceManager;
 use crate::state::events::EventLog;
+use crate::updates::UpdateCoordinator;
+use crate::ups::UpsMonitor;
 use crate::users::UserManager;
 use crate::vm_import::VmImporter;
 
@@ -138,6 +142,8 @@ pub struct ApiState {
     pub plan_executor: Arc<PlanExecutor>,
     pub pool_view: Arc<PoolView>,
     pub auto_balancer: Arc<AutoBalancer>,
+    pub updates: Arc<UpdateCoordinator>,
+    pub ups: Arc<UpsMonitor>,
     pub notifier: Arc<Notifier>,
     pub usage: Arc<UsageMonitor>,
     /// The latest readings of the metrics recorder.
@@ -204,6 +210,8 @@ fn endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(plans::list))
         .routes(routes!(plans::execute, plans::set_paused, plans::cancel))
         .routes(routes!(power::set_power))
+        .merge(updates::endpoints())
+        .routes(routes!(ups::status, ups::set, ups::disable))
         .routes(routes!(log::lines))
         .routes(routes!(audit::page))
         .routes(routes!(notifications::target, notifications::set_target))
@@ -387,6 +395,9 @@ fn peer_endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(replication::enable, replication::disable))
         .routes(routes!(events::stream))
         .routes(routes!(power::suspend))
+        .routes(routes!(handlers::update_host))
+        .routes(routes!(updates::host_status, updates::start_operation))
+        .routes(routes!(updates::agent_package))
         .routes(routes!(handlers::reinstall))
         .routes(routes!(users::list, users::set))
         .routes(routes!(users::remove))

@@ -79,7 +79,7 @@ pub async fn retry(State(api): State<ApiState>, PathId(id): PathId) -> Result<St
     } = find(&api, id)?;
     let refusal = || {
         let reason = "only a failed, interrupted or cancelled download, replication, migration, backup, restore, \
-            restore test, snapshot, import or plan that has not been dismissed can be retried";
+            restore test, snapshot, import, rolling update or plan that has not been dismissed can be retried";
         wrong_state("retry", reason)
     };
     let subject = Uuid::parse_str(&key.subject).ok();
@@ -118,6 +118,7 @@ pub async fn retry(State(api): State<ApiState>, PathId(id): PathId) -> Result<St
             .await?;
         }
         (TaskKind::VmImport, Some(instance), _) => api.vm_imports.retry(instance).await?,
+        (TaskKind::RollingUpdate, Some(update), _) => api.updates.retry(update)?,
         (TaskKind::Plan, Some(plan), _) => {
             api.plan_executor.retry(plan)?;
             api.instances.task_log.dismiss(id);
@@ -154,6 +155,7 @@ async fn cancel(api: &ApiState, entry: &TaskEntry) -> Result<(), ErrorResponse> 
             })
             .await?;
         }
+        (TaskKind::RollingUpdate, Ok(update)) => api.updates.cancel(update)?,
         (TaskKind::Plan, Ok(plan)) => api.plan_executor.cancel_or_delete(plan).await,
         _ => entry.cancel.cancel(),
     }

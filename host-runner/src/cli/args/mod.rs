@@ -40,6 +40,8 @@ mod task;
 #[cfg(test)]
 mod tests;
 mod token;
+mod update;
+mod ups;
 mod user;
 
 use std::path::PathBuf;
@@ -110,6 +112,8 @@ pub use stack::{StackApplyArgs, StackCommand, StackKubeconfigArgs, StackNameArgs
 pub use storage::{ShareArgs, StorageAddCommand, StorageCommand};
 pub use task::{TaskCommand, TaskIdArgs, TaskListArgs, TaskShowArgs};
 pub use token::{TokenCommand, TokenCreateArgs, TokenListArgs, TokenPermission, TokenRevokeArgs};
+pub use update::{UpdateCommand, UpdateScopeArgs, UpdateStartArgs, UpdateStatusArgs, UpdateTrustArgs};
+pub use ups::{UpsCommand, UpsSetArgs, UpsStatusArgs};
 pub use user::{Clearable, RoleChoice, UserCommand, UserListArgs, UserNameArgs, UserSettingsArgs};
 
 /// Millpond host agent: runs and manages the instances (VMs) of a host.
@@ -256,6 +260,16 @@ pub enum Command {
     Backup {
         #[command(subcommand)]
         command: BackupCommand,
+    },
+    /// Update and reboot the hosts one at a time, while the instances keep running
+    Update {
+        #[command(subcommand)]
+        command: UpdateCommand,
+    },
+    /// Shut hosts down in order when their UPS runs low
+    Ups {
+        #[command(subcommand)]
+        command: UpsCommand,
     },
     /// Import VMs from Proxmox VE, libvirt, ESXi or files
     Import {

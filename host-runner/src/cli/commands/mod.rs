@@ -55,6 +55,8 @@ mod table;
 mod task;
 mod text_file;
 mod token;
+mod update;
+mod ups;
 mod user;
 mod wait;
 
@@ -156,6 +158,8 @@ pub async fn run(cli: Cli) -> ExitCode {
         Command::Task { command } => Box::pin(task::run(&cli.common, command)).await,
         Command::Device { command } => Box::pin(device::run(&cli.common, command)).await,
         Command::Folder { command } => folder::run(&cli.common, command),
+        Command::Update { command } => Box::pin(update::run(&cli.common, command)).await,
+        Command::Ups { command } => Box::pin(ups::run(&cli.common, command)).await,
         Command::User { command } => Box::pin(user::run(&cli.common, command)).await,
         Command::Token { command } => token::run(&cli.common, command).await,
         Command::Guests {

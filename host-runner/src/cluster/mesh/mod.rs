@@ -358,6 +358,17 @@ impl ClusterNetwork {
         self.clients().get(&host).cloned()
     }
 
+    /// Returns a client that accepts only the certificate in `member`, however the cluster configuration changes.
+    pub fn pinned_client(&self, member: &PoolMember) -> Option<Client> {
+        let keys = MeshKeys::load(&self.state_dir).ok()??;
+        let (peer_config, _, subnet) = parse_peer(&self.host_info.cluster_config().ok()?, member)?;
+        let pinned = PinnedCertificates::new(BTreeSet::from([peer_config.certificate.clone()]));
+        Some(Client::new(Arc::new(PeerConnector {
+            address: (subnet.mesh_address(), peer_config.port).into(),
+            tls: tls::client_config(&keys, pinned).ok()?,
+        })))
+    }
+
     /// Returns the ID of the calling host, or `None` if it has just left the pool.
     pub fn caller_host(&self, caller: &PeerIdentity) -> Option<Uuid> {
         let pool = self.host_info.cluster_config().ok()?;

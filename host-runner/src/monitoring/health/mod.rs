@@ -33,6 +33,7 @@ use crate::sys::clock::now;
 use crate::sys::log_buffer::errors_in_last_day;
 use crate::sys::periodic::Periodic;
 use crate::sys::state_file::set_aside_files;
+use crate::ups::UpsMonitor;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a storage pool must be unavailable before it is reported.
@@ -47,6 +48,7 @@ pub struct HealthMonitor {
     backups: Option<Arc<BackupManager>>,
     failover: Option<Arc<HaManager>>,
     replication: Option<watch::Receiver<Vec<Problem>>>,
+    ups: Option<watch::Receiver<Vec<Problem>>>,
     state_dir: PathBuf,
 }
 
@@ -65,6 +67,7 @@ impl HealthMonitor {
             backups: None,
             failover: None,
             replication: None,
+            ups: None,
             state_dir: state_dir.to_owned(),
         }
     }
@@ -85,6 +88,15 @@ impl HealthMonitor {
         }
     }
 
+    /// Also reports the problems of the host's UPS.
+    #[must_use]
+    pub fn with_ups(self, ups: &UpsMonitor) -> Self {
+        Self {
+            ups: Some(ups.problems()),
+            ..self
+        }
+    }
+
     /// Runs health checks until `cancel` is triggered.
     pub async fn run(self, cancel: CancellationToken) {
         let mut disk_usage = DiskUsageTracker::open(&self.state_dir);
@@ -94,6 +106,7 @@ impl HealthMonitor {
             .as_ref()
             .map(|failover| failover.unreachable_hosts());
         let mut replication = self.replication.clone();
+        let mut ups = self.ups.clone();
         let mut schedule = Periodic::fixed_rate(CHECK_INTERVAL, &cancel);
         loop {
             let source_changed = async {
@@ -101,6 +114,7 @@ impl HealthMonitor {
                     () = self.notifier.target_changed() => {}
                     () = changed(&mut unreachable_hosts) => {}
                     () = changed(&mut replication) => {}
+                    () = changed(&mut ups) => {}
                 }
             };
             if !schedule.next_pass_or(source_changed).await {
@@ -142,6 +156,7 @@ impl HealthMonitor {
                 }),
                 unreachable_hosts: latest(&mut unreachable_hosts),
                 replication: latest(&mut replication),
+                ups: latest(&mut ups),
                 unreadable_instances: self.registry.quarantined_rows().len(),
                 damaged_state_files,
                 agent_errors: errors_in_last_day(),

@@ -28,6 +28,7 @@ pub(super) struct HealthObservations<'a> {
     /// Unreachable hosts of the pool, if this host is the one responsible for reporting them.
     pub(super) unreachable_hosts: Vec<String>,
     pub(super) replication: Vec<Problem>,
+    pub(super) ups: Vec<Problem>,
     pub(super) unreadable_instances: usize,
     /// State files that were set aside as unreadable.
     pub(super) damaged_state_files: Vec<PathBuf>,
@@ -49,6 +50,7 @@ pub(super) fn ceph_problem(storage: &StorageStatus) -> Option<Problem> {
 /// Returns all problems that need attention, most urgent first.
 pub(super) fn evaluate(observations: &HealthObservations<'_>) -> Vec<Problem> {
     let mut problems = missing_capabilities(observations);
+    problems.extend(observations.ups.iter().cloned());
     let kernel = &observations.kernel;
     let unavailable = observations.unavailable_pools.iter().cloned();
     problems.extend(unavailable.map(|storage| Problem::StorageLost { storage }));
@@ -157,6 +159,7 @@ mod tests {
             backups: Vec::new(),
             unreachable_hosts: Vec::new(),
             replication: Vec::new(),
+            ups: Vec::new(),
             unreadable_instances: 0,
             damaged_state_files: Vec::new(),
             agent_errors: 0,

@@ -187,6 +187,7 @@ impl TaskEntry {
                 | Plan
                 | TaskKind::OffsiteCopy
                 | TaskKind::BackupBrowse
+                | TaskKind::RollingUpdate
                 | TaskKind::RestoreTest
                 | TaskKind::PoolArrival
                 | TaskKind::VmExport => true,
@@ -201,6 +202,8 @@ impl TaskEntry {
             };
         // An import stays interrupted only if it needs its password again.
         let can_retry_import = task.kind == TaskKind::VmImport && task.state != TaskState::Interrupted;
+        // A cancelled update has returned its host to service, so there is no step to continue at.
+        let can_retry_update = task.kind == TaskKind::RollingUpdate && task.state == TaskState::Failed;
         task.can_retry = (task.state.is_failure() || task.state == TaskState::Cancelled)
             && !task.dismissed
             && (matches!(
@@ -214,7 +217,8 @@ impl TaskEntry {
                     | TaskKind::RestoreTest
                     | Snapshot
                     | Plan
-            ) || can_retry_import);
+            ) || can_retry_import
+ || can_retry_update);
         if task.state != TaskState::Running && !task.can_retry {
             self.download = None;
         }

@@ -113,7 +113,15 @@ pub fn find_program(name: &str) -> Option<PathBuf> {
     find_executable(&search_path(), name)
 }
 
-fn search_path() -> OsString {
+/// Returns a shell script that upgrades all packages from the host's repositories, or `None` if this agent cannot.
+/// Run it with [`search_path`].
+pub fn upgrade_script() -> Option<String> {
+    let manager = PackageManager::detect(search_path()).filter(|_| rustix::process::geteuid().is_root());
+    manager.map(|manager| manager.upgrade_script())
+}
+
+/// Returns the directories in which programs are looked up, in `PATH` syntax.
+pub fn search_path() -> OsString {
     let mut path = std::env::var_os("PATH").unwrap_or_default();
     path.push(":");
     path.push(SYSTEM_PATH);

@@ -1,4 +1,4 @@
-//! Installs a package with apt, dnf or zypper.
+//! Installs and upgrades packages with apt, dnf or zypper.
 
 use std::ffi::OsString;
 use std::io;
@@ -41,6 +41,25 @@ impl PackageManagerKind {
             ],
             Self::Dnf => vec!["install", "-y", package.rpm],
             Self::Zypper => vec!["--non-interactive", "install", package.rpm],
+        }
+    }
+
+    fn upgrade_arguments(self) -> &'static [&'static str] {
+        match self {
+            // A new kernel is a new package. Nothing is removed, and edited configuration files are kept.
+            Self::Apt => &[
+                "-o",
+                "DPkg::Lock::Timeout=600",
+                "-o",
+                "Dpkg::Options::=--force-confdef",
+                "-o",
+                "Dpkg::Options::=--force-confold",
+                "upgrade",
+                "-y",
+                "--with-new-pkgs",
+            ],
+            Self::Dnf => &["upgrade", "-y"],
+            Self::Zypper => &["--non-interactive", "update"],
         }
     }
 
@@ -112,6 +131,21 @@ impl PackageManager {
                 program.name
             )
         })
+    }
+
+    /// Returns a shell script that refreshes the package lists and then upgrades all packages.
+    pub fn upgrade_script(&self) -> String {
+        let manager = self.kind.executable();
+        // By default, apt only warns of an unreachable mirror, and the upgrade would succeed without upgrading.
+        let strict = match self.kind {
+            PackageManagerKind::Apt => " -o APT::Update::Error-Mode=any",
+            PackageManagerKind::Dnf | PackageManagerKind::Zypper => "",
+        };
+        format!(
+            "export DEBIAN_FRONTEND=noninteractive LC_ALL=C NEEDRESTART_SUSPEND=1; {manager}{strict} {} && {manager} {}",
+            self.kind.refresh_arguments().join(" "),
+            self.kind.upgrade_arguments().join(" ")
+        )
     }
 
     /// Installs a package, refreshing the package lists if the first attempt fails.
