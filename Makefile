@@ -133,6 +133,7 @@ test: ## Run all checks and tests as CI does; slow tests run only if their input
 test-long: practice ## Run the tests that `make test` omits (about an hour): large matrices, the optimal solver, and guests on an emulated KVM host
 	tests/setup.sh test-long
 	$(CARGO) build --locked --workspace --all-targets
+	CARGO='$(CARGO)' tests/build-released-agent.sh $(BUILT)/debug/released-agent
 	$(RUN_TESTS) npm --prefix tests/e2e run --silent test-long
 	$(RUN_TESTS) $(NEXTEST) --locked --workspace --profile long
 

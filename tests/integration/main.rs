@@ -62,5 +62,6 @@ mod sync_replication;
 mod systemd_host;
 mod tasks;
 mod tpm;
+mod updates;
 mod users;
 mod wake_on_lan;
