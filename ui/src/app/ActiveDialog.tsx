@@ -27,6 +27,8 @@ const PowerDialog = onDemand(async () => (await import('../features/hosts/PowerD
 const AddImageDialog = onDemand(async () => (await import('../features/images/AddImageDialog')).AddImageDialog);
 const DisableHaDialog = onDemand(async () => (await import('../features/ha/DisableHaDialog')).DisableHaDialog);
 const EnterMaintenanceDialog = onDemand(async () => (await import('../features/maintenance/EnterMaintenanceDialog')).EnterMaintenanceDialog);
+const UpdateHostsDialog = onDemand(async () => (await import('../features/updates/UpdateHostsDialog')).UpdateHostsDialog);
+const UpsDialog = onDemand(async () => (await import('../features/ups/UpsDialog')).UpsDialog);
 const EnableHaDialog = onDemand(async () => (await import('../features/ha/EnableHaDialog')).EnableHaDialog);
 const JoinClusterNetworkDialog = onDemand(async () => (await import('../features/cluster-network/JoinClusterNetworkDialog')).JoinClusterNetworkDialog);
 const LeaveClusterNetworkDialog = onDemand(async () => (await import('../features/cluster-network/LeaveClusterNetworkDialog')).LeaveClusterNetworkDialog);
@@ -83,6 +85,10 @@ export function ActiveDialog() {
       return <JoinClusterNetworkDialog returnTo={dialog.from} />;
     case 'enter_maintenance':
       return <EnterMaintenanceDialog key={dialog.host} hostId={dialog.host} />;
+    case 'update_hosts':
+      return <UpdateHostsDialog />;
+    case 'ups':
+      return <UpsDialog key={dialog.host} hostId={dialog.host} settings={dialog.settings} />;
     case 'disable_ha':
       return <DisableHaDialog />;
     case 'enable_ha':

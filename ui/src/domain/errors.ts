@@ -69,6 +69,8 @@ const REQUIRED_DETAILS: Readonly<Record<ErrorCode, readonly string[]>> = {
   disk_move_failed: [],
   notification_failed: [],
   power_failed: [],
+  update_failed: ['why'],
+  ups_failed: [],
   link_failed: [],
   no_network: [],
   backup_failed: [],

@@ -162,6 +162,10 @@ function describeProblem(problem: Problem, locale: string): HostProblem {
       return { ...createProblem(kind, { key: 'problem.clock_unset' }, { key: 'problem.clock_unset.line' }), canWait: true };
     case 'restart_pending':
       return { ...createProblem(kind, { key: 'problem.restart_pending' }, { key: 'problem.restart_pending.line' }), canWait: true };
+    case 'ups_on_battery':
+    case 'ups_unreachable':
+    case 'ups_shutdown':
+      return createProblem(kind, { key: `problem.${problem.kind}`, values: { ups: problem.ups } }, { key: `problem.${problem.kind}.line` });
     case 'instance_failed':
       return {
         ...createProblem(problem.id, { key: 'problem.instance_failed', values: { name: problem.name } }, { key: 'problem.instance_failed.line' }),

@@ -15,7 +15,7 @@ export interface TaskScope {
 /** Limit on settled tasks held in memory, as in the backend's list. */
 const HISTORY_MAX = 5000;
 
-const PLAN_PURPOSES = ['drain', 'balance', 'consolidate', 'undo'] as const;
+const PLAN_PURPOSES = ['drain', 'balance', 'consolidate', 'undo', 'refill'] as const;
 
 export function isRunning({ state }: Task): boolean {
   return state === 'running';

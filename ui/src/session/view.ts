@@ -2,7 +2,7 @@
 
 import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
-import type { ApiError, BackupInfo, BackupJob, BackupLocation, InstanceAction, InstanceRequest, HostAddress, HostOutcome, OffsiteCopy, PowerAction, RemoteTarget, SavedUser, StackTemplate, Template, User } from '../api/generated/contract';
+import type { ApiError, BackupInfo, BackupJob, BackupLocation, InstanceAction, InstanceRequest, HostAddress, HostOutcome, OffsiteCopy, PowerAction, RemoteTarget, SavedUser, StackTemplate, Template, User, UpsSettings } from '../api/generated/contract';
 import type { AddablePart, HardwareTarget } from '../domain/hardware';
 import type { Message } from '../domain/message';
 import { HOME, type Route } from '../domain/route';
@@ -29,6 +29,10 @@ export type OpenDialog =
   | { readonly kind: 'join_cluster_network'; readonly from?: OpenDialog | undefined }
   /** Preview a host's drain and put the host in maintenance mode. */
   | { readonly kind: 'enter_maintenance'; readonly host: string }
+  /** Preview and start a rolling update of hosts. */
+  | { readonly kind: 'update_hosts' }
+  /** Set the UPS that a host monitors. */
+  | { readonly kind: 'ups'; readonly host: string; readonly settings: UpsSettings | undefined }
   | { readonly kind: 'enable_ha' }
   | { readonly kind: 'disable_ha' }
   /** Create a service from an instance or template that the user selects. */

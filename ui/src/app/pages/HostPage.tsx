@@ -21,6 +21,7 @@ import { HostMetrics } from '../../features/metrics/HostMetrics';
 import { ExposuresCard } from '../../features/network/ExposuresCard';
 import { HostStorage } from '../../features/storage/HostStorage';
 import { TaskTable } from '../../features/tasks/TaskTable';
+import { UpsCard } from '../../features/ups/UpsCard';
 import { useI18n } from '../../i18n/useI18n';
 import { Card, Columns, EmptyState, Page } from '../../primitives/Page';
 import { Tabs } from '../../primitives/Tabs';
@@ -106,7 +107,7 @@ function HostTabContent({ host, tab }: { host: PoolHost; tab: HostTab }) {
     case 'logs':
       return <HostLogsTab host={host} />;
     case 'system':
-      return <HostSystem host={host} />;
+      return <HostSystem host={host} ups={<UpsCard host={host} />} />;
     case 'tasks':
       return <TaskTable hostId={host.id} />;
     default:

@@ -1,7 +1,10 @@
 import { useState } from 'react';
 
+import { IfSupported } from '../../components/IfSupported';
 import { hostStateOf } from '../../domain/hostState';
 import { HostsTable } from '../../features/hosts/HostsTable';
+import { RollingUpdateCard } from '../../features/updates/RollingUpdateCard';
+import { UpdateHostsButton } from '../../features/updates/UpdateHostsButton';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { FilterField } from '../../primitives/Filters';
@@ -21,13 +24,19 @@ export function HostsPage() {
   const maintenance = states.filter((state) => state === 'maintenance').length;
   const counts = [['online', online], ['maintenance', maintenance], ['offline', states.length - online - maintenance]] as const;
   const summary = counts.flatMap(([group, number]) => (number > 0 ? [i18n.t(`hosts.summary.${group}`, { number })] : [])).join(' · ');
-  const addButton = (
-    <Button icon="plus" disabledReason={restrictionOn('add_host')} onClick={() => session.view.getState().openDialog({ kind: 'add_host' })}>
-      {i18n.t('add_host.title')}
-    </Button>
+  const actions = (
+    <>
+      <IfSupported feature="host_agents">
+        <UpdateHostsButton />
+      </IfSupported>
+      <Button icon="plus" disabledReason={restrictionOn('add_host')} onClick={() => session.view.getState().openDialog({ kind: 'add_host' })}>
+        {i18n.t('add_host.title')}
+      </Button>
+    </>
   );
   return (
-    <Page title={i18n.t('nav.hosts')} summary={summary} actions={addButton}>
+    <Page title={i18n.t('nav.hosts')} summary={summary} actions={actions}>
+      <RollingUpdateCard />
       <Toolbar>
         <FilterField label={i18n.t('hosts.filter')} value={query} onChange={setQuery} />
       </Toolbar>

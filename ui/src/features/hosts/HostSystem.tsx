@@ -1,4 +1,4 @@
-import { useState } from 'react';
+import { useState, type ReactNode } from 'react';
 
 import type { PoolHost } from '../../api/generated/contract';
 import { formatSshTarget } from '../../domain/displayNames';
@@ -15,8 +15,14 @@ import styles from './Host.module.css';
 import { useHostActions } from './useHostActions';
 
 /** The System tab of a host. The capabilities of a disconnected host are unknown. */
-export function HostSystem({ host }: { host: PoolHost }) {
-  return <Columns equal main={<DetailsCard host={host} />} aside={host.host && host.link.state === 'connected' && <CapabilitiesCard capabilities={host.host.capabilities} />} />;
+export function HostSystem({ host, ups }: { host: PoolHost; ups: ReactNode }) {
+  const main = (
+    <>
+      <DetailsCard host={host} />
+      {ups}
+    </>
+  );
+  return <Columns equal main={main} aside={host.host && host.link.state === 'connected' && <CapabilitiesCard capabilities={host.host.capabilities} />} />;
 }
 
 function DetailsCard({ host }: { host: PoolHost }) {

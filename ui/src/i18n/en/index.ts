@@ -46,6 +46,8 @@ import { start } from './start';
 import { networkStorage } from './networkStorage';
 import { storage } from './storage';
 import { tasks } from './tasks';
+import { updates } from './updates';
+import { ups } from './ups';
 import { users } from './users';
 import { vmExport } from './vmExport';
 import { vmImport } from './vmImport';
@@ -84,6 +86,8 @@ export const en = {
   ...synchronousReplication,
   ...ha,
   ...maintenance,
+  ...updates,
+  ...ups,
   ...portal,
   ...recoveryReport,
   ...restoreTests,

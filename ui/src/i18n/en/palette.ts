@@ -80,7 +80,7 @@ export const palette = {
   'palette.also.action.delete': 'delete vm remove destroy terminate',
   'palette.also.page.pool': 'cluster datacenter home overview dashboard map alerts health rebalance simulate',
   'palette.also.page.instances': 'VM VMs virtual machines guests servers list migrate migration snapshots clone',
-  'palette.also.page.hosts': 'nodes hypervisors computers cluster maintenance drain evacuate power upgrade',
+  'palette.also.page.hosts': 'nodes hypervisors computers cluster maintenance drain evacuate power upgrade rolling update patch UPS battery',
   'palette.also.page.services': 'load balancers balancing autoscaling HAProxy TLS certificates stacks rolling update',
   'palette.also.page.storage': 'disks volumes datastores space usage NAS NFS SMB CIFS',
   'palette.also.page.images': 'ISO ISOs qcow2 templates import upload download',

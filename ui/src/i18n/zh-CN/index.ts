@@ -47,6 +47,8 @@ import { start } from './start';
 import { networkStorage } from './networkStorage';
 import { storage } from './storage';
 import { tasks } from './tasks';
+import { updates } from './updates';
+import { ups } from './ups';
 import { users } from './users';
 import { vmExport } from './vmExport';
 import { vmImport } from './vmImport';
@@ -82,6 +84,8 @@ export const zhCN: Catalogue = {
   ...synchronousReplication,
   ...ha,
   ...maintenance,
+  ...updates,
+  ...ups,
   ...portal,
   ...recoveryReport,
   ...restoreTests,

@@ -83,7 +83,7 @@ export const palette: InWords<typeof english> = {
   'palette.also.action.delete': '删除 虚拟机 移除 销毁 释放',
   'palette.also.page.pool': '集群 数据中心 首页 概览 仪表盘 资源图 告警 健康 均衡 模拟',
   'palette.also.page.instances': '虚拟机 云主机 服务器 客户机 列表 迁移 快照 克隆',
-  'palette.also.page.hosts': '节点 宿主机 物理机 集群 维护 排空 电源 升级',
+  'palette.also.page.hosts': '节点 宿主机 物理机 集群 维护 排空 电源 升级 滚动更新 UPS 电池',
   'palette.also.page.services': '负载均衡器 弹性伸缩 自动扩缩容 证书 应用栈 滚动更新',
   'palette.also.page.storage': '磁盘 存储卷 数据存储 空间 用量 共享',
   'palette.also.page.images': '光盘 模板 导入 上传 下载',

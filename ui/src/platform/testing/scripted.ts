@@ -48,6 +48,7 @@ import { previewBatch } from './batch';
 import { handleBackupFilesCommand, isBackupFilesCommand } from './backupFiles';
 import { isExportCommand, ScriptedExports } from './exports';
 import { applyHardware, applyPendingHardware, withoutPendingHardware } from './hardware';
+import { ScriptedHostUpdates } from './hostUpdates';
 import { isImportCommand, ScriptedImports } from './imports';
 import { buildMetricsCharts } from './metrics';
 import { ScriptedMetricsListeners } from './prometheus';
@@ -136,6 +137,7 @@ export class ScriptedPlatform implements Platform {
   private readonly backupTargets = new ScriptedBackupTargets();
   private readonly restoreTests = new ScriptedRestoreTests();
   private readonly exports = new ScriptedExports();
+  private readonly hostUpdates = new ScriptedHostUpdates();
   private readonly metricsListeners = new ScriptedMetricsListeners();
   readonly users = new ScriptedUsers({ pool: () => this.pool, update: (update) => this.updatePool(update) });
   readonly imports = new ScriptedImports({
@@ -395,6 +397,20 @@ export class ScriptedPlatform implements Platform {
         const connected = this.pool.machines.filter(({ link }) => link.state === 'connected').map(({ id }) => id);
         return { tasks: this.tasks.filter(({ machine }) => connected.includes(machine)), machines: connected.map((machine) => ({ machine, error: null })) };
       }
+      case 'rolling_update_preview':
+        return this.hostUpdates.preview(this.pool, command.args);
+      case 'rolling_update_start': {
+        const { update, placed } = this.hostUpdates.start(this.pool, command.args);
+        this.tasks = [...this.tasks, placed];
+        this.emit({ kind: 'task', placed });
+        return update;
+      }
+      case 'rolling_update_get':
+        return this.hostUpdates.latest(this.tasks);
+      case 'ups_get':
+        return this.hostUpdates.ups(command.args.machine);
+      case 'ups_set':
+        return this.hostUpdates.setUps(command.args);
       case 'task_control':
         return this.controlTask(command.args);
       case 'machine_audit':
