@@ -1,0 +1,15 @@
+import { useEffect } from 'react';
+
+import { useSession } from '../../session';
+
+/** Calls `reload` whenever a dialog closes, because it may have changed the rules. */
+export function useReloadAfterDialog(reload: () => void): void {
+  const { view } = useSession();
+  useEffect(
+    () =>
+      view.subscribe((state, previous) => {
+        if (previous.dialog && !state.dialog) reload();
+      }),
+    [view, reload],
+  );
+}
