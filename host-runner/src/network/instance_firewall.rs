@@ -69,17 +69,18 @@ impl PoolNetwork {
 
     /// Returns why a running guest's rules are not in effect.
     pub fn firewall_problem(&self, record: &InstanceRecord) -> Option<ApiError> {
-        let message = if self.needs_filtering(&record.spec) && guest_tap_names(record).is_none() {
-            "the firewall rules are not in effect, because the instance runs in user-mode networking; \
-             enable pool networking on its host (`host-runner doctor` checks it), then restart the instance"
-                .to_owned()
+        let (code, message) = if self.needs_filtering(&record.spec) && guest_tap_names(record).is_none() {
+            let message = "the firewall rules are not in effect, because the instance runs in user-mode networking; \
+             enable pool networking on its host (`host-runner doctor` checks it), then restart the instance";
+            (ErrorCode::NoNetwork, message.to_owned())
         } else {
             let error = self.filter.failure(record.id)?;
-            format!(
+            let message = format!(
                 "{error}; the previous rules, if any, stay in effect. Check the host with `host-runner doctor`"
-            )
+            );
+            (ErrorCode::Internal, message)
         };
-        Some(ApiError::new(ErrorCode::NoNetwork, message).with("why", "firewall"))
+        Some(ApiError::new(code, message).with("why", "firewall"))
     }
 
     /// Reports an instance's rules, after applying any change that has yet to reach the kernel.

@@ -15,6 +15,8 @@ const EditInstanceDialog = onDemand(async () => (await import('../features/insta
 const MoveDiskDialog = onDemand(async () => (await import('../features/instances/MoveDiskDialog')).MoveDiskDialog);
 const DiskDialog = onDemand(async () => (await import('../features/instances/DiskDialog')).DiskDialog);
 const HardwareDialog = onDemand(async () => (await import('../features/instances/hardware/HardwareDialog')).HardwareDialog);
+const FirewallPolicyDialog = onDemand(async () => (await import('../features/firewall/FirewallDialogs')).FirewallPolicyDialog);
+const FirewallRuleDialog = onDemand(async () => (await import('../features/firewall/FirewallDialogs')).FirewallRuleDialog);
 const PortForwardDialog = onDemand(async () => (await import('../features/instances/PortForwardDialog')).PortForwardDialog);
 const RemovePortForwardDialog = onDemand(async () => (await import('../features/instances/RemovePortForwardDialog')).RemovePortForwardDialog);
 const TakeSnapshotDialog = onDemand(async () => (await import('../features/instances/TakeSnapshotDialog')).TakeSnapshotDialog);
@@ -195,9 +197,13 @@ export function ActiveDialog() {
     case 'remove_hardware':
       return <HardwareDialog key={JSON.stringify(dialog)} dialog={dialog} />;
     case 'port_forward':
-      return <PortForwardDialog id={dialog.id} guest={dialog.guest} />;
+      return <PortForwardDialog id={dialog.id} guest={dialog.guest} transport={dialog.transport ?? 'tcp'} />;
     case 'remove_port_forward':
-      return <RemovePortForwardDialog id={dialog.id} guest={dialog.guest} />;
+      return <RemovePortForwardDialog id={dialog.id} guest={dialog.guest} transport={dialog.transport ?? 'tcp'} />;
+    case 'firewall_rule':
+      return <FirewallRuleDialog subject={dialog.subject} firewall={dialog.firewall} index={dialog.index} />;
+    case 'firewall_policy':
+      return <FirewallPolicyDialog subject={dialog.subject} firewall={dialog.firewall} />;
     case 'take_snapshot':
       return <TakeSnapshotDialog id={dialog.id} />;
     case 'snapshot_schedule':

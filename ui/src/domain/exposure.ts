@@ -6,6 +6,7 @@ import { forwardedEndpoint } from './endpoints';
 import { listGateways, publicEndpoint } from './ingress';
 import { findHostByAgentId } from './migration';
 import { findInstance, NO_INSTANCES, type Pool } from './pool';
+import { formatPort, forwardsOf, TRANSPORTS, type Transport } from './ports';
 import { isScaledToZero, listServices } from './services';
 import { activeVirtualIp } from './virtualIp';
 
@@ -33,7 +34,7 @@ interface ExposureBase {
 
 export type Exposure = ExposureBase &
   (
-    | { readonly kind: 'forward'; readonly host: PoolHost; readonly instance: Instance; readonly guestPort: number }
+    | { readonly kind: 'forward'; readonly host: PoolHost; readonly instance: Instance; readonly guestPort: number; readonly transport: Transport }
     /** A LAN interface, on which all of the instance's ports are reachable. */
     | { readonly kind: 'bridged'; readonly host: PoolHost; readonly instance: Instance }
     | { readonly kind: 'load_balancer'; readonly service: ServiceState }
@@ -51,7 +52,7 @@ function serviceTarget({ id, name }: ServiceState): ExposureTarget {
 /** Lists everything that accepts connections, widest audience first. */
 export function listExposures(pool: Pool): readonly Exposure[] {
   const instances = [...pool.hosts.values()].flatMap((host) =>
-    (pool.instances.get(host.id) ?? NO_INSTANCES).flatMap((instance) => [...bridgedExposures(host, instance), ...forwardExposures(pool, host, instance)]),
+    (pool.instances.get(host.id) ?? NO_INSTANCES).flatMap((instance) => [...bridgedExposures(host, instance), ...TRANSPORTS.flatMap((transport) => forwardExposures(pool, host, instance, transport))]),
   );
   const all = [...listGateways(pool).flatMap((gateway) => ingressExposures(pool, gateway)), ...loadBalancerExposures(pool), ...instances];
   return AUDIENCES.flatMap((audience) => all.filter((exposure) => exposure.audience === audience));
@@ -64,17 +65,18 @@ export function isServedBy(exposure: Exposure, { id, host }: PoolHost): boolean 
   return exposure.host.id === id;
 }
 
-function forwardExposures(pool: Pool, host: PoolHost, instance: Instance): readonly Exposure[] {
+function forwardExposures(pool: Pool, host: PoolHost, instance: Instance, transport: Transport): readonly Exposure[] {
+  const [requests, ports] = [forwardsOf(instance.spec, transport), forwardsOf(instance, transport)];
   // An older agent keeps a removed forward open until the instance restarts.
-  const removed = instance.ports.filter(({ guest }) => !instance.spec.ports.some((port) => port.guest === guest));
-  return [...instance.spec.ports, ...removed].map((requested) => {
-    const active = instance.ports.find(({ guest }) => guest === requested.guest);
+  const removed = ports.filter(({ guest }) => !requests.some((port) => port.guest === guest));
+  return [...requests, ...removed].map((requested) => {
+    const active = ports.find(({ guest }) => guest === requested.guest);
     // An active forward may lag behind the spec, and it is the active one that clients can reach.
     const { host: hostPort, open: isOpen = false } = active ?? requested;
     const forward = hostPort === null ? undefined : (active ?? { ...requested, host: hostPort });
     const listener = forward && (isOpen ? forwardedEndpoint(pool, forward, host) : { host: '127.0.0.1', port: forward.host });
     return {
-      id: `forward/${instance.id}/${String(requested.guest)}`,
+      id: `forward/${instance.id}/${formatPort(requested.guest, transport)}`,
       kind: 'forward',
       audience: isOpen ? 'lan' : 'private',
       endpoint: listener && `${listener.host}:${String(listener.port)}`,
@@ -83,6 +85,7 @@ function forwardExposures(pool: Pool, host: PoolHost, instance: Instance): reado
       host,
       instance,
       guestPort: requested.guest,
+      transport,
     };
   });
 }

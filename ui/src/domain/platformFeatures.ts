@@ -51,6 +51,7 @@ export const INSTANCE_TAB_FEATURES: FeatureTable<InstanceTab> = {
   metrics: 'metrics',
   hardware: 'hardware',
   network: 'networks',
+  firewall: 'networks',
   snapshots: 'snapshots',
   backups: 'backups',
   tasks: 'tasks',

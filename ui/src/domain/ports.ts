@@ -1,6 +1,6 @@
 // Network access modes of an instance, and parsing and formatting of port forwards.
 
-import { SPEC_BOUNDS, type Instance, type InstanceSpec, type NetworkSpec, type PoolHost, type PortForwardSpec } from '../api/generated/contract';
+import { SPEC_BOUNDS, type Instance, type InstanceSpec, type InstanceUpdate, type NetworkSpec, type PoolHost, type PortForwardSpec } from '../api/generated/contract';
 import { hasPoolNic, hasStandardNics } from './hardware';
 import type { Message } from './message';
 
@@ -15,6 +15,25 @@ export const ACCESS_MODES = ['me', 'network', 'network_ssh', 'lan'] as const;
 
 /** The SSH port stays private unless the user opts in. */
 export const SSH_PORT = 22;
+
+/** The protocols of port forwards. Each has its own list and its own port numbers. */
+export const TRANSPORTS = ['tcp', 'udp'] as const;
+export type Transport = (typeof TRANSPORTS)[number];
+
+/** Returns one protocol's forwards: the requested ones of a spec, or the active ones of an instance. */
+export function forwardsOf<Port>(owner: { readonly ports: readonly Port[]; readonly udp_ports?: readonly Port[] }, transport: Transport): readonly Port[] {
+  return transport === 'tcp' ? owner.ports : (owner.udp_ports ?? []);
+}
+
+/** Returns the update that replaces one protocol's forwards. */
+export function forwardsUpdate(transport: Transport, ports: readonly PortForwardSpec[]): InstanceUpdate {
+  return transport === 'tcp' ? { ports: [...ports] } : { udp_ports: [...ports] };
+}
+
+/** Formats a port as `80` for TCP, and as `53/udp` for UDP. */
+export function formatPort(port: number, transport: Transport): string {
+  return transport === 'tcp' ? String(port) : `${String(port)}/udp`;
+}
 
 /** Derives the access mode from an instance's ports and networks. */
 export function accessModeOf({ ports, networks }: Pick<InstanceSpec, 'ports' | 'networks'>): (typeof ACCESS_MODES)[number] {

@@ -2,9 +2,11 @@
 
 import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
-import type { ApiError, BackupInfo, BackupJob, BackupLocation, InstanceAction, InstanceRequest, HostAddress, HostOutcome, OffsiteCopy, PowerAction, RemoteTarget, SavedUser, StackTemplate, Template, User, UpsSettings } from '../api/generated/contract';
+import type { ApiError, BackupInfo, BackupJob, BackupLocation, Firewall, InstanceAction, InstanceRequest, HostAddress, HostOutcome, OffsiteCopy, PowerAction, RemoteTarget, SavedUser, StackTemplate, Template, User, UpsSettings } from '../api/generated/contract';
+import type { FirewallSubject } from '../domain/firewall';
 import type { AddablePart, HardwareTarget } from '../domain/hardware';
 import type { Message } from '../domain/message';
+import type { Transport } from '../domain/ports';
 import { HOME, type Route } from '../domain/route';
 import type { Account, SchoolClass } from '../domain/users';
 
@@ -148,8 +150,11 @@ export type OpenDialog =
   | { readonly kind: 'edit_hardware'; readonly id: string; readonly target: HardwareTarget }
   | { readonly kind: 'remove_hardware'; readonly id: string; readonly target: HardwareTarget }
   /** Add a port forward, or edit the one for port `guest`. Without `id`, the form asks for the instance. */
-  | { readonly kind: 'port_forward'; readonly id?: string; readonly guest?: number }
-  | { readonly kind: 'remove_port_forward'; readonly id: string; readonly guest: number }
+  | { readonly kind: 'port_forward'; readonly id?: string; readonly guest?: number; readonly transport?: Transport }
+  | { readonly kind: 'remove_port_forward'; readonly id: string; readonly guest: number; readonly transport?: Transport }
+  /** Edit the rule at `index` of `firewall`, or add one. */
+  | { readonly kind: 'firewall_rule'; readonly subject: FirewallSubject; readonly firewall: Firewall; readonly index?: number }
+  | { readonly kind: 'firewall_policy'; readonly subject: FirewallSubject; readonly firewall: Firewall }
   /** Configure automatic rebalancing and power saving. */
   | { readonly kind: 'automation' }
   | { readonly kind: 'what_if' }

@@ -7,6 +7,7 @@ import { listPoolJobs } from '../domain/backupJobs';
 import type { HostTab, InstanceTab, Route } from '../domain/route';
 import { listServices } from '../domain/services';
 import { defaultSchedule } from '../domain/schedule';
+import { SAMPLE_GROUP_FIREWALL } from '../platform/testing/firewall';
 import { SOURCE_FINGERPRINT, SOURCE_PASSWORD } from '../platform/testing/imports';
 import { TEMPLATES, TINY } from '../platform/testing/scenes';
 import type { ScriptedPlatform } from '../platform/testing/scripted';
@@ -242,6 +243,14 @@ export const VIEWS: Readonly<Record<string, View>> = {
   'add a disk': { scene: 'storages', open: ({ session }) => showDialog(session, { kind: 'instance_disk', id: findInstanceId(session, 'shop') }) },
   'add a port forward': { scene: 'snapshots', open: ({ session }) => showDialog(session, { kind: 'port_forward' }) },
   'remove a port forward': { scene: 'snapshots', open: ({ session }) => showDialog(session, { kind: 'remove_port_forward', id: findInstanceId(session, 'web'), guest: 22 }) },
+  'instance firewall': {
+    scene: 'firewall',
+    open: async ({ session, platform }) => {
+      await platform.call('group_firewall_set', { group: 'shop', request: { firewall: SAMPLE_GROUP_FIREWALL } });
+      await selectInstance(session, 'web', 'firewall');
+    },
+  },
+  'edit a firewall rule': { scene: 'firewall', open: ({ session }) => showDialog(session, { kind: 'firewall_rule', subject: { kind: 'group', name: 'shop' }, firewall: SAMPLE_GROUP_FIREWALL, index: 0 }) },
   'instance with snapshots': { scene: 'snapshots', open: ({ session }) => selectInstance(session, 'web', 'snapshots') },
   'take a snapshot': { scene: 'snapshots', open: ({ session }) => showDialog(session, { kind: 'take_snapshot', id: findInstanceId(session, 'web') }) },
   'instance with a snapshot schedule': { scene: 'snapshot-schedule', open: ({ session }) => selectInstance(session, 'web', 'snapshots') },

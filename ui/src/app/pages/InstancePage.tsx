@@ -1,6 +1,7 @@
 import { INSTANCE_TAB_FEATURES } from '../../domain/platformFeatures';
 import type { InstanceTab } from '../../domain/route';
 import { InstanceBackups } from '../../features/backups/InstanceBackups';
+import { FirewallTab } from '../../features/firewall/FirewallTab';
 import { InternetAccessSection } from '../../features/ingress/IngressForwards';
 import { ConsoleToolbar } from '../../features/instances/ConsoleToolbar';
 import { HardwareTab } from '../../features/instances/hardware/HardwareTab';
@@ -30,6 +31,7 @@ export function InstancePage({ id, tab }: { id: string; tab: InstanceTab }) {
     { id: 'metrics', label: i18n.t('metrics.tab') },
     { id: 'hardware', label: i18n.t('instance.tab.hardware') },
     { id: 'network', label: i18n.t('instance.tab.network') },
+    { id: 'firewall', label: i18n.t('firewall.tab') },
     { id: 'snapshots', label: i18n.t('instance.tab.snapshots') },
     { id: 'backups', label: i18n.t('instance.tab.backups') },
     { id: 'ha', label: i18n.t('instance.tab.ha') },
@@ -56,6 +58,8 @@ function TabContent({ tab, host, instance }: InstanceProps & { tab: InstanceTab 
       return <HardwareTab host={host} instance={instance} />;
     case 'network':
       return <NetworkTab host={host} instance={instance} internetAccess={<InternetAccessSection instance={instance} />} />;
+    case 'firewall':
+      return <FirewallTab host={host} instance={instance} />;
     case 'snapshots':
       return <SnapshotsTab host={host} instance={instance} />;
     case 'backups':

@@ -1,4 +1,5 @@
 import { ClusterNetworkCard } from '../../features/cluster-network/ClusterNetworkCard';
+import { GroupRulesCard } from '../../features/firewall/GroupRulesCard';
 import { GatewaysCard } from '../../features/ingress/GatewayCards';
 import { ExposuresCard } from '../../features/network/ExposuresCard';
 import { FirewallGroupsCard, NetworksCard } from '../../features/network/MembershipCards';
@@ -39,6 +40,7 @@ export function NetworkPage() {
           </>
         }
       />
+      <GroupRulesCard pool={pool} />
     </Page>
   );
 }

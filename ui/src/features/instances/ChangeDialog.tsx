@@ -26,7 +26,7 @@ interface ChangeDialogProps {
 function effectKey(instance: Instance, change: InstanceUpdate): MessageKey {
   if (!instance.wanted_running) return 'change.line';
   if (needsRestart(change, instance)) return 'change.line.restart';
-  return change.ports !== undefined && portChangeDisconnects(instance) ? 'change.line.reconnect' : 'change.line.now';
+  return (change.ports ?? change.udp_ports) !== undefined && portChangeDisconnects(instance) ? 'change.line.reconnect' : 'change.line.now';
 }
 
 /** The frame of every form that updates an instance. It says beforehand whether the instance will restart. */

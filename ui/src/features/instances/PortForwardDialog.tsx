@@ -2,7 +2,7 @@ import { useState } from 'react';
 
 import { formatNameWithNote } from '../../domain/displayNames';
 import type { Pool } from '../../domain/pool';
-import { accessModeOf, describeAccessMode, editPortsDisabledReason, formatPortForward, SSH_PORT } from '../../domain/ports';
+import { accessModeOf, describeAccessMode, editPortsDisabledReason, formatPortForward, forwardsOf, forwardsUpdate, SSH_PORT, TRANSPORTS, type Transport } from '../../domain/ports';
 import { activeVirtualIp, needsVirtualIp } from '../../domain/virtualIp';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -24,7 +24,7 @@ function listCandidates(pool: Pool) {
 }
 
 /** Dialog that adds a port forward, or edits the one for port `guest`. Without `id`, it also asks for the instance. */
-export function PortForwardDialog({ id, guest }: { id: string | undefined; guest: number | undefined }) {
+export function PortForwardDialog({ id, guest, transport: initialTransport }: { id: string | undefined; guest: number | undefined; transport: Transport }) {
   const session = useSession();
   const i18n = useI18n();
   const close = useCloseDialog();
@@ -32,10 +32,11 @@ export function PortForwardDialog({ id, guest }: { id: string | undefined; guest
   const [candidates] = useState(() => (id === undefined ? listCandidates(session.pool.getState().pool) : []));
   const [selectedId, setSelectedId] = useState(draft?.selectedId ?? id ?? candidates[0]?.value ?? '');
   const [input, setInput] = useState(draft?.input);
+  const [transport, setTransport] = useState(initialTransport);
   const found = useInstance(selectedId);
-  const isInClusterNetwork = found?.host.host?.links !== undefined;
-  const virtualIp = session.pool(({ pool }) => (isInClusterNetwork ? activeVirtualIp(pool) : undefined));
-  const canOfferVirtualIp = session.pool(({ pool }) => isInClusterNetwork && needsVirtualIp(pool));
+  const canUseVirtualIp = found?.host.host?.links !== undefined && transport === 'tcp';
+  const virtualIp = session.pool(({ pool }) => (canUseVirtualIp ? activeVirtualIp(pool) : undefined));
+  const canOfferVirtualIp = session.pool(({ pool }) => canUseVirtualIp && needsVirtualIp(pool));
   if (!found) {
     return (
       <Dialog title={i18n.t('port_forward.add.submit')} closeLabel={i18n.t('dialog.close')} onClose={close}>
@@ -44,7 +45,8 @@ export function PortForwardDialog({ id, guest }: { id: string | undefined; guest
     );
   }
   const { host, instance } = found;
-  const { ports, name } = instance.spec;
+  const { name } = instance.spec;
+  const ports = forwardsOf(instance.spec, transport);
   const edited = ports.find((port) => port.guest === guest);
   const others = ports.filter((port) => port !== edited);
   // An instance with its own LAN address is reachable there on every port, so the host need not expose one.
@@ -54,7 +56,7 @@ export function PortForwardDialog({ id, guest }: { id: string | undefined; guest
   const isOpen = isOpenToLan(form);
   const port = portFromForm(form, others);
   const isUnchanged = port && edited && formatPortForward(port) === formatPortForward(edited) && isOpen === (edited.open === true);
-  const blocker = (edited ? editPortsDisabledReason : addPortDisabledReason)(host, instance);
+  const blocker = edited ? editPortsDisabledReason(host, instance) : addPortDisabledReason(host, instance, transport);
   const bind = (field: 'guest' | 'host') => {
     const message = form[field] === '' ? undefined : validatePort(field, form, others);
     return { value: form[field], problem: message && i18n.format(message), onValue: (value: string) => setInput({ ...entered, [field]: value }) };
@@ -65,12 +67,21 @@ export function PortForwardDialog({ id, guest }: { id: string | undefined; guest
       title={id === undefined ? i18n.t('port_forward.add.submit') : i18n.t(edited ? 'port_forward.edit.title' : 'port_forward.add.title', { name })}
       submitLabel={i18n.t(edited ? 'change.save' : 'port_forward.add.submit')}
       instance={instance}
-      change={port && !isUnchanged ? { ports: edited ? ports.with(ports.indexOf(edited), port) : [...ports, port] } : undefined}
-      typicalChange={{ ports }}
+      change={port && !isUnchanged ? forwardsUpdate(transport, edited ? ports.with(ports.indexOf(edited), port) : [...ports, port]) : undefined}
+      typicalChange={forwardsUpdate(transport, ports)}
       disabledReason={blocker && i18n.format(blocker)}
     >
       {id === undefined && <Select label={i18n.t('instance.region')} value={selectedId} options={candidates} onValue={setSelectedId} />}
       <Field inputMode="numeric" label={i18n.t('port_forward.guest')} {...bind('guest')} hint={i18n.t(hasLanAddress ? 'port_forward.guest.hint.lan' : 'port_forward.guest.hint')} />
+      {guest === undefined && (
+        <Select
+          label={i18n.t('firewall.protocol')}
+          value={transport}
+          options={TRANSPORTS.map((value) => ({ value, label: i18n.t(`firewall.protocol.${value}`) }))}
+          onValue={(value) => setTransport(value as Transport)}
+          hint={transport === 'udp' ? i18n.t('port_forward.protocol.hint') : undefined}
+        />
+      )}
       <Field inputMode="numeric" label={i18n.t('port_forward.host')} {...bind('host')} hint={i18n.t('port_forward.host.hint')} />
       <Select
         label={i18n.t('port_forward.access')}

@@ -2,7 +2,7 @@
 
 import { DataTable, type Column } from '../../components/DataTable';
 import { createHostNamer } from '../../domain/displayNames';
-import { editPortsDisabledReason, SSH_PORT } from '../../domain/ports';
+import { editPortsDisabledReason, formatPort, SSH_PORT } from '../../domain/ports';
 import { needsVirtualIp } from '../../domain/virtualIp';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -21,6 +21,10 @@ import type { InstanceProps } from './useInstance';
 /** Long enough for the user to pass the address on to others. */
 const ADDRESS_TOAST_MS = 30_000;
 
+function portName({ guest, transport }: PortRow): string {
+  return formatPort(guest, transport);
+}
+
 function describeReach({ via }: PortRow, hostName: string, i18n: I18n): string {
   return i18n.t(`port_forward.via.${via}`, { host: hostName });
 }
@@ -36,7 +40,7 @@ export function PortForwardTable({ host, instance }: InstanceProps) {
   const blocker = editPortsDisabledReason(host, instance);
   const disabledReason = blocker && i18n.format(blocker);
   const columns: readonly Column<PortRow>[] = [
-    { id: 'guest', label: i18n.t('port_forward.guest'), width: 110, cell: ({ guest }) => <code>{guest}</code> },
+    { id: 'guest', label: i18n.t('port_forward.guest'), width: 110, cell: (row) => <code>{portName(row)}</code> },
     { id: 'address', label: i18n.t('port_forward.address'), width: 230, cell: (row) => <PortAddress row={row} /> },
     { id: 'access', label: i18n.t('port_forward.access'), cell: (row) => describeReach(row, hostName, i18n) },
     {
@@ -50,10 +54,10 @@ export function PortForwardTable({ host, instance }: InstanceProps) {
           <OpenPortButton instanceId={id} row={row} />
           <MenuButton
             compact
-            label={i18n.t('instance.action_on', { action: i18n.t('action.menu'), subject: i18n.t('instance.port', { guest: row.guest }) })}
+            label={i18n.t('instance.action_on', { action: i18n.t('action.menu'), subject: i18n.t('instance.port', { guest: portName(row) }) })}
             actions={[
-              { label: i18n.t('port_forward.edit'), disabledReason, run: () => openDialog({ kind: 'port_forward', id, guest: row.guest }) },
-              { label: i18n.t('port_forward.remove'), disabledReason, isDanger: true, run: () => openDialog({ kind: 'remove_port_forward', id, guest: row.guest }) },
+              { label: i18n.t('port_forward.edit'), disabledReason, run: () => openDialog({ kind: 'port_forward', id, guest: row.guest, transport: row.transport }) },
+              { label: i18n.t('port_forward.remove'), disabledReason, isDanger: true, run: () => openDialog({ kind: 'remove_port_forward', id, guest: row.guest, transport: row.transport }) },
             ]}
           />
         </span>
@@ -62,10 +66,10 @@ export function PortForwardTable({ host, instance }: InstanceProps) {
   ];
   return (
     <Card title={i18n.t('instance.ports')} actions={<AddPortButton host={host} instance={instance} />}>
-      <DataTable label={i18n.t('instance.ports')} rows={rows} rowId={({ guest }) => String(guest)} columns={columns} empty={i18n.t('port_forward.none')} />
+      <DataTable label={i18n.t('instance.ports')} rows={rows} rowId={portName} columns={columns} empty={i18n.t('port_forward.none')} />
       <div className={styles.footer}>
         <ReassignedNotices rows={rows} hostName={hostName} />
-        {rows.some(({ via }) => via === 'host') && host.host?.links && needsVirtualIp(pool) && (
+        {rows.some(({ via, transport }) => via === 'host' && transport === 'tcp') && host.host?.links && needsVirtualIp(pool) && (
           <Actions>
             <p>{i18n.t('port_forward.follows_host')}</p>
             <Button small onClick={() => openDialog({ kind: 'virtual_ip' })}>
@@ -90,7 +94,7 @@ export function PortForwardSummary({ host, instance }: InstanceProps) {
       ) : (
         <Items>
           {rows.map((row) => (
-            <Item key={row.guest} icon="network" title={i18n.t('instance.port', { guest: row.guest })} trailing={<OpenPortButton instanceId={instance.id} row={row} />}>
+            <Item key={portName(row)} icon="network" title={i18n.t('instance.port', { guest: portName(row) })} trailing={<OpenPortButton instanceId={instance.id} row={row} />}>
               <PortAddress row={row} />
               <p>{describeReach(row, hostName, i18n)}</p>
               <ReassignedNotices rows={[row]} hostName={hostName} />
@@ -107,10 +111,11 @@ function AddPortButton({ host, instance }: InstanceProps) {
   return <EditButton host={host} icon="plus" label={i18n.t('instance.ports.open')} dialog={{ kind: 'port_forward', id: instance.id }} disabledReason={addPortDisabledReason(host, instance)} />;
 }
 
-function PortAddress({ row: { guest, address, via } }: { row: PortRow }) {
+function PortAddress({ row }: { row: PortRow }) {
   const i18n = useI18n();
+  const { address, via } = row;
   if (address === undefined) return <small>{i18n.t('instance.ports.off')}</small>;
-  return via === 'loopback' ? <code>{address}</code> : <Address label={i18n.t('instance.port', { guest })} text={address} />;
+  return via === 'loopback' ? <code>{address}</code> : <Address label={i18n.t('instance.port', { guest: portName(row) })} text={address} />;
 }
 
 function ReassignedNotices({ rows, hostName }: { rows: readonly PortRow[]; hostName: string }) {
@@ -125,11 +130,11 @@ function ReassignedNotices({ rows, hostName }: { rows: readonly PortRow[]; hostN
   );
 }
 
-/** Opens an active port in the browser through a tunnel, whichever host it is on. A browser cannot open an SSH port. */
-function OpenPortButton({ instanceId, row: { guest, address, via } }: { instanceId: string; row: PortRow }) {
+/** Opens an active port in the browser through a tunnel, whichever host it is on. A browser cannot open an SSH or a UDP port. */
+function OpenPortButton({ instanceId, row: { guest, transport, address, via } }: { instanceId: string; row: PortRow }) {
   const session = useSession();
   const i18n = useI18n();
-  if (address === undefined || guest === SSH_PORT) return null;
+  if (address === undefined || guest === SSH_PORT || transport === 'udp') return null;
   const openInBrowser = async () => {
     try {
       const tunnel = await session.platform.call('port_open', { instance: instanceId, guest });

@@ -2,7 +2,7 @@
 
 import { SPEC_BOUNDS, type Bounds, type Instance, type PoolHost, type PortForwardSpec } from '../../api/generated/contract';
 import type { Message } from '../../domain/message';
-import { editPortsDisabledReason, SSH_PORT } from '../../domain/ports';
+import { editPortsDisabledReason, forwardsOf, SSH_PORT, type Transport } from '../../domain/ports';
 import { parseInteger } from '../../domain/userInput';
 import { validateInteger } from './bounds';
 
@@ -39,8 +39,10 @@ export function portFromForm(form: PortForm, others: readonly PortForwardSpec[])
   return { guest, host: parseInteger(form.host) ?? null, ...(isOpenToLan(form) && { open: true }) };
 }
 
-/** Returns why no port forward can be added, or undefined if one can. */
-export function addPortDisabledReason(host: PoolHost, instance: Instance): Message | undefined {
+/** Returns why no port forward can be added, or undefined if one can. Without `transport`, either protocol will do. */
+export function addPortDisabledReason(host: PoolHost, instance: Instance, transport?: Transport): Message | undefined {
+  if (transport === undefined) return addPortDisabledReason(host, instance, 'udp') && addPortDisabledReason(host, instance, 'tcp');
+  if (transport === 'udp' && host.host?.supports_firewall !== true) return { key: 'port_forward.udp.old_agent' };
   const { max } = SPEC_BOUNDS.ports;
-  return editPortsDisabledReason(host, instance) ?? (instance.spec.ports.length >= max ? { key: 'port_forward.full', values: { max } } : undefined);
+  return editPortsDisabledReason(host, instance) ?? (forwardsOf(instance.spec, transport).length >= max ? { key: 'port_forward.full', values: { max } } : undefined);
 }

@@ -3,10 +3,11 @@
 import type { Instance, PoolHost } from '../../api/generated/contract';
 import { forwardedEndpoint } from '../../domain/endpoints';
 import type { Pool } from '../../domain/pool';
-import { accessModeOf, formatEndpoint } from '../../domain/ports';
+import { accessModeOf, formatEndpoint, forwardsOf, TRANSPORTS, type Transport } from '../../domain/ports';
 
 export interface PortRow {
   readonly guest: number;
+  readonly transport: Transport;
   /** Undefined while the instance is not running. */
   readonly address: string | undefined;
   /** Where clients connect: the host's loopback, the host, the virtual IP, or the instance's own LAN address. */
@@ -17,20 +18,29 @@ export interface PortRow {
 
 /** Lists the configured forwards, whether active or not. Those that the LAN can reach come first. */
 export function listPortRows(pool: Pick<Pool, 'hosts'>, host: PoolHost, instance: Instance): readonly PortRow[] {
-  const { spec, ports } = instance;
+  const rows = TRANSPORTS.flatMap((transport) => listRowsOf(pool, host, instance, transport).map((row) => ({ ...row, transport })));
+  return rows.sort((a, b) => Number(a.via === 'loopback') - Number(b.via === 'loopback'));
+}
+
+type RowWithoutTransport = Omit<PortRow, 'transport'>;
+
+function listRowsOf(pool: Pick<Pool, 'hosts'>, host: PoolHost, instance: Instance, transport: Transport): readonly RowWithoutTransport[] {
+  const { spec } = instance;
+  const ports = forwardsOf(instance, transport);
+  const givenUp = transport === 'tcp' ? instance.ports_given_up : undefined;
   const lanAddress = accessModeOf(spec) === 'lan' ? instance.lan_address : undefined;
-  const active = ports.map((port): PortRow => {
+  const active = ports.map((port): RowWithoutTransport => {
     const { guest } = port;
     // With its own LAN address, all of an instance's ports are open, regardless of the host's port forwards.
     if (port.open !== true && lanAddress !== undefined) return { guest, address: formatEndpoint(lanAddress, guest), via: 'lan_address' };
-    const taken = instance.ports_given_up?.find((candidate) => candidate.guest === guest)?.host ?? undefined;
+    const taken = givenUp?.find((candidate) => candidate.guest === guest)?.host ?? undefined;
     const common = { guest, ...(taken !== undefined && { reassigned: { taken, port: port.host } }) };
     if (port.open !== true) return { ...common, address: `127.0.0.1:${String(port.host)}`, via: 'loopback' };
     const endpoint = forwardedEndpoint(pool, port, host);
     return { ...common, address: `${endpoint.host}:${String(endpoint.port)}`, via: endpoint.isVirtualIp ? 'virtual_ip' : 'host' };
   });
-  const inactive = spec.ports
+  const inactive = forwardsOf(spec, transport)
     .filter(({ guest }) => !ports.some((port) => port.guest === guest))
-    .map(({ guest, open }): PortRow => ({ guest, address: undefined, via: open === true ? 'host' : 'loopback' }));
-  return [...active, ...inactive].sort((a, b) => Number(a.via === 'loopback') - Number(b.via === 'loopback'));
+    .map(({ guest, open }): RowWithoutTransport => ({ guest, address: undefined, via: open === true ? 'host' : 'loopback' }));
+  return [...active, ...inactive];
 }

@@ -5,6 +5,7 @@ import { DataTable, type Column } from '../../components/DataTable';
 import { Link } from '../../components/Link';
 import { createHostNamer } from '../../domain/displayNames';
 import { AUDIENCES, isServedBy, listExposures, type Audience, type Exposure, type ExposureStatus } from '../../domain/exposure';
+import { formatPort } from '../../domain/ports';
 import { filterRows } from '../../domain/table';
 import { useI18n, type I18n } from '../../i18n/useI18n';
 import { Badge } from '../../primitives/Badge';
@@ -37,8 +38,8 @@ function kindText(exposure: Exposure, i18n: I18n): string {
   return i18n.t(exposure.kind === 'load_balancer' && exposure.service.has_certificate === true ? 'exposure.kind.load_balancer_tls' : `exposure.kind.${exposure.kind}`);
 }
 
-function guestPortOf(exposure: Exposure): number | undefined {
-  return 'guestPort' in exposure ? exposure.guestPort : undefined;
+function guestPortOf(exposure: Exposure): string | undefined {
+  return 'guestPort' in exposure ? formatPort(exposure.guestPort, exposure.kind === 'forward' ? exposure.transport : 'tcp') : undefined;
 }
 
 function buildColumns(i18n: I18n): readonly Column<Exposure>[] {
@@ -139,7 +140,7 @@ function TargetCell({ exposure }: { exposure: Exposure }) {
       <Link kind="name" to={target.kind === 'instance' ? { page: 'instance', id: target.id, tab: 'network' } : { page: 'services' }}>
         {target.name}
       </Link>{' '}
-      {guestPort !== undefined && <code>{`:${String(guestPort)}`}</code>}
+      {guestPort !== undefined && <code>{`:${guestPort}`}</code>}
       {exposure.kind === 'bridged' && <small>{i18n.t('exposure.all_ports')}</small>}
     </>
   );

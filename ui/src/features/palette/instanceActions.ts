@@ -16,6 +16,7 @@ const TABS = [
   ['backups', 'backup'],
   ['hardware', 'edit'],
   ['network', 'network'],
+  ['firewall', 'shield'],
   ['metrics', 'running'],
 ] as const;
 

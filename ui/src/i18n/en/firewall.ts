@@ -99,7 +99,6 @@ export const firewall = {
   'error.conflicting_spec.firewall.remedy': 'Review the current rules, then make the change again.',
   'error.no_network.firewall': 'Firewall rules cannot be enforced in user-mode networking.',
   'error.no_network.firewall.remedy': 'Enable pool networking on the host, then restart the instance.',
-  'failure.firewall': 'Running without its current firewall rules',
   'port_forward.protocol.hint': 'UDP ports are not available on the virtual IP or through an ingress gateway.',
   'port_forward.udp.old_agent': 'The host’s agent does not support UDP port forwards. Update it.',
   'port_forward.udp.no_ingress': 'An ingress gateway forwards only TCP.',

@@ -9,6 +9,7 @@ import { clusterNetwork } from './clusterNetwork';
 import { diskMove } from './diskMove';
 import { errors } from './errors';
 import { files } from './files';
+import { firewall } from './firewall';
 import { ha } from './ha';
 import { hardware } from './hardware';
 import { health } from './health';
@@ -69,6 +70,7 @@ export const en = {
   ...schedule,
   ...snapshots,
   ...files,
+  ...firewall,
   ...vmExport,
   ...images,
   ...list,

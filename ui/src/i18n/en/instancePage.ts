@@ -33,7 +33,7 @@ export const instancePage = {
   'instance.nics_one': 'View its network interface',
   'instance.nics_other': 'View its {{count}} network interfaces',
   'instance.firewall_group': 'Firewall group',
-  'instance.firewall_group.line': '{{group}}: instances in this group reach each other on all ports.',
+  'instance.firewall_group.line': '{{group}}: instances in this group reach each other, unless a firewall rule prevents it.',
   'instance.firewall_group.member': 'A service sets the group of its members.',
 
   'console.kind': 'Console type',
@@ -87,7 +87,7 @@ export const instancePage = {
   'port_forward.remove.ssh': 'File upload needs this port forward, and so does SSH if the instance has no IP address of its own.',
   'port_forward.remove.submit': 'Remove port forward',
   'port_forward.guest': 'Instance port',
-  'port_forward.guest.hint': 'The TCP port that the guest listens on. Websites use 80 and 443.',
+  'port_forward.guest.hint': 'The port that the guest listens on. Websites use TCP ports 80 and 443.',
   'port_forward.guest.hint.lan': 'All ports are already open at the instance’s LAN address. A port forward also lets this app open the port.',
   'port_forward.host': 'Host port',
   'port_forward.host.hint': 'Leave empty to let the host choose a free port.',

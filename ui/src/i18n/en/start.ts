@@ -51,7 +51,7 @@ export const start = {
   'start.ports.lan.hint': 'Optional: all ports are open at the LAN address. Enter 80 to get a link to the instance’s website on its page.',
   'start.audience': 'Network access',
   'start.audience.me': 'Private: only through this app',
-  'start.audience.me.hint': 'The firewall always lets instances in the same group reach all ports.',
+  'start.audience.me.hint': 'By default, instances in the same group can reach all ports.',
   'start.audience.network': 'LAN: forwarded ports, except SSH',
   'start.audience.network_ssh': 'LAN: forwarded ports, including SSH',
   'start.audience.network_ssh.hint': 'Clients connect to the host’s address, with SSH on a separate port. Do not expose SSH to the Internet if passwords are weak.',

@@ -10,6 +10,7 @@ import { clusterNetwork } from './clusterNetwork';
 import { diskMove } from './diskMove';
 import { errors } from './errors';
 import { files } from './files';
+import { firewall } from './firewall';
 import { ha } from './ha';
 import { hardware } from './hardware';
 import { health } from './health';
@@ -67,6 +68,7 @@ export const zhCN: Catalogue = {
   ...schedule,
   ...snapshots,
   ...files,
+  ...firewall,
   ...vmExport,
   ...images,
   ...list,

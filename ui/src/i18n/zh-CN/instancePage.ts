@@ -36,7 +36,7 @@ export const instancePage: InWords<typeof english> = {
   'instance.nics_one': '查看其网卡',
   'instance.nics_other': '查看其 {{count}} 块网卡',
   'instance.firewall_group': '防火墙分组',
-  'instance.firewall_group.line': '{{group}}：同组实例可互相访问所有端口。',
+  'instance.firewall_group.line': '{{group}}：同组实例可互相访问，除非被防火墙规则阻止。',
   'instance.firewall_group.member': '服务成员的分组由服务设置。',
 
   'console.kind': '控制台类型',
@@ -90,7 +90,7 @@ export const instancePage: InWords<typeof english> = {
   'port_forward.remove.ssh': '上传文件需要此端口转发；如果实例没有独立的 IP 地址，SSH 登录也需要它。',
   'port_forward.remove.submit': '移除端口转发',
   'port_forward.guest': '实例端口',
-  'port_forward.guest.hint': '客户机监听的 TCP 端口。网站使用 80 和 443。',
+  'port_forward.guest.hint': '客户机监听的端口。网站使用 TCP 端口 80 和 443。',
   'port_forward.guest.hint.lan': '实例的局域网地址已开放所有端口。添加端口转发后，还可通过本应用打开该端口。',
   'port_forward.host': '主机端口',
   'port_forward.host.hint': '留空则由主机选择空闲端口。',

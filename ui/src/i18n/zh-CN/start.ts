@@ -54,7 +54,7 @@ export const start: InWords<typeof english> = {
   'start.ports.lan.hint': '可选：局域网地址上的所有端口均已开放。输入 80 可在实例页面中显示其网站链接。',
   'start.audience': '网络访问',
   'start.audience.me': '私有：仅通过本应用访问',
-  'start.audience.me.hint': '防火墙始终允许同组实例访问所有端口。',
+  'start.audience.me.hint': '默认情况下，同组实例可以访问所有端口。',
   'start.audience.network': '局域网：已转发的端口，不含 SSH',
   'start.audience.network_ssh': '局域网：已转发的端口，含 SSH',
   'start.audience.network_ssh.hint': '客户端通过主机地址连接，SSH 使用单独的端口。如果密码强度较低，请勿将 SSH 开放到公网。',

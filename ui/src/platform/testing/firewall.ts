@@ -5,6 +5,39 @@ import { isFirewallActive, NO_FIREWALL } from '../../domain/firewall';
 
 const CONFLICT: ApiError = { code: 'conflicting_spec', message: 'cannot change the firewall rules: someone else has changed them; read them again', details: { field: 'firewall' } };
 
+export const SAMPLE_GROUP_FIREWALL: Firewall = {
+  ...NO_FIREWALL,
+  rules: [
+    { direction: 'in', action: 'accept', protocol: 'tcp', ports: '9100', group: 'monitoring', comment: 'Node exporter', enabled: true },
+    { direction: 'out', action: 'reject', protocol: 'tcp', ports: '25', comment: 'No direct mail', enabled: true },
+  ],
+};
+
+const SAMPLE_FIREWALL: Firewall = {
+  inbound_policy: 'drop',
+  outbound_policy: 'accept',
+  rules: [
+    { direction: 'in', action: 'accept', protocol: 'tcp', ports: '80,443', comment: 'Website', enabled: true },
+    { direction: 'in', action: 'accept', protocol: 'tcp', ports: '22', cidr: '192.168.1.0/24', interface: 'lan', comment: 'SSH from the office', enabled: true },
+    { direction: 'in', action: 'accept', protocol: 'icmp', enabled: false },
+    { direction: 'out', action: 'drop', cidr: '2001:db8::/32', enabled: true },
+  ],
+};
+
+/** Puts the first instance of a scene into the group `shop` as `web`, and gives it rules and a host that enforces them. */
+export function firewallScene(base: PoolSnapshot): PoolSnapshot {
+  const placement = { priority: 0, mobility: 'live', hint: null, pin: null, group: 'shop' } as const;
+  return {
+    ...base,
+    machines: base.machines.map((machine) => ({ ...machine, host: machine.host && { ...machine.host, network: 'pool', supports_firewall: true } })),
+    instances: base.instances.map((placed, index) => {
+      const { instance } = placed;
+      if (index > 0) return placed;
+      return { ...placed, instance: { ...instance, spec: { ...instance.spec, name: 'web', placement: { ...placement, affinities: [] }, firewall: SAMPLE_FIREWALL } } };
+    }),
+  };
+}
+
 export class ScriptedFirewalls {
   private readonly instances = new Map<string, Firewall>();
   private readonly groups = new Map<string, GroupFirewall>();

@@ -30,6 +30,7 @@ import type {
   Storage,
   Template,
 } from '../../api/generated/contract';
+import { firewallScene } from './firewall';
 import { FULL_SUPPORT, withVariedHardware } from './hardware';
 import { withInfrastructure } from './infrastructure';
 import { asServiceMember, POSTGRESQL, buildRoleService, SPARK, withServices } from './stacks';
@@ -174,6 +175,7 @@ function buildHostInfo(options: HostOptions): HostInfo {
     agent_version: '0.1.0',
     pool: { id: fixtureId(4000), name: 'pond', revision: '0', number: 1, site: options.site ?? 'office', ...(options.gateways && { doors: [...options.gateways] }) },
     api_version: '1.0',
+    supports_firewall: true,
   };
 }
 
@@ -663,6 +665,7 @@ export const SCENES: Readonly<Record<string, () => PoolSnapshot>> = {
       ),
     ),
   office: officeScene,
+  firewall: () => firewallScene(officeScene()),
   importing: importingScene,
   infrastructure: () => withInfrastructure(officeScene()),
   thousand: () => buildLargePool(50, 20),

@@ -51,6 +51,7 @@ import { applyHardware, applyPendingHardware, withoutPendingHardware } from './h
 import { ScriptedHostUpdates } from './hostUpdates';
 import { isImportCommand, ScriptedImports } from './imports';
 import { buildMetricsCharts } from './metrics';
+import { ScriptedFirewalls } from './firewall';
 import { ScriptedMetricsListeners } from './prometheus';
 import { listDisksAtStake, generatePlan, checkRecovery, findReserveViolations } from './plans';
 import { predictRecovery } from './recovery';
@@ -138,6 +139,7 @@ export class ScriptedPlatform implements Platform {
   private readonly restoreTests = new ScriptedRestoreTests();
   private readonly exports = new ScriptedExports();
   private readonly hostUpdates = new ScriptedHostUpdates();
+  private readonly firewalls = new ScriptedFirewalls((error) => this.toError(error));
   private readonly metricsListeners = new ScriptedMetricsListeners();
   readonly users = new ScriptedUsers({ pool: () => this.pool, update: (update) => this.updatePool(update) });
   readonly imports = new ScriptedImports({
@@ -432,6 +434,14 @@ export class ScriptedPlatform implements Platform {
       case 'settings_set':
         this.settings = command.args.settings;
         return this.settings;
+      case 'firewall_get':
+        return this.firewalls.status(this.pool, command.args.instance);
+      case 'firewall_set':
+        return this.firewalls.set(this.pool, command.args.instance, command.args.request);
+      case 'group_firewalls_list':
+        return this.firewalls.listGroups();
+      case 'group_firewall_set':
+        return this.firewalls.setGroup(this.pool, command.args.group, command.args.request);
       case 'metrics_listeners_list':
         return this.metricsListeners.list(this.pool);
       case 'metrics_listeners_set':
