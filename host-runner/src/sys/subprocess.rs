@@ -14,11 +14,16 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// # Errors
 /// Fails with [`io::ErrorKind::TimedOut`] if the program was killed.
 pub fn output_within(command: &mut Command, timeout: Duration) -> io::Result<Output> {
+    output_with_input(command, Stdio::null(), timeout)
+}
+
+/// Like [`output_within`], with `input` as the command's standard input.
+pub fn output_with_input(command: &mut Command, input: Stdio, timeout: Duration) -> io::Result<Output> {
     // Unlike pipes, files need no concurrent reader, and a daemon that inherits them delays nothing.
     let capture = || memfd_create("output", MemfdFlags::CLOEXEC).map(File::from);
     let (stdout, stderr) = (capture()?, capture()?);
     let mut child = command
-        .stdin(Stdio::null())
+        .stdin(input)
         .stdout(stdout.try_clone()?)
         .stderr(stderr.try_clone()?)
         .spawn()?;

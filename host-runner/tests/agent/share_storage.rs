@@ -18,6 +18,7 @@ const PASSWORD: &str = "correct, horse";
 const MOUNT_SCRIPT: &str = r#"#!/bin/sh
 server=$(dirname "$0")
 echo "$*" > "$server/arguments"
+cd "$2" # as mount.cifs does
 case $4 in *credentials=*) cat "${4##*credentials=}" > "$server/credentials" ;; esac
 if [ -e "$server/failure" ]; then cat "$server/failure" >&2; exit 32; fi
 exec mount --bind "$server/export" "$2"

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use api::ShareProtocol;
@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::{MountError, MountFailure, Share};
 use crate::sys::packages::{Package, find_program};
-use crate::sys::subprocess::output_within;
+use crate::sys::subprocess::output_with_input;
 
 /// Outside the state directory, so that deleting or copying that directory never reaches into a share.
 const MOUNT_ROOT: &str = "/mnt/millpond";
@@ -112,15 +112,17 @@ impl MountPoint {
         let (program, _) = client_of(share.protocol);
         let mut command = Command::new(find_program(program).unwrap_or_else(|| program.into()));
         let mut options = options(share);
-        if share.has_credentials
-            && let Some((dir, name)) = credentials.parent().zip(credentials.file_name())
-        {
-            // A relative path, because a comma in the state directory's path would separate options.
-            command.current_dir(dir);
-            options = format!("{options},credentials={}", name.display());
+        let mut input = Stdio::null();
+        if share.has_credentials {
+            // A comma in an absolute path would separate options, and `mount.cifs` resolves a relative path from
+            // the mount point.
+            options.push_str(",credentials=/proc/self/fd/0");
+            input = File::open(credentials)
+                .map_err(|err| MountFailure::Other(format!("cannot read {}: {err}", credentials.display())))?
+                .into();
         }
         command.arg(share.source()).arg(&self.0).arg("-o").arg(options);
-        let output = run(&mut command)?;
+        let output = run(&mut command, input)?;
         if output.status.success() && self.is_mounted()? {
             return Ok(());
         }
@@ -141,9 +143,8 @@ impl MountPoint {
     fn unmount(&self) -> Result<(), MountFailure> {
         if self.is_mounted()? {
             let mut command = Command::new(find_program("umount").unwrap_or_else(|| "umount".into()));
-            let output = run(command
-                .args(["--lazy", "--internal-only", "--no-canonicalize"])
-                .arg(&self.0))?;
+            command.args(["--lazy", "--internal-only", "--no-canonicalize"]);
+            let output = run(command.arg(&self.0), Stdio::null())?;
             if self.is_mounted()? {
                 return Err(MountFailure::other(&String::from_utf8_lossy(&output.stderr)));
             }
@@ -191,8 +192,8 @@ fn options(share: &Share) -> String {
     }
 }
 
-fn run(command: &mut Command) -> Result<Output, MountFailure> {
-    output_within(command.env("LC_ALL", "C"), MOUNT_TIMEOUT).map_err(|err| match err.kind() {
+fn run(command: &mut Command, input: Stdio) -> Result<Output, MountFailure> {
+    output_with_input(command.env("LC_ALL", "C"), input, MOUNT_TIMEOUT).map_err(|err| match err.kind() {
         io::ErrorKind::TimedOut => MountFailure::Unreachable,
         io::ErrorKind::NotFound => {
             MountFailure::NotInstalled(format!("{} is not found", command.get_program().display()))
