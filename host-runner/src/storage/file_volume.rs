@@ -7,6 +7,8 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use api::{ApiError, ErrorCode};
+
 use super::disks::{Disk, DiskFile};
 use super::pools::StoragePools;
 use super::volume::{DiskBackend, LiveSnapshot, PinnedVolume, RunningGuest, Volume, VolumeContents};
@@ -14,6 +16,9 @@ use crate::state::device_name::device_name;
 use crate::sys::fs::{FileError, file_error, remove_file_if_exists, rename, sync_dir};
 use crate::sys::process_stat::has_file_open;
 use crate::sys::sparse::{self, ProgressCallback, SparseCopyError};
+
+/// `statfs` magic numbers of SMB 1, and of its later versions.
+const SMB_FILE_SYSTEMS: [i128; 2] = [0xFF53_4D42, 0xFE53_4D42];
 
 /// A disk in a directory of the host or of a storage pool.
 #[derive(Debug)]
@@ -34,6 +39,25 @@ impl FileVolume {
             index,
             pool,
         }
+    }
+
+    /// Returns whether a file in the volume's directory can be replaced while it is open. Adding a layer and merging
+    /// layers both do that.
+    fn can_replace_open_files(&self) -> bool {
+        let status = rustix::fs::statfs(&self.dir);
+        !status.is_ok_and(|status| SMB_FILE_SYSTEMS.contains(&i128::from(status.f_type)))
+    }
+
+    fn live_snapshot_error(&self) -> FileError {
+        let remedy = "stop the instance first, or keep its disks on another type of storage, such as NFS";
+        let message = format!(
+            "a disk on an SMB share cannot be snapshotted, backed up, replicated or moved while its instance runs; {remedy}"
+        );
+        let error = ApiError::new(ErrorCode::StorageUnfit, message)
+            .with("path", self.dir.display().to_string())
+            .with("why", "smb_in_use")
+            .with("remedy", remedy);
+        file_error("take a snapshot in", &self.dir)(io::Error::other(error))
     }
 
     /// Creates the disk as one raw file that starts with the contents of `base`.
@@ -122,6 +146,9 @@ impl Volume for FileVolume {
             return Ok((layer.name(), Some(LiveSnapshot::Overlay(top.clone()))));
         }
         let is_in_use = chain.first().is_some_and(|top| is_open(guest, top));
+        if is_in_use && !self.can_replace_open_files() {
+            return Err(self.live_snapshot_error());
+        }
         let layer = self.disk.freeze_top()?;
         let top = self.disk.top()?;
         Ok((layer, is_in_use.then_some(LiveSnapshot::Overlay(top))))
@@ -145,6 +172,9 @@ impl Volume for FileVolume {
         offline: bool,
         on_progress: ProgressCallback<'_>,
     ) -> Result<bool, FileError> {
+        if !offline && !self.can_replace_open_files() {
+            return Ok(false);
+        }
         self.disk.compact(retained, offline, on_progress)
     }
 

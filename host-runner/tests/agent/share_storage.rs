@@ -1,5 +1,5 @@
 //! NFS and SMB shares that the agent mounts. Not every kernel has these file systems, so stand-ins for the
-//! mount programs bind a local directory instead.
+//! mount programs bind a local directory instead. The lab's tests mount real shares.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -110,6 +110,8 @@ export const errors = {
   'error.storage_unfit': '{{path}} cannot be used as storage for disks.',
   'error.storage_unfit.anothers': 'The disks in {{path}} are accessible only to the user {{owner}}, but host-runner runs as a different user on this host.',
   'error.storage_unfit.anothers.remedy': 'Give this host its own folder, such as a new one in {{path}}. Shared storage requires host-runner to run as the same user on every host (root, with the millpond-agent package).',
+  'error.storage_unfit.smb_in_use': 'A disk on an SMB share cannot be snapshotted, backed up, replicated or moved while its instance runs.',
+  'error.storage_unfit.smb_in_use.remedy': 'Stop the instance first, or keep its disks on another type of storage, such as NFS.',
   'error.storage_in_use': 'The storage {{storage}} holds disks of {{instances}}.',
   'error.storage_in_use.remedy': 'Delete those instances first.',
   'error.notification_failed': 'The notification could not be delivered.',

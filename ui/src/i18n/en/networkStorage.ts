@@ -23,7 +23,7 @@ export const networkStorage = {
 
   'storage.form.directory.line': 'A folder on the host, such as the mount point of a large disk.',
   'storage.form.nfs.line': 'An export of a NAS or Linux file server. The host mounts it, also after a reboot.',
-  'storage.form.smb.line': 'A share of a NAS or Windows file server. The host mounts it, also after a reboot.',
+  'storage.form.smb.line': 'A share of a NAS or Windows file server. Instances with disks on it must be stopped for snapshots and backups, so prefer NFS.',
   'storage.form.ceph.line': 'A pool of an existing Ceph cluster, for QEMU instances.',
   'storage.form.server': 'File server',
   'storage.form.nfs.share': 'Export',

@@ -112,6 +112,8 @@ export const errors: InWords<typeof english> = {
   'error.storage_unfit': '{{path}} 无法用作磁盘存储。',
   'error.storage_unfit.anothers': '{{path}} 中的磁盘仅限用户 {{owner}} 访问，但此主机上的 host-runner 以其他用户身份运行。',
   'error.storage_unfit.anothers.remedy': '请为此主机指定单独的文件夹，例如在 {{path}} 中新建一个。共享存储要求各主机上的 host-runner 以同一用户身份运行（使用 millpond-agent 软件包时为 root）。',
+  'error.storage_unfit.smb_in_use': '实例运行时，无法对 SMB 共享上的磁盘进行快照、备份、复制或移动。',
+  'error.storage_unfit.smb_in_use.remedy': '请先停止实例，或将磁盘放在 NFS 等其他类型的存储上。',
   'error.storage_in_use': '存储 {{storage}} 中存有 {{instances}} 的磁盘。',
   'error.storage_in_use.remedy': '请先删除这些实例。',
   'error.notification_failed': '通知发送失败。',

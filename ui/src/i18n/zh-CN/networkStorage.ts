@@ -26,7 +26,7 @@ export const networkStorage: InWords<typeof english> = {
 
   'storage.form.directory.line': '主机上的文件夹，例如大容量磁盘的挂载点。',
   'storage.form.nfs.line': 'NAS 或 Linux 文件服务器的导出目录。主机会挂载它，重启后也会自动挂载。',
-  'storage.form.smb.line': 'NAS 或 Windows 文件服务器的共享。主机会挂载它，重启后也会自动挂载。',
+  'storage.form.smb.line': 'NAS 或 Windows 文件服务器的共享。磁盘位于其上的实例必须先停止才能快照和备份，因此建议使用 NFS。',
   'storage.form.ceph.line': '现有 Ceph 集群中的存储池，供 QEMU 实例使用。',
   'storage.form.server': '文件服务器',
   'storage.form.nfs.share': '导出路径',
