@@ -126,6 +126,10 @@ missing_packages() {
   has rbd || echo ceph-common
   for daemon in ceph-mon ceph-mgr ceph-osd; do has $daemon || echo $daemon; done
   compgen -G '/usr/lib*/*/qemu/block-rbd.so' >/dev/null || compgen -G '/usr/lib*/qemu*/block-rbd.so' >/dev/null || echo qemu-block-extra
+  # Real file servers and their clients, for the lab.
+  has exportfs || echo nfs-kernel-server
+  has smbd || echo samba
+  has mount.cifs || echo cifs-utils
   # Browsing backups. libguestfs builds its VM from an installed kernel, and formats the tests' disks.
   has guestfish || echo guestfish
   compgen -G '/usr/lib*/*/guestfs/supermin.d/packages-xfs' >/dev/null || echo libguestfs-xfs
@@ -169,6 +173,9 @@ install_packages() {
   esac
   case " ${packages[*]} " in *' prometheus '*)
     say 'note: the package prometheus also starts a server on port 9090; to disable it: sudo systemctl disable --now prometheus' ;;
+  esac
+  case " ${packages[*]} " in *' nfs-kernel-server '* | *' samba '*)
+    say 'note: the packages nfs-kernel-server and samba also start file servers; to disable them: sudo systemctl disable --now nfs-server smbd nmbd' ;;
   esac
   refresh_lists_if_old
   local install=(env DEBIAN_FRONTEND=noninteractive apt-get -q install -y --no-install-recommends "${packages[@]}")

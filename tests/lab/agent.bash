@@ -21,6 +21,12 @@ wait_for_instance() {
   dump_threads "$(cat "$state/instances/$id/guest.lock" 2> /dev/null)" >&2
   return 1
 }
+# Waits until a command succeeds.
+wait_until() {
+  for _ in $(seq "$max_polls"); do ! "$@" || return 0; sleep 0.25; done
+  echo "$0: timed out waiting for: $*; the instance: $(api -H 'Millpond-Api: 2' "$instance")" >&2
+  return 1
+}
 # Prints the state and kernel stack of each thread of process $1, to help diagnose a hang.
 dump_threads() {
   local task
@@ -43,6 +49,13 @@ mount_images() {
   id millpond-guest > /dev/null 2>&1 || useradd --system --no-create-home --shell /usr/sbin/nologin millpond-guest
   mkdir -p "$state/images"
   mount --bind "$1/images" "$state/images"
+}
+# Lets modprobe find the modules of the lab's kernel, which is unpacked in the cache $1.
+provide_modules() {
+  local modules
+  modules=lib/modules/$(uname -r)
+  mkdir -p "/$modules"
+  mount --bind "$1/linux-image-$(uname -r)/root/$modules" "/$modules"
 }
 start_agent() {
   "$host_runner" --state-dir "$state" --runtime-dir "$runtime" serve >> "$OUT/agent.log" 2>&1 &
