@@ -54,6 +54,9 @@ const SimulateMigrationDialog = onDemand(async () => (await import('../features/
 const ReplicationDialog = onDemand(async () => (await import('../features/replication/ReplicationDialog')).ReplicationDialog);
 const BulkReplicationDialog = onDemand(async () => (await import('../features/bulk-actions/BulkReplicationDialog')).BulkReplicationDialog);
 const MigrationDialog = onDemand(async () => (await import('../features/migration/MigrationDialog')).MigrationDialog);
+const PoolMoveDialog = onDemand(async () => (await import('../features/pools/PoolMoveDialog')).PoolMoveDialog);
+const PoolNameDialog = onDemand(async () => (await import('../features/pools/PoolDialogs')).PoolNameDialog);
+const ForgetPoolDialog = onDemand(async () => (await import('../features/pools/PoolDialogs')).ForgetPoolDialog);
 const ManualFailoverDialog = onDemand(async () => (await import('../features/migration/ManualFailoverDialog')).ManualFailoverDialog);
 const SaveImageDialog = onDemand(async () => (await import('../features/instances/SaveImageDialog')).SaveImageDialog);
 const ExportDialog = onDemand(async () => (await import('../features/instances/ExportDialog')).ExportDialog);
@@ -176,6 +179,12 @@ export function ActiveDialog() {
       return <SendFileDialog id={dialog.id} />;
     case 'migrate':
       return isSimulating ? <SimulateMigrationDialog id={dialog.id} to={dialog.to} /> : <MigrationDialog id={dialog.id} to={dialog.to} />;
+    case 'pool_move':
+      return <PoolMoveDialog key={dialog.id} id={dialog.id} />;
+    case 'pool_name':
+      return <PoolNameDialog pool={dialog.pool} />;
+    case 'forget_pool':
+      return <ForgetPoolDialog pool={dialog.pool} />;
     case 'replication':
       return <ReplicationDialog id={dialog.id} />;
     case 'bulk_replication':

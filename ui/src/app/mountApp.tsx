@@ -17,9 +17,9 @@ import { watchPracticeRequests } from './practiceSwitch';
  * Nothing is rendered until the settings are known, so the wrong theme or language never flashes. If the platform has
  * preloaded the initial state, the first frame already shows it. Disposing of the returned session unmounts the app.
  */
-export async function mountApp(platform: Platform, app: ReactNode = <App />): Promise<Session> {
+export async function mountApp(platform: Platform, app: ReactNode = <App />, preloaded = platform.initialState): Promise<Session> {
   // Render even if the backend does not respond; the pool state then reports the error.
-  const initialState = platform.initialState ?? (await platform.call('window_open', {}).catch(() => undefined));
+  const initialState = preloaded ?? (await platform.call('window_open', {}).catch(() => undefined));
   const settings = initialState?.settings ?? DEFAULT_SETTINGS;
   await initI18n(resolveLanguage(settings.language, navigator.languages));
   const session = startSession(platform, settings, initialState);

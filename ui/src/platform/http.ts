@@ -1,6 +1,7 @@
 // `Platform` implementation for a browser: HTTP for commands, server-sent events, and WebSockets for streams.
 
 import type { BackupDownload, BackupSessionRef, CommandResults, UiEvent } from '../api/generated/contract';
+import { FIRST_POOL } from '../domain/pools';
 import { uuidV7 } from '../domain/uuid';
 import { fetchInSession, signOut } from './browserSession';
 import {
@@ -21,14 +22,16 @@ const PENDING_INPUT_BYTES_MAX = 4096;
 const RECONNECT_DELAY_MS = 2000;
 
 /** Creates the platform for a browser that is signed in with `token`. */
-export function createHttpPlatform(token: string): Platform {
+export function createHttpPlatform(token: string, pool = FIRST_POOL): Platform {
+  const query = pool === FIRST_POOL ? '' : `?pool=${pool}`;
   return {
     initialState: undefined,
-    call: (name, args) => call(token, name, args),
-    subscribe: (listener) => subscribe(token, listener),
-    openStream: (target, host, listener) => openStream(token, target, host, listener),
+    pools: { current: pool, open: (other) => createHttpPlatform(token, other) },
+    call: (name, args) => call(token, query, name, args),
+    subscribe: (listener) => subscribe(token, query, listener),
+    openStream: (target, host, listener) => openStream(token, query, target, host, listener),
     signOut: () => signOut(token, '/api/logout'),
-    downloadInBrowser: (session, download) => downloadInBrowser(token, session, download),
+    downloadInBrowser: (session, download) => downloadInBrowser(token, query, session, download),
     openInBrowser,
     notify,
     setFullscreen,
@@ -39,9 +42,9 @@ export function createHttpPlatform(token: string): Platform {
   };
 }
 
-function call<Name extends CommandName>(token: string, name: Name, args: CommandArgs<Name>): Promise<CommandResults[Name]> {
+function call<Name extends CommandName>(token: string, query: string, name: Name, args: CommandArgs<Name>): Promise<CommandResults[Name]> {
   const requestId = uuidV7();
-  return requestJson(token, '/api/call', requestId, { request_id: requestId, command: { name, args } });
+  return requestJson(token, `/api/call${query}`, requestId, { request_id: requestId, command: { name, args } });
 }
 
 /**
@@ -65,8 +68,8 @@ export async function requestJson<Result>(token: string, path: string, requestId
 }
 
 /** A link cannot send the token, so it carries a ticket that works once. */
-async function downloadInBrowser(token: string, session: BackupSessionRef, download: BackupDownload): Promise<void> {
-  const ticket = await requestJson<string>(token, '/api/downloads', uuidV7(), { session, download });
+async function downloadInBrowser(token: string, query: string, session: BackupSessionRef, download: BackupDownload): Promise<void> {
+  const ticket = await requestJson<string>(token, `/api/downloads${query}`, uuidV7(), { session, download });
   Object.assign(document.createElement('a'), { href: `/api/downloads/${ticket}`, download: '' }).click();
 }
 
@@ -76,11 +79,11 @@ function openInBrowser(address: string): Promise<void> {
 }
 
 /** Reads the event stream with `fetch`, because `EventSource` cannot send the token in a header. */
-function subscribe(token: string, listener: UiEventListener): () => void {
+function subscribe(token: string, query: string, listener: UiEventListener): () => void {
   const abort = new AbortController();
   let retry: ReturnType<typeof setTimeout> | undefined;
   const readEvents = async () => {
-    const { ok, body } = await fetchInSession(token, '/api/events', { signal: abort.signal });
+    const { ok, body } = await fetchInSession(token, `/api/events${query}`, { signal: abort.signal });
     if (!ok || !body) return;
     const reader = body.pipeThrough(new TextDecoderStream()).getReader();
     let partialLine = '';
@@ -115,16 +118,16 @@ export function setFullscreen(enabled: boolean): void {
   transition.catch(() => undefined);
 }
 
-function openStream(token: string, target: StreamTarget, host: string, listener: StreamListener): GuestStream {
+function openStream(token: string, query: string, target: StreamTarget, host: string, listener: StreamListener): GuestStream {
   const resource = target.kind === 'shell' ? host : `${host}/${target.instance}`;
-  return openSocket(token, `/api/${target.kind}/${resource}`, listener);
+  return openSocket(token, `/api/${target.kind}/${resource}${query}`, listener);
 }
 
 /** Opens the WebSocket of a console, a display or a shell. */
 export function openSocket(token: string, path: string, listener: StreamListener): GuestStream {
   const requestId = uuidV7();
   const scheme = location.protocol === 'https:' ? 'wss' : 'ws';
-  const socket = new WebSocket(`${scheme}://${location.host}${path}?request_id=${requestId}`, ['millpond', `bearer.${token}`]);
+  const socket = new WebSocket(`${scheme}://${location.host}${path}${path.includes('?') ? '&' : '?'}request_id=${requestId}`, ['millpond', `bearer.${token}`]);
   socket.binaryType = 'arraybuffer';
   let pendingInput: Uint8Array<ArrayBuffer>[] = [];
   let pendingBytes = 0;

@@ -80,6 +80,8 @@ export interface Platform {
   reportFirstRender(): void;
   /** The features that this backend does not have. The UI shows nothing of them. */
   readonly missingFeatures?: ReadonlySet<PlatformFeature>;
+  /** Leads to the app's other pools. Absent in the practice pool. */
+  readonly pools?: { readonly current: string; readonly open: (pool: string) => Platform } | undefined;
   /** The pool's time, if it is not this computer's. */
   readonly clock?: Clock;
   /** Controls the simulation. Available only in the practice pool. */

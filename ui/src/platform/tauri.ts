@@ -3,6 +3,7 @@
 import { Channel, invoke } from '@tauri-apps/api/core';
 
 import type { CommandResults, InitialState, UiEvent } from '../api/generated/contract';
+import { FIRST_POOL } from '../domain/pools';
 import {
   toCommandRefused,
   type CommandArgs,
@@ -17,7 +18,30 @@ import {
 
 export function createTauriPlatform(): Platform {
   document.addEventListener('contextmenu', restrictContextMenu);
-  return { initialState: readInitialState(), call, subscribe, openStream, openInBrowser, notify, setFullscreen, chooseFile, chooseFolder, reportFirstRender, zoom };
+  return { ...createPoolPlatform(FIRST_POOL), initialState: readInitialState() };
+}
+
+/** The argument that selects a pool. Without it, the backend uses the first. */
+interface PoolArgument {
+  readonly pool?: string;
+}
+
+function createPoolPlatform(current: string): Platform {
+  const pool = current === FIRST_POOL ? {} : { pool: current };
+  return {
+    initialState: undefined,
+    pools: { current, open: createPoolPlatform },
+    call: (name, args) => call(pool, name, args),
+    subscribe: (listener) => subscribe(pool, listener),
+    openStream: (target, host, listener) => openStream(pool, target, host, listener),
+    openInBrowser,
+    notify,
+    setFullscreen,
+    chooseFile,
+    chooseFolder,
+    reportFirstRender,
+    zoom,
+  };
 }
 
 /** Reads the state that the backend embeds when it serves the page, so that the first frame shows the current pool. */
@@ -27,12 +51,14 @@ function readInitialState(): InitialState | undefined {
 }
 
 async function call<Name extends CommandName>(
+  pool: PoolArgument,
   name: Name,
   args: CommandArgs<Name>,
 ): Promise<CommandResults[Name]> {
   const requestId = crypto.randomUUID();
   try {
     return await invoke<CommandResults[Name]>('call', {
+      ...pool,
       call: { request_id: requestId, command: { name, args } },
     });
   } catch (thrown) {
@@ -40,12 +66,12 @@ async function call<Name extends CommandName>(
   }
 }
 
-function subscribe(listener: UiEventListener): () => void {
+function subscribe(pool: PoolArgument, listener: UiEventListener): () => void {
   let isSubscribed = true;
   const channel = new Channel<UiEvent>((event) => {
     if (isSubscribed) listener.onEvent(event);
   });
-  invoke('subscribe', { channel }).catch(() => {
+  invoke('subscribe', { ...pool, channel }).catch(() => {
     if (isSubscribed) listener.onDisconnect();
   });
   return () => {
@@ -56,7 +82,7 @@ function subscribe(listener: UiEventListener): () => void {
 /** How long `close` waits for queued input to be sent. The guest may never read it. */
 const INPUT_FLUSH_TIMEOUT_MS = 10_000;
 
-function openStream(target: StreamTarget, host: string, listener: StreamListener): GuestStream {
+function openStream(pool: PoolArgument, target: StreamTarget, host: string, listener: StreamListener): GuestStream {
   const requestId = crypto.randomUUID();
   let closed = false;
   const handleClose = (refusal?: CommandRefused) => {
@@ -71,7 +97,7 @@ function openStream(target: StreamTarget, host: string, listener: StreamListener
     if (bytes.length === 0) handleClose();
     else listener.onData(bytes);
   });
-  const opened = invoke<number>('stream_open', { shown: target, machine: host, requestId, channel });
+  const opened = invoke<number>('stream_open', { ...pool, shown: target, machine: host, requestId, channel });
   opened.then(
     () => {
       if (!closed) listener.onOpen?.();

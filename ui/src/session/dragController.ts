@@ -15,6 +15,7 @@ import { showCommandError, type InstanceActions } from './instances';
 import type { PoolStore } from './pool';
 import type { StackController } from './stacks';
 import { offerAction, type ToastStore } from './toasts';
+import type { PoolsController } from './pools';
 import type { SimulationController } from './simulation';
 import { toInstanceRequest } from './view';
 
@@ -55,11 +56,12 @@ interface Dependencies {
   readonly imports: Pick<ImportController, 'excludedHosts' | 'placementRequest'>;
   /** Called when a VM of an import source is dropped on a host, or with null for automatic placement. */
   readonly reviewImport: (vm: string, host: string | null) => void;
+  readonly offerRoom: PoolsController['offerRoom'];
   /** Returns a host's display name. */
   readonly getHostName: (host: string) => string;
 }
 
-export function createDragController({ platform, pool, drag, toasts, instances, stacks, simulation, imports, reviewImport, requestMigration, getHostName }: Dependencies): DragController {
+export function createDragController({ platform, pool, drag, toasts, instances, stacks, simulation, imports, reviewImport, requestMigration, getHostName, offerRoom }: Dependencies): DragController {
   // The current drag's first preview request. A drop waits for it to finish.
   let pendingPreview: Promise<unknown> = Promise.resolve();
   // Fingerprint of the pool capacity on which the latest preview is based.
@@ -202,6 +204,7 @@ export function createDragController({ platform, pool, drag, toasts, instances, 
     if (outcome.kind === 'refused' || outcome.kind === 'nowhere_fits') {
       const refusing = preview.verdicts.filter(({ machine }) => outcome.kind === 'nowhere_fits' || machine === outcome.host);
       platform.practice?.noteRefusedDrop(lifted.request.name_prefix, refusing);
+      if (preview.best === null && !source && !isSimulating) void offerRoom(lifted.request);
     }
     switch (outcome.kind) {
       case 'cancelled':

@@ -23,6 +23,7 @@ import { createInstanceActions, showCommandError, type InstanceActions } from '.
 import { createLayoutController, type LayoutController } from './layout';
 import { createPlanController, type PlanController } from './plans';
 import { scheduleOnNextFrame, createPoolFeed, type PoolStore } from './pool';
+import { createPoolsController, type PoolsController } from './pools';
 import { watchRecovery, type RecoveryStore } from './recovery';
 import { watchFailovers } from './failoverToasts';
 import { watchReturningHosts } from './failbackToasts';
@@ -49,6 +50,8 @@ export interface Session {
   /** Version of the app and of its bundled host-runner; empty if unknown. */
   readonly version: string;
   readonly pool: PoolStore;
+  /** The window's other pools. */
+  readonly pools: PoolsController;
   readonly activity: ActivityStore;
   readonly tasks: TaskFeed;
   readonly templates: TemplateStore;
@@ -89,6 +92,7 @@ export function startSession(platform: Platform, settings: Settings, initialStat
   const activity = createActivityStore(platform);
   const templates = createTemplateStore(platform, initialState?.templates);
   const toasts = createToastStore();
+  const pools = createPoolsController(platform, toasts);
   const tasks = createTaskFeed({ platform, pool: feed.store, toasts });
   const settingsController = createSettingsController((changed) => platform.call('settings_set', { settings: changed }), settings);
   const view = createViewStore();
@@ -99,7 +103,7 @@ export function startSession(platform: Platform, settings: Settings, initialStat
     return host ? hostDisplayName(host, i18next.t('host.this_computer.within')) : id;
   };
   const getSuspendedHostName = (id: string) => (feed.store.getState().pool.hosts.get(id)?.asleep ? getHostName(id) : null);
-  const instances = createInstanceActions({ platform, toasts, view, drag, showList, getSuspendedHostName });
+  const instances = createInstanceActions({ platform, toasts, view, drag, showList, getSuspendedHostName, offerRoom: pools.offerRoom });
   const simulation = createSimulationController({ platform, pool: feed.store, view, settings: settingsController.store, toasts });
   const stacks = createStackController({ platform, pool: feed.store, drag, toasts, view, simulation });
   const services = createServiceTracker(feed.store);
@@ -107,6 +111,7 @@ export function startSession(platform: Platform, settings: Settings, initialStat
   const restores = createRestoreTracker(platform, toasts);
   const reloadAll = () => {
     void feed.reload();
+    void pools.reload();
     tasks.reload();
     void templates.getState().reload();
     if (supports('images')) void stacks.reload();
@@ -119,7 +124,7 @@ export function startSession(platform: Platform, settings: Settings, initialStat
   };
   const imports = createImportController({ platform, pool: feed.store, tasks, toasts, view });
   const reviewImport = (vm: string, host: string | null) => view.getState().openDialog({ kind: 'import_review', vms: [vm], host });
-  const dragActions = createDragController({ platform, pool: feed.store, drag, toasts, instances, stacks, simulation, imports, reviewImport, requestMigration, getHostName });
+  const dragActions = createDragController({ platform, pool: feed.store, drag, toasts, instances, stacks, simulation, imports, reviewImport, requestMigration, getHostName, offerRoom: pools.offerRoom });
   const plans = createPlanController({ platform, pool: feed.store, view });
   const recovery = watchRecovery(platform, feed.store);
   const alerts = watchHealthAlerts({ platform, pool: feed.store, getHostName });
@@ -172,6 +177,7 @@ export function startSession(platform: Platform, settings: Settings, initialStat
     supported: (entries) => entries.filter(({ needs }) => supports(needs)),
     version: initialState?.version ?? '',
     pool: feed.store,
+    pools,
     activity,
     tasks,
     templates,

@@ -1,4 +1,4 @@
-import type { InstanceBatch, Instance, InstanceAction, InstanceRequest } from '../api/generated/contract';
+import type { ErrorCode, InstanceBatch, Instance, InstanceAction, InstanceRequest } from '../api/generated/contract';
 import { losesData } from '../domain/actions';
 import { uuidV7 } from '../domain/uuid';
 import { CommandRefused, type Platform } from '../platform';
@@ -25,11 +25,15 @@ const BATCH_TOAST_DURATION_MS = 15_000;
 /** How long the toast for a new instance offers to open it: about as long as a small guest takes to boot. */
 const CREATED_TOAST_DURATION_MS = 15_000;
 
+const NO_ROOM_CODES: readonly ErrorCode[] = ['insufficient_memory', 'insufficient_disk', 'too_many_vcpus'];
+
 interface Dependencies {
   readonly platform: Pick<Platform, 'call'>;
   readonly toasts: ToastStore;
   readonly view: ViewStore;
   readonly drag: DragStore;
+  /** Names another pool that has room for an instance that this one has refused. */
+  readonly offerRoom: (request: InstanceRequest) => Promise<void>;
   /** Switches to the list view. */
   readonly showList: () => void;
   /** Returns the host's display name if the host is suspended, and otherwise null. */
@@ -47,7 +51,7 @@ function offerToOpen(toasts: ToastStore, name: string, run: () => void): void {
   offerAction(toasts, { kind: 'said', message: { key: 'map.created', values: { name } } }, { label: { key: 'attention.open.instance' }, run }, CREATED_TOAST_DURATION_MS);
 }
 
-export function createInstanceActions({ platform, toasts, view, drag, showList, getSuspendedHostName }: Dependencies): InstanceActions {
+export function createInstanceActions({ platform, toasts, view, drag, showList, getSuspendedHostName, offerRoom }: Dependencies): InstanceActions {
   return {
     create: async (request, host) => {
       const id = uuidV7();
@@ -69,6 +73,7 @@ export function createInstanceActions({ platform, toasts, view, drag, showList, 
         return true;
       } catch (thrown) {
         showCommandError(toasts, thrown);
+        if (host === null && thrown instanceof CommandRefused && NO_ROOM_CODES.includes(thrown.error.code)) void offerRoom(request);
         return false;
       } finally {
         drag.setState((state) => ({ landings: state.landings.filter((drop) => drop.id !== id) }));

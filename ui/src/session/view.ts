@@ -2,7 +2,7 @@
 
 import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
-import type { ApiError, BackupInfo, BackupJob, BackupLocation, Firewall, InstanceAction, InstanceRequest, HostAddress, HostOutcome, OffsiteCopy, PowerAction, RemoteTarget, SavedUser, StackTemplate, Template, User, UpsSettings } from '../api/generated/contract';
+import type { ApiError, BackupInfo, BackupJob, BackupLocation, Firewall, InstanceAction, InstanceRequest, HostAddress, HostOutcome, OffsiteCopy, PoolSummary, PowerAction, RemoteTarget, SavedUser, StackTemplate, Template, User, UpsSettings } from '../api/generated/contract';
 import type { FirewallSubject } from '../domain/firewall';
 import type { AddablePart, HardwareTarget } from '../domain/hardware';
 import type { Message } from '../domain/message';
@@ -91,6 +91,11 @@ export type OpenDialog =
   | { readonly kind: 'clone'; readonly id: string; readonly snapshot: string | undefined }
   /** Migrate an instance. `to` preselects the destination, such as the host that it was dropped on. */
   | { readonly kind: 'migrate'; readonly id: string; readonly to: string | undefined }
+  /** Move an instance to another pool. */
+  | { readonly kind: 'pool_move'; readonly id: string }
+  /** Rename `pool`, or without it create a pool. */
+  | { readonly kind: 'pool_name'; readonly pool?: PoolSummary }
+  | { readonly kind: 'forget_pool'; readonly pool: PoolSummary }
   /** Enable replication for an instance. */
   | { readonly kind: 'replication'; readonly id: string }
   /** Enable replication for several instances. `to` preselects the target host, and `intervalMinutes` the schedule. */

@@ -1,15 +1,16 @@
-import { mountApp } from '../app/mountApp';
 import { mountPractice } from '../app/mountPractice';
+import { mountPools } from '../app/poolSwitch';
 import { loadEngine } from '../platform/practice/engine';
+import { ScriptedPools } from '../platform/testing/pools';
 import { SCENES, TEMPLATES } from '../platform/testing/scenes';
-import { TEST_SETTINGS, ScriptedPlatform } from '../platform/testing/scripted';
+import { TEST_SETTINGS, previewPlacement, ScriptedPlatform } from '../platform/testing/scripted';
 import type { Settings } from '../api/generated/contract';
 import { resetView, PASSWORD_PROMPT, HOST_KEY_PROMPT, VIEWS } from './views';
 
 /**
  * Entry point of the test page, which runs the UI on a scripted platform for screenshots, browser tests and the drag
  * benchmark: `testing.html?scene=seven&theme=dark&language=zh-CN`. `churn=1` updates host usage continuously;
- * `show=palette` opens a view from `views.ts`.
+ * `show=palette` opens a view from `views.ts`; `pools=office,seven` adds these scenes as further pools.
  */
 const query = new URLSearchParams(location.search);
 const buildScene = SCENES[query.get('scene') ?? 'one'] ?? SCENES['one'];
@@ -19,15 +20,18 @@ const settings: Settings = {
   language: query.get('language') ?? 'en',
 };
 const pool = buildScene?.() ?? { version: 1, machines: [], instances: [] };
-const platform = new ScriptedPlatform({
-  pool,
+const script = {
   settings,
   templates: TEMPLATES,
   bootStepMs: Number(query.get('step') ?? 1200),
   addHostResults: [HOST_KEY_PROMPT, PASSWORD_PROMPT],
-});
+};
+const otherScenes = query.get('pools')?.split(',') ?? [];
+const pools = new ScriptedPools({ createPlatform: (snapshot, membership) => new ScriptedPlatform({ ...script, pool: snapshot, pools: membership }), place: previewPlacement });
+const platform = pools.add(null, pool);
+for (const scene of otherScenes) pools.add(scene, SCENES[scene]?.() ?? { version: 1, machines: [], instances: [] });
 const engine = query.get('scene') === 'practice' ? await loadEngine() : undefined;
-const session = await (engine ? mountPractice(engine, { settings }) : mountApp(platform));
+const session = await (engine ? mountPractice(engine, { settings }) : mountPools(platform));
 
 /** The API that browser tests call through `window.stage`. */
 const stage = {

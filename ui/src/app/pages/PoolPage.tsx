@@ -1,3 +1,4 @@
+import { FIRST_POOL } from '../../domain/pools';
 import type { PoolPanel } from '../../domain/route';
 import { AttentionCard } from '../../features/attention/AttentionCard';
 import { MapCard } from '../../features/map/MapCard';
@@ -5,6 +6,7 @@ import { PoolActions } from '../../features/overview/PoolActions';
 import { PoolSummary } from '../../features/overview/PoolSummary';
 import { PoolTiles } from '../../features/overview/PoolTiles';
 import { PlacementPanel } from '../../features/placement/PlacementPanel';
+import { EmptyPoolCard } from '../../features/pools/EmptyPoolCard';
 import { StackPlacementPanel } from '../../features/stacks/StackPlacementPanel';
 import { TemplateDock } from '../../features/templates/TemplateDock';
 import { FirstRunGuide } from '../../features/welcome/FirstRunGuide';
@@ -29,6 +31,15 @@ export function PoolPage({ panel }: { panel: PoolPanel | undefined }) {
   const i18n = useI18n();
   const isMapOnly = useIsMapOnly();
   const isDockCollapsed = session.settings.store(({ settings }) => settings.shelf_folded);
+  // The first pool always has this computer.
+  const isEmpty = session.pool(({ read, pool }) => read && pool.order.length === 0) && (session.platform.pools?.current ?? FIRST_POOL) !== FIRST_POOL;
+  if (isEmpty) {
+    return (
+      <Page title={i18n.t('nav.pool')}>
+        <EmptyPoolCard />
+      </Page>
+    );
+  }
   const actions = isMapOnly ? <Button onClick={() => toggleMapOnly(session)}>{i18n.t('layout.map_only.exit')}</Button> : <PoolActions />;
   return (
     <div className={styles.page}>

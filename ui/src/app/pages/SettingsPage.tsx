@@ -1,4 +1,5 @@
 import { IfSupported } from '../../components/IfSupported';
+import { PoolsCard } from '../../features/pools/PoolsCard';
 import { AboutCard } from '../../features/settings/AboutCard';
 import { NotificationsCard } from '../../features/settings/NotificationsCard';
 import { AccessibilityCard, AppearanceCard, PlacementPolicyCard } from '../../features/settings/PreferenceCards';
@@ -6,12 +7,15 @@ import { PrometheusCard } from '../../features/settings/PrometheusCard';
 import { TokensCard } from '../../features/settings/TokensCard';
 import { useI18n } from '../../i18n/useI18n';
 import { Columns, Page } from '../../primitives/Page';
+import { useSession } from '../../session';
 
 /** The preferences of this app, and the settings that apply to the whole pool. */
 export function SettingsPage() {
   const i18n = useI18n();
+  const hasSeveralPools = useSession().pools.store(({ pools }) => pools.length > 1);
   return (
     <Page title={i18n.t('nav.settings')}>
+      {hasSeveralPools && <PoolsCard />}
       <Columns
         equal
         main={
@@ -32,6 +36,7 @@ export function SettingsPage() {
       <IfSupported feature="administration">
         <TokensCard />
       </IfSupported>
+      {!hasSeveralPools && <PoolsCard />}
     </Page>
   );
 }

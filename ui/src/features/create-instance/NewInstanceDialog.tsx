@@ -3,6 +3,7 @@
 import { useEffect, useMemo, useState } from 'react';
 
 import type { InstanceRequest, DefaultLogin, PoolHost, PlacementPreview, Template } from '../../api/generated/contract';
+import { RoomInOtherPool } from '../../components/RoomInOtherPool';
 import { activeVirtualIp } from '../../domain/virtualIp';
 import { BATCH_MAX } from '../../domain/batch';
 import { parseNameList, noteForName, numberedNames } from '../../domain/instanceNames';
@@ -119,7 +120,7 @@ export function NewInstanceDialog({ template, initialImage }: { template: Templa
         disabledReason: canSubmit || isStarting ? undefined : !request || exceedsLimit ? i18n.t('start.template.not_yet') : i18n.t(count === 0 ? 'start.names.none' : isBulk ? 'start.bulk.none' : 'map.auto_place.none', { count }),
       }}
       busyLabel={isStarting ? i18n.t('start.bulk.under_way', { done: startedCount, count }) : undefined}
-      note={listEntries && <NameConflictWarning entries={listEntries} />}
+      note={listEntries ? <NameConflictWarning entries={listEntries} /> : !isBulk && request && preview?.best === null && <RoomInOtherPool request={request} />}
       onClose={close}
       onSubmit={() => void submit()}
     >

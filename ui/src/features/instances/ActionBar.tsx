@@ -4,6 +4,7 @@ import { actionDisabledReason, consoleDisabledReason } from '../../domain/action
 import type { Message } from '../../domain/message';
 import { migrationDisabledReason } from '../../domain/migration';
 import { INSTANCE_ACTION_FEATURES, type Gated, type PlatformFeature } from '../../domain/platformFeatures';
+import { poolMoveDisabledReason } from '../../domain/pools';
 import { SIMULATED_ACTIONS } from '../../domain/practiceRestrictions';
 import { saveImageDisabledReason, snapshotActionsDisabledReason, takeSnapshotDisabledReason } from '../../domain/snapshots';
 import { useI18n } from '../../i18n/useI18n';
@@ -23,6 +24,7 @@ export function ActionBar({ host, instance }: InstanceProps) {
   const { navigate, openConsole, openDialog } = session.view.getState();
   const { id, spec } = instance;
   const isSimulating = session.simulation.store((state) => state.on);
+  const hasOtherPools = session.pools.store(({ pools }) => pools.length > 1);
   const format = (reason: Message | undefined) => reason && i18n.format(reason);
   const actionBlocker = (action: InstanceAction) => restrictionOn(SIMULATED_ACTIONS[action]) ?? format(actionDisabledReason(action, instance, host.link));
   const run = (action: InstanceAction) => void session.instances.runAction(host.id, instance, action);
@@ -93,6 +95,7 @@ export function ActionBar({ host, instance }: InstanceProps) {
           dialogItem(i18n.t('snapshots.clone'), { kind: 'clone', id, snapshot: undefined }, snapshotBlocker, 'snapshots'),
           dialogItem(i18n.t('save.open'), { kind: 'save_image', id, snapshot: undefined }, diskless ?? saveImageDisabledReason(instance, host.link), 'images'),
           dialogItem(i18n.t('export.open'), { kind: 'export', id, snapshot: undefined }, snapshotActionsDisabledReason(instance, host.link), 'images'),
+          ...(hasOtherPools ? [dialogItem(i18n.t('pools.move.open'), { kind: 'pool_move', id }, poolMoveDisabledReason(instance, host.link), 'host_agents')] : []),
           dialogItem(i18n.t('services.open'), { kind: 'create_service', id }, disconnected ?? createServiceDisabledReason(instance), 'images'),
           { ...actionItem('reset'), separated: true },
           { ...actionItem('delete'), isDanger: true },

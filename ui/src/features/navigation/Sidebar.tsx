@@ -6,6 +6,7 @@ import { useI18n } from '../../i18n/useI18n';
 import { Icon } from '../../primitives/Icon';
 import { useSession } from '../../session';
 import { showCommandError } from '../../session/instances';
+import { PoolSwitcher } from './PoolSwitcher';
 import styles from './Sidebar.module.css';
 
 const GROUPS = [
@@ -50,6 +51,7 @@ export function Sidebar() {
         </svg>
         <span className={styles.label}>{i18n.t('app.name')}</span>
       </div>
+      <PoolSwitcher />
       {renderLink('lessons')}
       {renderLink('pool')}
       {groups.map(([group, sections]) => (

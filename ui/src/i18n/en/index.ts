@@ -32,6 +32,7 @@ import { palette } from './palette';
 import { placement } from './placement';
 import { plans } from './plans';
 import { practice } from './practice';
+import { pools } from './pools';
 import { portal } from './portal';
 import { prometheus } from './prometheus';
 import { recoveryReport } from './recoveryReport';
@@ -71,6 +72,7 @@ export const en = {
   ...snapshots,
   ...files,
   ...firewall,
+  ...pools,
   ...vmExport,
   ...images,
   ...list,

@@ -33,6 +33,7 @@ import { palette } from './palette';
 import { placement } from './placement';
 import { plans } from './plans';
 import { practice } from './practice';
+import { pools } from './pools';
 import { portal } from './portal';
 import { prometheus } from './prometheus';
 import { recoveryReport } from './recoveryReport';
@@ -69,6 +70,7 @@ export const zhCN: Catalogue = {
   ...snapshots,
   ...files,
   ...firewall,
+  ...pools,
   ...vmExport,
   ...images,
   ...list,

@@ -52,6 +52,7 @@ import { ScriptedHostUpdates } from './hostUpdates';
 import { isImportCommand, ScriptedImports } from './imports';
 import { buildMetricsCharts } from './metrics';
 import { ScriptedFirewalls } from './firewall';
+import { isPoolsCommand, type PoolMembership } from './pools';
 import { ScriptedMetricsListeners } from './prometheus';
 import { listDisksAtStake, generatePlan, checkRecovery, findReserveViolations } from './plans';
 import { predictRecovery } from './recovery';
@@ -85,6 +86,8 @@ export interface Script {
   readonly refuse?: (command: Command) => ApiError | undefined;
   /** The hosts' tasks. By default, those of the scene. */
   readonly tasks?: readonly PlacedTask[];
+  /** The platform's place among several pools. By default, it has no others. */
+  readonly pools?: PoolMembership;
   /** Initial contents of the recycle bin. */
   readonly recycleBin?: readonly RecycleBinItem[];
   /** Results of successive `machine_add` calls. An `ApiError` fails the call. */
@@ -129,6 +132,7 @@ const AGENT_LOG: LogLine[] = (
 /** Simulates a pool in memory and records every command that it receives. */
 export class ScriptedPlatform implements Platform {
   readonly initialState: InitialState | undefined = undefined;
+  readonly pools: PoolMembership | undefined;
   readonly commands: Command[] = [];
   /** Hosts whose backup repository is damaged. */
   private readonly damagedRepositoryHosts = new Set<string>();
@@ -177,6 +181,7 @@ export class ScriptedPlatform implements Platform {
 
   constructor(private readonly script: Script) {
     this.pool = script.pool;
+    this.pools = script.pools;
     this.backupHosts = new Set(script.pool.machines.slice(0, 1).map(({ id }) => id));
     this.settings = script.settings ?? TEST_SETTINGS;
     this.addHostResults = [...(script.addHostResults ?? [])];
@@ -285,6 +290,7 @@ export class ScriptedPlatform implements Platform {
     if (isBackupFilesCommand(command)) return handleBackupFilesCommand(command);
     if (isExportCommand(command)) return this.exports.handle(command);
     if (isImportCommand(command)) return this.imports.handle(command);
+    if (isPoolsCommand(command)) return this.pools?.handle(command);
     if (isUserCommand(command)) return this.users.handle(command);
     switch (command.name) {
       case 'window_open':
