@@ -87,7 +87,7 @@ pub enum ConnectionError {
     /// The message does not name that pool, because this pool's users may read it.
     #[error(
         "this host, or its cluster, is in another pool of this app; to add it here, first remove it from that \
-         cluster with `host-runner host remove`"
+         pool, both in the app and with `host-runner host remove`"
     )]
     InOtherPool,
     /// The agent's id differs from the one previously seen on this host.

@@ -69,5 +69,5 @@ export const pools = {
   'audit.pool_arrival_open': 'let another pool deliver {{subject}}',
   'audit.pool_arrival_abort': 'aborted the delivery of {{subject}} from another pool',
   'error.wrong_state.in_other_pool': 'This host, or its cluster, is in another pool of this app.',
-  'error.wrong_state.in_other_pool.remedy': 'To add it here, first remove it from that cluster with “host-runner host remove”.',
+  'error.wrong_state.in_other_pool.remedy': 'To add it here, first remove it from that pool, both in the app and with “host-runner host remove”.',
 } as const;

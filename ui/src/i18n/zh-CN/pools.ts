@@ -72,5 +72,5 @@ export const pools: InWords<typeof english> = {
   'audit.pool_arrival_open': '允许其他资源池传送 {{subject}}',
   'audit.pool_arrival_abort': '中止了从其他资源池传送 {{subject}}',
   'error.wrong_state.in_other_pool': '此主机或其集群已在本应用的另一个资源池中。',
-  'error.wrong_state.in_other_pool.remedy': '如需添加到此处，请先用“host-runner host remove”将其从该集群中移除。',
+  'error.wrong_state.in_other_pool.remedy': '如需添加到此处，请先在本应用中以及用“host-runner host remove”将其从该资源池中移除。',
 };
