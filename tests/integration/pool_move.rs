@@ -376,6 +376,12 @@ mod long {
             ErrorCode::InstanceNotFound
         );
 
+        let arrival = borea
+            .client
+            .arrivals(&borea.context)
+            .await
+            .expect("arrivals are listed")[0]
+            .id;
         std::fs::rename(hidden, pools.authorized_keys()).expect("keys are back");
         pools
             .wait_for_task(atlas, TaskKind::PoolMove, TaskState::Succeeded)
@@ -389,6 +395,26 @@ mod long {
         borea.wait_until_ready(id).await;
         assert!(read_marker(borea, id).await.contains("first"));
         pools.wait_for_cleanup().await;
+
+        // As if the destination had exited after taking the instance over, but before recording that.
+        pools.borea.agent.kill();
+        let table = pools.borea.agent.state_dir().join("pool-arrivals.json");
+        let saved = std::fs::read_to_string(&table).expect("table is read");
+        assert!(saved.contains("committed"), "{saved}");
+        std::fs::write(&table, saved.replace("committed", "open")).expect("table is written");
+        pools
+            .borea
+            .agent
+            .restart(ExecTarget::TestHost(&pools.borea.netns))
+            .expect("agent restarts");
+        let borea = &pools.borea;
+        let aborted = wait_until_async("the agent answers", BOOT_TIMEOUT, async || {
+            borea.client.abort_arrival(&borea.context, arrival).await.ok()
+        });
+        assert_eq!(
+            aborted.await.expect("agent answers").state,
+            api::ArrivalState::Committed
+        );
     }
 
     #[tokio::test(flavor = "multi_thread")]

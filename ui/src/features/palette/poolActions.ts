@@ -3,6 +3,7 @@
 import { canJoinHosts } from '../../domain/clusterNetwork';
 import { templateDisplayTitle } from '../../domain/displayNames';
 import { checkHaAvailability } from '../../domain/highAvailability';
+import { poolName } from '../../domain/pools';
 import { executeSimulationDisabledReason } from '../../domain/simulation';
 import { stackTitle } from '../../domain/stacks';
 import type { I18n } from '../../i18n/useI18n';
@@ -12,7 +13,12 @@ import { toInstanceRequest } from '../../session/view';
 import { titled, type Command } from './command';
 
 export function listPoolActions(session: Session, i18n: I18n): Command[] {
-  return [...startActions(session, i18n), ...setupActions(session, i18n), ...simulationActions(session, i18n), ...planActions(session, i18n)];
+  return [...startActions(session, i18n), ...setupActions(session, i18n), ...simulationActions(session, i18n), ...planActions(session, i18n), ...switchActions(session, i18n)];
+}
+
+function switchActions({ platform, pools }: Session, i18n: I18n): Command[] {
+  const others = pools.store.getState().pools.filter(({ id }) => id !== platform.pools?.current);
+  return others.map((pool) => ({ ...titled(i18n, 'pools.palette', undefined, { pool: poolName(pool, i18n) }), icon: 'pool', run: () => pools.switchTo(pool.id) }));
 }
 
 function startActions({ templates, stacks, instances, imports, view }: Session, i18n: I18n): Command[] {

@@ -19,6 +19,7 @@ export const pools = {
   'pools.actions': 'Actions for {{pool}}',
   'pools.switch': 'Switch pool, now {{pool}}',
   'pools.switch.note': '{{connected, number}} of {{hosts, number}} connected · {{free, mib}} of memory free',
+  'pools.palette': 'Switch to pool {{pool}}',
   'pools.manage': 'Manage pools',
   'pools.open': 'Switch to pool',
   'pools.open.current': 'The window already shows this pool.',

@@ -22,6 +22,7 @@ export const pools: InWords<typeof english> = {
   'pools.actions': '{{pool}} 的操作',
   'pools.switch': '切换资源池，当前为 {{pool}}',
   'pools.switch.note': '已连接 {{connected, number}} / {{hosts, number}} · 可用内存 {{free, mib}}',
+  'pools.palette': '切换到资源池 {{pool}}',
   'pools.manage': '管理资源池',
   'pools.open': '切换到此资源池',
   'pools.open.current': '窗口已在显示此资源池。',
