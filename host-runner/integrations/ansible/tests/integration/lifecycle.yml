@@ -73,7 +73,7 @@
     - name: Ask for a change that the host refuses only once the guest has stopped
       millpond.pool.instance: {vcpus: 250, allow_restart: true}
       register: refused
-      failed_when: refused is not changed or "vCPUs" not in refused.msg | default("")
+      failed_when: refused is not changed or "vcpus" not in refused.msg | default("") | lower
     - name: Resize
       millpond.pool.instance: {state: present, memory_mib: 160, allow_restart: true, wait_for: running}
       register: resized
