@@ -261,7 +261,7 @@ mod long {
         assert_eq!(desktop.column("host audit --limit 1", "/subject"), ["cirrus"]);
         let removed_again = atlas
             .client
-            .remove_member(&atlas.context, cirrus.info().await.id, false)
+            .remove_pool_member(&atlas.context, cirrus.info().await.id, false)
             .await;
         assert_eq!(code(removed_again), None);
 

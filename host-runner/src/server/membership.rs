@@ -252,7 +252,7 @@ async fn leave(
     facts.check(config, member, false)?;
     let peer = network.peer(other)?;
     let (client, context) = (peer.client.for_host(other), RequestContext::generate());
-    let removed = client.remove_member(&context, id, false).await;
+    let removed = client.remove_pool_member(&context, id, false).await;
     // The response is lost if this host's network goes down first.
     if network.host_info().cluster_config()?.id != config.id {
         return Ok(());

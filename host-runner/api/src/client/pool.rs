@@ -49,7 +49,7 @@ impl Client {
     }
 
     /// Joins the host to a pool and its cluster network: `POST /v1/pool/join`. Pass the result to
-    /// [`add_member`](Self::add_member) on a member of that pool. Idempotent.
+    /// [`add_pool_member`](Self::add_member) on a member of that pool. Idempotent.
     ///
     /// # Errors
     /// Fails with [`ConflictingSpec`](crate::ErrorCode::ConflictingSpec) if the host belongs to a different
@@ -69,7 +69,7 @@ impl Client {
 
     /// Admits a host that has [joined](Self::enter_pool) the pool: `PUT /v1/pool/members/{id}`. Returns the resulting
     /// cluster configuration. Idempotent.
-    pub async fn add_member(
+    pub async fn add_pool_member(
         &self,
         context: &RequestContext,
         new: &NewMember,
@@ -84,7 +84,7 @@ impl Client {
     /// # Errors
     /// Fails with [`WrongState`](crate::ErrorCode::WrongState) if the pool depends on the host, or if the host is
     /// unreachable and `force` is not set.
-    pub async fn remove_member(
+    pub async fn remove_pool_member(
         &self,
         context: &RequestContext,
         host: Uuid,

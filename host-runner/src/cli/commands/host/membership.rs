@@ -73,7 +73,7 @@ async fn admit(
     joiner: &AgentClient,
     new: &NewMember,
 ) -> Result<ClusterConfig, RequestError> {
-    let pool = member.client.add_member(&member.context, new).await;
+    let pool = member.client.add_pool_member(&member.context, new).await;
     let pool = pool.map_err(|err| member.wrap_error(err))?;
     // If another host joined at the same time, this one was renumbered and cannot learn that over the network.
     joiner.push_pool(pool).await
@@ -110,7 +110,7 @@ pub(super) async fn remove(
     confirm(confirmation, &format!("remove host {name} from the pool"))?;
     let removed = entry
         .client
-        .remove_member(&entry.context, host.host_id(), force)
+        .remove_pool_member(&entry.context, host.host_id(), force)
         .await;
     removed.map_err(|err| entry.wrap_error(err))?;
     print_notice(&format!("removed host {name}"));
