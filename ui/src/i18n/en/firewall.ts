@@ -94,7 +94,7 @@ export const firewall = {
   'firewall.policy.row': 'If no rule matches',
   'firewall.policy.inherited': 'The group’s policy',
   'firewall.policy.in.warning': 'SSH and port forwards are blocked too, unless a rule accepts them. The console keeps working.',
-  'firewall.policy.out.warning': 'Package updates, time synchronization and DNS servers on the LAN are blocked too, unless a rule accepts them.',
+  'firewall.policy.out.warning': 'Package updates, time synchronization and DNS queries to the LAN are blocked too, unless a rule accepts them.',
   'error.conflicting_spec.firewall': 'Someone else has changed these firewall rules in the meantime.',
   'error.conflicting_spec.firewall.remedy': 'Review the current rules, then make the change again.',
   'error.no_network.firewall': 'Firewall rules cannot be enforced in user-mode networking.',

@@ -97,7 +97,7 @@ export const firewall: InWords<typeof english> = {
   'firewall.policy.row': '未匹配任何规则时',
   'firewall.policy.inherited': '沿用分组的策略',
   'firewall.policy.in.warning': '除非有规则放行，否则 SSH 和端口转发也会被阻止。控制台仍可使用。',
-  'firewall.policy.out.warning': '除非有规则放行，否则软件包更新、时间同步以及局域网中的 DNS 服务器也会被阻止。',
+  'firewall.policy.out.warning': '除非有规则放行，否则软件包更新、时间同步以及发往局域网的 DNS 查询也会被阻止。',
   'error.conflicting_spec.firewall': '这些防火墙规则已被他人更改。',
   'error.conflicting_spec.firewall.remedy': '请查看当前规则，然后重新更改。',
   'error.no_network.firewall': '用户模式网络无法执行防火墙规则。',
