@@ -18,6 +18,9 @@ TESTED := --locked --workspace --no-default-features --features millpond/window,
 BUILD_WASM := CARGO='$(CARGO)' host-runner/practice/build-wasm.sh
 # Target of the agent's binaries: glibc 2.28 and newer.
 OLDEST := x86_64-unknown-linux-gnu.2.28
+# The OpenTofu provider is a workspace of its own.
+PROVIDER_DIR := host-runner/integrations/opentofu
+PROVIDER := --locked --manifest-path $(PROVIDER_DIR)/Cargo.toml --target-dir $(BUILT)/opentofu
 # For `make dev`: a simulated pool to show instead of this host.
 SCENE ?=
 # For `make bench`: one suite, or all.
@@ -34,7 +37,7 @@ $(if $(filter-out all,$(LAB)),$(error LAB must be empty or all; got $(LAB)))
 # For `make lab`: the command to run on the lab host.
 CMD ?= $(BUILT)/debug/host-runner --state-dir /run/state --runtime-dir /run/agent doctor
 
-.PHONY: help setup run practice package package-windows dev demo gallery test test-long check chaos sequences lab bench fuzz clean
+.PHONY: help setup run practice package package-windows opentofu-provider dev demo gallery test test-long test-opentofu check chaos sequences lab bench fuzz clean
 
 # Runs tests, reports skipped ones, and fails on leaked processes. Most tests spend half their time waiting for guests and timeouts.
 RUN_TESTS = LAB='$(LAB)' $(BUILT)/debug/run-tests
@@ -53,8 +56,15 @@ rm -rf $(BUILT)/packages/programs/man
 $(BUILT)/packages/programs/host-runner man $(BUILT)/packages/programs/man
 endef
 
+# Lints and unit-tests the OpenTofu provider, and builds it for the integration tests.
+define CHECK_PROVIDER
+$(CARGO) clippy $(PROVIDER) --all-targets -- -D warnings
+$(CARGO) test $(PROVIDER)
+$(CARGO) build $(PROVIDER)
+endef
+
 help: ## List the targets
-	grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 17
+	grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 19
 
 setup: ## Install the dependencies of the app and its tests, without building
 	tests/setup.sh test
@@ -107,6 +117,10 @@ package-windows: practice ## Cross-build the Windows installer in target/package
 		-DOUT="$$(realpath $(BUILT))/packages/millpond_$${version}_x64-setup.exe" host-runner/packages/windows.nsi
 	ls -l $(BUILT)/packages/*-setup.exe
 
+opentofu-provider: ## Build the OpenTofu provider into a filesystem mirror: target/packages/opentofu
+	$(CARGO) build $(PROVIDER) --release
+	$(PROVIDER_DIR)/add-to-mirror.sh $(BUILT)/opentofu/release/terraform-provider-millpond $(BUILT)/packages/opentofu
+
 demo: ## Run the main workflow in the desktop app, headless; screenshots go to target/demo
 	tests/setup.sh demo
 	$(CARGO) build --locked $(APP) -p tests
@@ -134,12 +148,20 @@ test-long: practice ## Run the tests that `make test` omits (about an hour): lar
 	tests/setup.sh test-long
 	$(CARGO) build --locked --workspace --all-targets
 	CARGO='$(CARGO)' tests/build-released-agent.sh $(BUILT)/debug/released-agent
+	$(CHECK_PROVIDER)
 	$(RUN_TESTS) npm --prefix tests/e2e run --silent test-long
 	$(RUN_TESTS) $(NEXTEST) --locked --workspace --profile long
+
+test-opentofu: ## Run only the tests of the OpenTofu provider, which are part of `make test-long`
+	tests/setup.sh test-long
+	$(CHECK_PROVIDER)
+	$(CARGO) build $(TESTED) --all-targets
+	$(RUN_TESTS) $(NEXTEST) $(TESTED) --profile long -E 'test(/^opentofu::/)'
 
 check: ## Check formatting, lints and types without running tests
 	echo '== formatting'
 	$(CARGO) fmt --all --check
+	$(CARGO) fmt --manifest-path $(PROVIDER_DIR)/Cargo.toml --check
 	echo '== lints, and types of the UI'
 	# Clippy checks the workspace's crates mostly one after the other, which leaves a core for the UI's checks.
 	{

@@ -292,6 +292,19 @@ if [ "$goal" = test-long ] && [ -z "${MILLPOND_TEST_KUBERNETES:-}" ] && [ ! -x "
   fi
 fi
 
+# Runs the OpenTofu provider in its tests.
+readonly OPENTOFU=${CARGO_TARGET_DIR:-target}/tools/opentofu
+if [ "$goal" = test-long ] && [ -z "${MILLPOND_TEST_TOFU:-}" ] && [ ! -x "$OPENTOFU/bin/tofu" ]; then
+  if has micromamba; then
+    say "installing OpenTofu from conda-forge into $OPENTOFU with micromamba"
+    mkdir -p "$(dirname "$OPENTOFU")"
+    micromamba create --yes --quiet --prefix "$(realpath -m "$OPENTOFU")" --channel conda-forge opentofu
+  else
+    say 'warning: the tests of the OpenTofu provider will fail, because they need OpenTofu and micromamba is missing.' \
+      'Install micromamba and run this again, or set MILLPOND_TEST_TOFU to the path of tofu.'
+  fi
+fi
+
 # --- npm --------------------------------------------------------------------------------------------------------------------
 
 install_modules() {

@@ -39,6 +39,7 @@ mod ingress;
 mod lab;
 mod ledger;
 mod migration;
+mod opentofu;
 mod plan_execution;
 mod pool_api;
 mod pool_cli;

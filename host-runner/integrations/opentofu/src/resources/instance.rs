@@ -1,0 +1,435 @@
+//! The resource `millpond_instance`.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use api::{
+    ApiError, CreateInstance, ErrorCode, Instance, InstanceSpec, MigrateInstance, MigrationPhase,
+    PortForwardSpec, RunState, StopInstance,
+};
+use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::Resource;
+use super::guest::Guest;
+use crate::error::{Error, Result};
+use crate::plugin::proto::Diagnostic;
+use crate::plugin::{Attribute, Object, Schema, Type};
+use crate::pool::{Located, Pool, choose_host, find_one};
+
+const KIND: &str = "instance";
+/// The attributes that an agent changes only while the instance is stopped.
+const OFFLINE_ATTRIBUTES: [&str; 5] = ["name", "vcpus", "memory_mib", "hypervisor", "ssh_keys"];
+
+#[derive(Debug, Default, Clone, Serialize, Deserialize)]
+#[serde(default)]
+pub struct InstanceResource {
+    id: Option<Uuid>,
+    name: String,
+    #[serde(flatten)]
+    guest: Guest,
+    ports: Vec<Port>,
+    group: Option<String>,
+    note: Option<String>,
+    running: bool,
+    /// Never refreshed, so that a migration or a failover is not drift.
+    host: Option<String>,
+    current_host: Option<String>,
+    current_host_id: Option<Uuid>,
+    address: Option<Ipv4Addr>,
+    host_ports: BTreeMap<String, u16>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Port {
+    guest: u16,
+    host: Option<u16>,
+    open: Option<bool>,
+}
+
+#[async_trait]
+impl Resource for InstanceResource {
+    fn schema() -> Schema {
+        let port = vec![
+            Attribute::new("guest", Type::Port, "TCP port in the guest.").required(),
+            Attribute::new("host", Type::Port, "Port on the host. By default, a free one."),
+            Attribute::new(
+                "open",
+                Type::Bool,
+                "Whether to listen on all of the host's addresses.",
+            ),
+        ];
+        let own = [
+            Attribute::new("id", Type::String, "Instance ID.").stable(),
+            Attribute::new("name", Type::String, "Instance name.").required(),
+            Attribute::new("ports", Type::Objects(port), "Port forwards.").default_empty(),
+            Attribute::new("group", Type::String, "Group whose instances reach each other."),
+            Attribute::new("note", Type::String, "One line of text."),
+            Attribute::new("running", Type::Bool, "Whether the instance should run.").default(true),
+            Attribute::new(
+                "host",
+                Type::String,
+                "Host to create it on. A new value migrates it.",
+            ),
+            Attribute::new("current_host", Type::String, "Name of the host that has it now.").computed(),
+            Attribute::new("current_host_id", Type::String, "ID of that host.").computed(),
+            Attribute::new("address", Type::String, "IPv4 address on the pool network.").stable(),
+            Attribute::new("host_ports", Type::Map(&Type::Port), "Host ports by guest port.").computed(),
+        ];
+        let guest = Guest::attributes()
+            .into_iter()
+            .map(|attribute| match attribute.name {
+                "image" => attribute.forces_replacement(),
+                // They only affect the first boot, so leaving them out is no reason to lose the disks.
+                "user" | "time_zone" | "user_data" => attribute.retained().forces_replacement(),
+                _ => attribute,
+            });
+        Schema(own.into_iter().chain(guest).collect())
+    }
+
+    fn review(prior: Option<&Object>, planned: &Object) -> Result<Option<Diagnostic>> {
+        Guest::review(planned)?;
+        let Some(prior) = prior else { return Ok(None) };
+        let (before, after): (Self, Self) = (prior.to_typed()?, planned.to_typed()?);
+        if planned.is_known("disks_mib") && after.guest.shrinks(&before.guest) {
+            let detail = Error::DiskShrink(before.name).to_string();
+            return Ok(Some(Diagnostic::warning("This update will be refused", detail)));
+        }
+        let changed = OFFLINE_ATTRIBUTES
+            .into_iter()
+            .find(|name| prior.get(name) != planned.get(name));
+        Ok(changed
+            .filter(|_| before.running && after.running)
+            .map(|attribute| {
+                let detail = format!(
+                    "{} shuts down to change `{attribute}`, and keeps its disks.",
+                    before.name
+                );
+                Diagnostic::warning("The instance will restart", detail)
+            }))
+    }
+
+    async fn create(&mut self, pool: &Pool) -> Result<()> {
+        let mut spec = self.guest.new_spec(&self.name);
+        self.write_to(&mut spec);
+        let turn = pool.placement_turn().await?;
+        let survey = pool.survey().await?;
+        // An agent checks only its own host.
+        if survey.instances().any(|(_, other)| other.spec.name == self.name) {
+            let name = self.name.clone();
+            return Err(Error::Exists { kind: KIND, name });
+        }
+        let host = match &self.host {
+            Some(name) => survey.find_host(name)?,
+            None => choose_host(&survey, &spec)?,
+        };
+        let request = CreateInstance {
+            generation: 1,
+            spec,
+            start: self.running,
+        };
+        let (id, agent) = (Uuid::now_v7(), &host.agent);
+        (self.id, self.current_host_id) = (Some(id), Some(host.id));
+        let created = agent.check(agent.client.create(&agent.context, id, &request).await);
+        if created.as_ref().is_err_and(Error::is_refusal) {
+            self.id = None;
+        }
+        created?;
+        drop(turn);
+        let settled = self.wait_for_power_state(pool, self.running).await?;
+        self.read_from(&settled);
+        Ok(())
+    }
+
+    async fn refresh(&mut self, pool: &Pool) -> Result<bool> {
+        let found = self.locate(pool).await?;
+        let found = found.filter(|found| found.instance.state != RunState::Deleting);
+        Ok(found.map(|found| self.read_from(&found)).is_some())
+    }
+
+    async fn update(&mut self, pool: &Pool, prior: &Self) -> Result<()> {
+        self.current_host_id = prior.current_host_id;
+        let found = self.require(pool).await?;
+        let mut current = prior.clone();
+        current.read_from(&found);
+        if self.guest.shrinks(&current.guest) {
+            return Err(Error::DiskShrink(current.name));
+        }
+        // First, because the new size may fit only on the new host.
+        if let Some(host) = self.host.as_ref().filter(|_| self.host != prior.host) {
+            self.migrate(pool, host).await?;
+        }
+        if let Err(error) = self.change_spec(pool).await {
+            if current.running {
+                // A refused change must not leave the instance shut down. The refusal is what the user needs.
+                let _ = self.set_power_state(pool, true).await;
+            }
+            return Err(error);
+        }
+        let settled = self.set_power_state(pool, self.running).await?;
+        self.read_from(&settled);
+        Ok(())
+    }
+
+    async fn delete(&self, pool: &Pool) -> Result<()> {
+        let wait = pool.wait();
+        while let Some(Located { host, instance }) = self.locate(pool).await? {
+            if instance.state != RunState::Deleting {
+                let agent = &host.agent;
+                agent.check(agent.client.delete(&agent.context, instance.id).await)?;
+            }
+            wait.pause(format!("{} is still being deleted", self.name))
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn import(pool: &Pool, name_or_id: &str) -> Result<Self> {
+        let survey = pool.survey().await?;
+        if name_or_id.parse::<Uuid>().is_err() {
+            survey.require_complete(&format!("an instance named {name_or_id}"))?;
+        }
+        let found = find_one(KIND, name_or_id, survey.instances(), |(_, instance)| {
+            (instance.id, &instance.spec.name)
+        })?;
+        if found.1.spec.placement.service.is_some() {
+            let name = found.1.spec.name.clone();
+            return Err(Error::Managed {
+                name,
+                owner: "service",
+            });
+        }
+        let mut resource = Self::default();
+        resource.read_from(&found.into());
+        Ok(resource)
+    }
+}
+
+impl InstanceResource {
+    fn write_to(&self, spec: &mut InstanceSpec) {
+        self.guest.write_to(spec);
+        spec.name.clone_from(&self.name);
+        spec.ports = self.port_specs();
+        spec.placement.group.clone_from(&self.group);
+        spec.note.clone_from(&self.note);
+    }
+
+    fn read_from(&mut self, Located { host, instance }: &Located) {
+        let spec = &instance.spec;
+        self.id = Some(instance.id);
+        self.guest.read_from(spec);
+        self.name.clone_from(&spec.name);
+        self.group.clone_from(&spec.placement.group);
+        self.note.clone_from(&spec.note);
+        // Otherwise keep the configured spelling: `open` may be false or absent.
+        if spec.ports != self.port_specs() {
+            let port = |port: &PortForwardSpec| Port {
+                guest: port.guest,
+                host: port.host,
+                open: port.open.then_some(true),
+            };
+            self.ports = spec.ports.iter().map(port).collect();
+        }
+        self.running = instance.wanted_running && instance.state != RunState::Failed;
+        (self.current_host, self.current_host_id) = (Some(host.name().to_owned()), Some(host.id));
+        self.address = instance.address;
+        self.host_ports = (instance.ports.iter())
+            .map(|port| (port.guest.to_string(), port.host))
+            .collect();
+    }
+
+    fn port_specs(&self) -> Vec<PortForwardSpec> {
+        let spec = |port: &Port| PortForwardSpec {
+            guest: port.guest,
+            host: port.host,
+            open: port.open == Some(true),
+        };
+        self.ports.iter().map(spec).collect()
+    }
+
+    async fn locate(&self, pool: &Pool) -> Result<Option<Located>> {
+        let Some(id) = self.id else { return Ok(None) };
+        pool.locate(id, &self.name, self.current_host_id).await
+    }
+
+    async fn require(&self, pool: &Pool) -> Result<Located> {
+        self.locate(pool).await?.ok_or_else(|| Error::NotFound {
+            kind: KIND,
+            name: self.name.clone(),
+        })
+    }
+
+    /// Changes the spec, and shuts the instance down first if the change needs that.
+    async fn change_spec(&self, pool: &Pool) -> Result<()> {
+        let mut found = self.require(pool).await?;
+        if !self.running || self.needs_shutdown(&found.instance.spec) {
+            found = self.set_power_state(pool, false).await?;
+        }
+        let (agent, instance) = (&found.host.agent, &found.instance);
+        let mut request = CreateInstance {
+            generation: instance.generation.saturating_add(1),
+            spec: instance.spec.clone(),
+            start: false,
+        };
+        self.write_to(&mut request.spec);
+        if request.spec != instance.spec {
+            agent.check(agent.client.create(&agent.context, instance.id, &request).await)?;
+        }
+        Ok(())
+    }
+
+    fn needs_shutdown(&self, current: &InstanceSpec) -> bool {
+        let mut wanted = current.clone();
+        self.write_to(&mut wanted);
+        let without_online_changes = InstanceSpec {
+            placement: current.placement.clone(),
+            disks: current.disks.clone(),
+            note: current.note.clone(),
+            ports: current.ports.clone(),
+            ..wanted
+        };
+        without_online_changes != *current
+    }
+
+    async fn set_power_state(&self, pool: &Pool, running: bool) -> Result<Located> {
+        let Located { host, instance } = self.require(pool).await?;
+        let (agent, id) = (&host.agent, instance.id);
+        let has_failed = instance.state == RunState::Failed;
+        if instance.wanted_running && (!running || has_failed) {
+            agent.check(
+                agent
+                    .client
+                    .stop(&agent.context, id, &StopInstance::graceful())
+                    .await,
+            )?;
+        }
+        if running && (!instance.wanted_running || has_failed) {
+            agent.check(agent.client.start(&agent.context, id).await)?;
+        }
+        self.wait_for_power_state(pool, running).await
+    }
+
+    async fn wait_for_power_state(&self, pool: &Pool, running: bool) -> Result<Located> {
+        let wait = pool.wait();
+        loop {
+            let found = self.require(pool).await?;
+            let Instance { state, failure, .. } = &found.instance;
+            match (state, failure) {
+                (RunState::Running | RunState::Paused, _) if running => return Ok(found),
+                (RunState::Stopped, _) if !running => return Ok(found),
+                // A guest that has crashed is stopped too, but one that was never created is not usable.
+                (RunState::Failed, _) if !running && found.instance.engine.is_some() => return Ok(found),
+                (RunState::Failed, Some(failure)) => {
+                    let error = ApiError::new(failure.code, failure.message.clone());
+                    return Err(Error::agent(found.host.name(), error));
+                }
+                _ => {}
+            }
+            let goal = if running { "started" } else { "stopped" };
+            let cause = failure.as_ref().map(|failure| format!(": {}", failure.message));
+            wait.pause(format!(
+                "{} has not {goal}{}",
+                self.name,
+                cause.unwrap_or_default()
+            ))
+            .await?;
+        }
+    }
+
+    async fn migrate(&self, pool: &Pool, destination: &str) -> Result<()> {
+        let machine = pool.survey().await?.find_host(destination)?.id;
+        let Located { host, instance } = self.require(pool).await?;
+        if host.id == machine {
+            return Ok(());
+        }
+        let (agent, request) = (&host.agent, MigrateInstance { machine });
+        agent.check(
+            agent
+                .client
+                .migrate_instance(&agent.context, instance.id, &request)
+                .await,
+        )?;
+        let wait = pool.wait();
+        loop {
+            let Located { host, instance } = self.require(pool).await?;
+            if host.id == machine {
+                return Ok(());
+            }
+            let problem = match instance.moving {
+                Some(migration) if migration.step != MigrationPhase::Failed => {
+                    wait.pause(format!("{} is still migrating", self.name)).await?;
+                    continue;
+                }
+                migration => migration.and_then(|migration| migration.problem),
+            };
+            let cancelled = || ApiError::new(ErrorCode::Cancelled, "the migration was cancelled");
+            return Err(Error::agent(host.name(), problem.unwrap_or_else(cancelled)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::plugin::Plan;
+
+    fn base() -> Value {
+        json!({"name": "web", "image": "tiny-linux", "memory_mib": 128, "disks_mib": [64], "user": "ada"})
+    }
+
+    fn plan(prior: Option<&Object>, config: &Value) -> Plan {
+        Plan::new(
+            &InstanceResource::schema(),
+            prior,
+            &Object::from_typed(config).unwrap(),
+        )
+    }
+
+    #[test]
+    fn plan_predicts_replacements_and_restarts() {
+        let existing: InstanceResource = plan(None, &base()).state.to_typed().unwrap();
+        let (prior, spec) = (
+            Object::from_typed(&existing).unwrap(),
+            existing.guest.new_spec("web"),
+        );
+        for (attribute, value, effect) in [
+            ("image", json!("debian-13"), "replace"),
+            ("user", json!("bob"), "replace"),
+            ("time_zone", json!("UTC"), "replace"),
+            ("user_data", json!("#!/bin/sh"), "replace"),
+            ("name", json!("www"), "restart"),
+            ("vcpus", json!(2), "restart"),
+            ("memory_mib", json!(256), "restart"),
+            ("hypervisor", json!("qemu"), "restart"),
+            ("ssh_keys", json!(["ssh-ed25519 A"]), "restart"),
+            ("user", Value::Null, "online"),
+            ("disks_mib", json!([128, 64]), "online"),
+            ("ports", json!([{"guest": 80}]), "online"),
+            ("group", json!("shop"), "online"),
+            ("note", json!("Ada's"), "online"),
+            ("host", json!("borea"), "online"),
+        ] {
+            let mut config = base();
+            config[attribute] = value;
+            let plan = plan(Some(&prior), &config);
+            assert_eq!(!plan.replaced_by.is_empty(), effect == "replace", "{attribute}");
+            if effect != "replace" {
+                let warning = InstanceResource::review(Some(&prior), &plan.state).unwrap();
+                let planned: InstanceResource = plan.state.to_typed().unwrap();
+                assert_eq!(warning.is_some(), effect == "restart", "{attribute}");
+                assert_eq!(planned.needs_shutdown(&spec), effect == "restart", "{attribute}");
+            }
+        }
+    }
+
+    #[test]
+    fn cloud_init_settings_without_a_user_are_refused() {
+        let config =
+            json!({"name": "web", "image": "tiny-linux", "memory_mib": 128, "user_data": "#!/bin/sh"});
+        let reviewed = InstanceResource::review(None, &plan(None, &config).state);
+        assert!(matches!(reviewed, Err(Error::InvalidArguments(_))));
+    }
+}
