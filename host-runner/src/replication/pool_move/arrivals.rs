@@ -127,17 +127,21 @@ impl ArrivalTable {
         }
     }
 
-    /// Writes the table if it has changed.
+    /// Returns whether the table has changes that no write has picked up.
+    pub(super) fn is_dirty(&self) -> bool {
+        self.lock().is_dirty
+    }
+
+    /// Returns once all changes so far are on disk, even if another call is writing them.
     pub(super) async fn save(&self) -> Result<(), ReplicationError> {
-        if !self.lock().is_dirty {
-            return Ok(());
-        }
         let table = self.clone();
         let saved = spawn_blocking_thread(move || {
             let file = table.0.file.lock().unwrap_or_else(PoisonError::into_inner);
             let arrivals = {
                 let mut entries = table.lock();
-                entries.is_dirty = false;
+                if !std::mem::take(&mut entries.is_dirty) {
+                    return Ok(());
+                }
                 entries.by_id.values().cloned().collect()
             };
             let version = FORMAT_VERSION;
@@ -176,6 +180,15 @@ mod tests {
         let table = ArrivalTable::open(dir.path());
         assert_eq!(table.get(opened.id).unwrap().state, ArrivalState::Committed);
         assert_eq!(table.open_for(opened.instance), None);
+    }
+
+    #[tokio::test]
+    async fn concurrent_saves_all_report_a_failed_write() {
+        let dir = tempfile::tempdir().unwrap();
+        let table = ArrivalTable::open(&dir.path().join("missing"));
+        table.insert(arrival(1));
+        let results = futures::future::join_all((0..20).map(|_| table.save())).await;
+        assert!(results.iter().all(Result::is_err) && table.is_dirty());
     }
 
     #[test]

@@ -307,7 +307,9 @@ impl ReplicationManager {
                 tracing::debug!(arrival = %listed.id, %error, "cannot abort an unused arrival");
             }
         }
-        if let Err(error) = self.pool_moves.arrivals.save().await {
+        if self.pool_moves.arrivals.is_dirty()
+            && let Err(error) = self.pool_moves.arrivals.save().await
+        {
             tracing::debug!(%error, "cannot save the arrivals");
         }
     }

@@ -125,11 +125,6 @@ impl ReplicationManager {
             Some(
                 "it would lose the firewall rules of its group; give it rules of its own and take it out of the group",
             )
-        } else if (self.network.group_firewall(&record.spec)).is_some_and(|group| group.firewall.is_active())
-        {
-            Some(
-                "it would lose the firewall rules of its group; copy them to the instance and take it out of the group",
-            )
         } else if self.has_ceph_disks(record) {
             Some("it has a disk on Ceph; move that disk to another storage first")
         } else {
