@@ -232,7 +232,10 @@ impl RunningAgent {
         let names: BTreeMap<Uuid, String> =
             (self.registry.read(|records| records.iter().map(name).collect())).await;
         let priority = |(id, record): (&Uuid, &InstanceRecord)| (*id, record.spec.autostart.priority);
-        let priorities: BTreeMap<Uuid, u32> = (self.registry.read(|records| records.iter().map(priority).collect())).await;
+        let priorities: BTreeMap<Uuid, u32> = (self
+            .registry
+            .read(|records| records.iter().map(priority).collect()))
+        .await;
         self.stop().await;
         shut_down_guests_in_order(&hypervisors, &files, &names, &priorities, deadline)
             .await
@@ -414,7 +417,14 @@ fn build_api_state(
     let backups = Arc::new(backups);
     let (metrics_listener, listener_task) = MetricsListener::open(state_dir);
     let ha = start_ha(config, &mesh, &replication, &leases, (tasks, stop));
-    let updater = HostUpdater::open(state_dir, &boot_id()?, &instances.admission.facts, &mesh, &ha, &events);
+    let updater = HostUpdater::open(
+        state_dir,
+        &boot_id()?,
+        &instances.admission.facts,
+        &mesh,
+        &ha,
+        &events,
+    );
     let api = server::ApiState {
         audit: AuditLog::new(state_dir),
         updates: UpdateCoordinator::open(state_dir, updater, &pool_view, &replication, &plan_executor),

@@ -105,7 +105,9 @@ impl ShutdownOrder {
         };
         let mut pending = self.pending.subscribe();
         let earlier_are_down = async {
-            let _ = pending.wait_for(|pending| pending.range(..priority).all(|(_, up)| *up == 0)).await;
+            let _ = pending
+                .wait_for(|pending| pending.range(..priority).all(|(_, up)| *up == 0))
+                .await;
         };
         let _ = tokio::time::timeout_at(latest_turn, earlier_are_down).await;
         let outcome = shut_down(self.deadline.saturating_sub(self.started.elapsed())).await;
@@ -161,7 +163,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn higher_priority_waits_for_lower_but_keeps_half_of_the_deadline() {
-        assert_eq!(seconds_left(&[(20, 5), (0, 10), (0, 3), (10, 7)]).await, [163, 180, 180, 170]);
+        assert_eq!(
+            seconds_left(&[(20, 5), (0, 10), (0, 3), (10, 7)]).await,
+            [163, 180, 180, 170]
+        );
         assert_eq!(seconds_left(&[(20, 5), (0, 180), (10, 7)]).await, [90, 180, 135]);
     }
 }

@@ -106,7 +106,10 @@ pub async fn start_operation(
     params(("format" = String, Path, description = "`deb` or `archive`")),
     responses((status = 200), (status = 409, body = ApiError))
 )]
-pub async fn agent_package(State(api): State<ApiState>, PathText(format): PathText) -> Result<Body, ErrorResponse> {
+pub async fn agent_package(
+    State(api): State<ApiState>,
+    PathText(format): PathText,
+) -> Result<Body, ErrorResponse> {
     let format = match format.as_str() {
         "deb" => AgentPackageFormat::Deb,
         "archive" => AgentPackageFormat::Archive,

@@ -74,14 +74,20 @@ impl From<UpdateError> for ApiError {
             UpdateError::Migrating { host } => ("migrating", Some(host), None, None),
             UpdateError::Busy { host } => ("busy", Some(host), None, None),
             UpdateError::Stranded { host, instances } => ("stranded", Some(host), Some(instances), None),
-            UpdateError::NotRestarted { host, instances } => ("not_restarted", Some(host), Some(instances), None),
+            UpdateError::NotRestarted { host, instances } => {
+                ("not_restarted", Some(host), Some(instances), None)
+            }
             UpdateError::NoPackageManager { host } => ("no_package_manager", Some(host), None, None),
             UpdateError::UnmanagedAgent { host } => ("unmanaged_agent", Some(host), None, None),
             UpdateError::Untrusted { host } => ("untrusted", Some(host), None, None),
             UpdateError::NothingToDo => ("nothing_to_do", None, None, None),
             UpdateError::Rebooting { host } => ("rebooting", Some(host), None, None),
-            UpdateError::MigrationFailed { instances, reason } => ("migration_failed", None, Some(instances), Some(reason)),
-            UpdateError::PackagesFailed { host, reason } => ("packages_failed", Some(host), None, Some(reason)),
+            UpdateError::MigrationFailed { instances, reason } => {
+                ("migration_failed", None, Some(instances), Some(reason))
+            }
+            UpdateError::PackagesFailed { host, reason } => {
+                ("packages_failed", Some(host), None, Some(reason))
+            }
             UpdateError::AgentFailed { host, reason } => ("agent_failed", Some(host), None, Some(reason)),
             UpdateError::RebootFailed { host, reason } => ("reboot_failed", Some(host), None, Some(reason)),
         };
@@ -89,6 +95,8 @@ impl From<UpdateError> for ApiError {
         details
             .into_iter()
             .filter_map(|(key, value)| Some((key, value?)))
-            .fold(api_error.with("why", why), |error, (key, value)| error.with(key, value))
+            .fold(api_error.with("why", why), |error, (key, value)| {
+                error.with(key, value)
+            })
     }
 }

@@ -85,9 +85,19 @@ impl UpsMonitor {
     /// Fails if the UPS cannot be read now, or if its state would shut the host down at once.
     pub async fn set(&self, mut request: SetUps) -> Result<UpsStatus, ApiError> {
         rules::validate(&request)?;
-        let login = |ups: &SetUps| (ups.settings.server.clone(), ups.settings.port, ups.settings.user.clone());
+        let login = |ups: &SetUps| {
+            (
+                ups.settings.server.clone(),
+                ups.settings.port,
+                ups.settings.user.clone(),
+            )
+        };
         // A stored password must not be sent to another server.
-        let same_login = self.config.borrow().clone().filter(|stored| login(stored) == login(&request));
+        let same_login = self
+            .config
+            .borrow()
+            .clone()
+            .filter(|stored| login(stored) == login(&request));
         request.password = request.password.or(same_login.and_then(|stored| stored.password));
         let mut client = NutClient::new(request.settings.clone(), request.password.clone());
         let reading = client.poll().await?;
@@ -96,11 +106,15 @@ impl UpsMonitor {
         }
         let status = describe(&request, Some(&reading), Duration::ZERO);
         if status.state == Some(UpsState::ShuttingDown) {
-            let message = "this UPS reports a low battery or a forced shutdown, so the host would shut down at once";
+            let message =
+                "this UPS reports a low battery or a forced shutdown, so the host would shut down at once";
             return Err(ApiError::new(ErrorCode::UpsFailed, message).with("why", "critical"));
         }
         let file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
-        let stored = StoredUps { version: FORMAT_VERSION, ups: request };
+        let stored = StoredUps {
+            version: FORMAT_VERSION,
+            ups: request,
+        };
         file.save(&stored).map_err(|error| error.to_api())?;
         self.config.send_replace(Some(stored.ups));
         self.publish(status.clone());
@@ -118,7 +132,10 @@ impl UpsMonitor {
 
     fn publish(&self, status: UpsStatus) {
         let known = status.state.zip(status.settings.as_ref());
-        let problems: Vec<Problem> = known.and_then(|(state, ups)| rules::problem(state, &ups.name)).into_iter().collect();
+        let problems: Vec<Problem> = known
+            .and_then(|(state, ups)| rules::problem(state, &ups.name))
+            .into_iter()
+            .collect();
         self.problems.send_if_modified(|current| {
             let has_changed = *current != problems;
             *current = problems;
@@ -164,7 +181,10 @@ impl UpsMonitor {
             let status = describe(ups, latest.as_ref(), read_at.elapsed());
             let must_shut_down = status.state == Some(UpsState::ShuttingDown);
             self.publish(UpsStatus {
-                error: power_error.take().filter(|_| must_shut_down).or(error.map(ApiError::from)),
+                error: power_error
+                    .take()
+                    .filter(|_| must_shut_down)
+                    .or(error.map(ApiError::from)),
                 ..status
             });
             if must_shut_down {

@@ -85,7 +85,12 @@ impl NutClient {
     /// Reads the UPS, connecting first if necessary.
     pub async fn poll(&mut self) -> Result<UpsReading, NutError> {
         let result = tokio::time::timeout(POLL_TIMEOUT, self.read()).await;
-        result.unwrap_or_else(|_| Err(NutError::Unreachable(format!("no response within {} s", POLL_TIMEOUT.as_secs()))))
+        result.unwrap_or_else(|_| {
+            Err(NutError::Unreachable(format!(
+                "no response within {} s",
+                POLL_TIMEOUT.as_secs()
+            )))
+        })
     }
 
     async fn read(&mut self) -> Result<UpsReading, NutError> {
@@ -95,19 +100,29 @@ impl NutClient {
             None => self.connect().await?,
         };
         let name = &self.settings.name;
-        let status = variable(&mut connection, name, "ups.status").await?.ok_or(NutError::NoData)?;
+        let status = variable(&mut connection, name, "ups.status")
+            .await?
+            .ok_or(NutError::NoData)?;
         let charge = variable(&mut connection, name, "battery.charge").await?;
         let runtime = variable(&mut connection, name, "battery.runtime").await?;
         self.connection = Some(connection);
         Ok(UpsReading {
             status,
-            charge_percent: charge.and_then(|text| whole_part::<u8>(&text)).map(|percent| percent.min(100)),
+            charge_percent: charge
+                .and_then(|text| whole_part::<u8>(&text))
+                .map(|percent| percent.min(100)),
             runtime_s: runtime.and_then(|text| whole_part(&text)),
         })
     }
 
     async fn connect(&mut self) -> Result<BufReader<TcpStream>, NutError> {
-        let UpsSettings { name, server, port, user, .. } = &self.settings;
+        let UpsSettings {
+            name,
+            server,
+            port,
+            user,
+            ..
+        } = &self.settings;
         let mut connection = BufReader::new(TcpStream::connect((server.as_str(), *port)).await?);
         if let Some(user) = user {
             // Only a NUT server gets to see the password.
@@ -123,9 +138,15 @@ impl NutClient {
 }
 
 async fn request(connection: &mut BufReader<TcpStream>, command: &str) -> Result<String, NutError> {
-    connection.get_mut().write_all(format!("{command}\n").as_bytes()).await?;
+    connection
+        .get_mut()
+        .write_all(format!("{command}\n").as_bytes())
+        .await?;
     let mut line = Vec::new();
-    connection.take(LINE_BYTES_MAX).read_until(b'\n', &mut line).await?;
+    connection
+        .take(LINE_BYTES_MAX)
+        .read_until(b'\n', &mut line)
+        .await?;
     match line.last() {
         Some(b'\n') => Ok(String::from_utf8_lossy(&line).trim_end().to_owned()),
         Some(_) => Err(NutError::Protocol),
@@ -134,8 +155,15 @@ async fn request(connection: &mut BufReader<TcpStream>, command: &str) -> Result
 }
 
 /// Returns a variable's value, or `None` if the UPS does not have it.
-async fn variable(connection: &mut BufReader<TcpStream>, ups: &str, name: &str) -> Result<Option<String>, NutError> {
-    parse_variable(&request(connection, &format!("GET VAR {ups} {name}")).await?, name)
+async fn variable(
+    connection: &mut BufReader<TcpStream>,
+    ups: &str,
+    name: &str,
+) -> Result<Option<String>, NutError> {
+    parse_variable(
+        &request(connection, &format!("GET VAR {ups} {name}")).await?,
+        name,
+    )
 }
 
 fn parse_variable(response: &str, name: &str) -> Result<Option<String>, NutError> {
@@ -156,7 +184,10 @@ fn whole_part<T: std::str::FromStr>(text: &str) -> Option<T> {
 }
 
 fn quote(text: &str) -> String {
-    let escaped = text.replace('\\', "\\\\").replace('"', "\\\"").replace('#', "\\#");
+    let escaped = text
+        .replace('\\', "\\\\")
+        .replace('"', "\\\"")
+        .replace('#', "\\#");
     format!("\"{escaped}\"")
 }
 
@@ -167,13 +198,19 @@ mod tests {
     #[test]
     fn responses_of_upsd_are_parsed() {
         let parse = |response| parse_variable(response, "ups.status");
-        assert_eq!(parse("VAR rack ups.status \"FSD OB LB\""), Ok(Some("FSD OB LB".to_owned())));
+        assert_eq!(
+            parse("VAR rack ups.status \"FSD OB LB\""),
+            Ok(Some("FSD OB LB".to_owned()))
+        );
         assert_eq!(parse("ERR VAR-NOT-SUPPORTED"), Ok(None));
         assert_eq!(parse("ERR DATA-STALE"), Err(NutError::NoData));
         for foreign in ["", "SSH-2.0-OpenSSH_9.2", "VAR rack battery.charge \"5\""] {
             assert_eq!(parse(foreign), Err(NutError::Protocol));
         }
-        assert_eq!(["9.5", "100", "-1", ""].map(whole_part::<u8>), [Some(9), Some(100), None, None]);
+        assert_eq!(
+            ["9.5", "100", "-1", ""].map(whole_part::<u8>),
+            [Some(9), Some(100), None, None]
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -182,6 +219,9 @@ mod tests {
         let port = listener.local_addr().unwrap().port();
         let settings = serde_json::json!({"name": "rack", "server": "127.0.0.1", "port": port});
         let mut client = NutClient::new(serde_json::from_value(settings).unwrap(), None);
-        assert_eq!(client.poll().await, Err(NutError::Unreachable("no response within 5 s".to_owned())));
+        assert_eq!(
+            client.poll().await,
+            Err(NutError::Unreachable("no response within 5 s".to_owned()))
+        );
     }
 }

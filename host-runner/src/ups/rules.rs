@@ -15,13 +15,18 @@ const TEXT_BYTES_MAX: usize = 253;
 
 /// Returns the state of a UPS whose latest reading is `age` old. Without a reading, `age` counts from the first
 /// attempt.
-pub fn assess(latest: Option<&UpsReading>, age: Duration, shutdown_below_percent: Option<u8>) -> Option<UpsState> {
+pub fn assess(
+    latest: Option<&UpsReading>,
+    age: Duration,
+    shutdown_below_percent: Option<u8>,
+) -> Option<UpsState> {
     let Some(reading) = latest else {
         return (age >= CONTACT_TIMEOUT).then_some(UpsState::Unreachable);
     };
     // A calibration drains the battery on purpose, and returns to mains power by itself.
     let is_on_battery = reading.has("OB") && !reading.has("CAL");
-    let is_below_threshold = (reading.charge_percent.zip(shutdown_below_percent)).is_some_and(|(charge, min)| charge < min);
+    let is_below_threshold =
+        (reading.charge_percent.zip(shutdown_below_percent)).is_some_and(|(charge, min)| charge < min);
     let is_exhausted = reading.has("LB") || is_below_threshold || age >= CONTACT_ON_BATTERY_TIMEOUT;
     Some(if reading.has("FSD") || (is_on_battery && is_exhausted) {
         UpsState::ShuttingDown
@@ -52,24 +57,36 @@ pub fn validate(request: &SetUps) -> Result<(), ApiError> {
             return Ok(());
         }
         let rule = format!("must have 1 to {TEXT_BYTES_MAX} {rule}");
-        Err(ApiError::new(ErrorCode::InvalidName, format!("{field} {rule}")).with("field", field).with("rule", rule))
+        Err(ApiError::new(ErrorCode::InvalidName, format!("{field} {rule}"))
+            .with("field", field)
+            .with("rule", rule))
     };
     let settings = &request.settings;
-    check("name", &settings.name, "letters, digits, dots, hyphens or underscores", |byte| {
-        byte.is_ascii_alphanumeric() || b".-_".contains(&byte)
-    })?;
-    check("server", &settings.server, "characters of a host name or IP address", |byte| {
-        byte.is_ascii_alphanumeric() || b".-_:".contains(&byte)
-    })?;
+    check(
+        "name",
+        &settings.name,
+        "letters, digits, dots, hyphens or underscores",
+        |byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte),
+    )?;
+    check(
+        "server",
+        &settings.server,
+        "characters of a host name or IP address",
+        |byte| byte.is_ascii_alphanumeric() || b".-_:".contains(&byte),
+    )?;
     for (field, text) in [("user", &settings.user), ("password", &request.password)] {
         if let Some(text) = text {
-            check(field, text, "printable ASCII characters", |byte| byte == b' ' || byte.is_ascii_graphic())?;
+            check(field, text, "printable ASCII characters", |byte| {
+                byte == b' ' || byte.is_ascii_graphic()
+            })?;
         }
     }
     match settings.shutdown_below_percent {
         Some(percent) if !(1..=100).contains(&percent) => {
             let error = ApiError::new(ErrorCode::OutOfRange, "the charge must be 1 to 100 percent");
-            let error = error.with("field", "shutdown_below_percent").with("value", u32::from(percent));
+            let error = error
+                .with("field", "shutdown_below_percent")
+                .with("value", u32::from(percent));
             Err(error.with("min", 1_u32).with("max", 100_u32))
         }
         _ => Ok(()),
@@ -113,7 +130,8 @@ mod tests {
     #[test]
     fn texts_that_would_add_a_command_are_rejected() {
         let is_valid = |name: &str, password: &str| {
-            let request = json!({"settings": {"name": name, "server": "::1", "user": "kvm"}, "password": password});
+            let request =
+                json!({"settings": {"name": name, "server": "::1", "user": "kvm"}, "password": password});
             validate(&serde_json::from_value(request).unwrap()).is_ok()
         };
         assert!(is_valid("rack-1", "a \"b\""));

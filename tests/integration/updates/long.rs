@@ -43,8 +43,12 @@ async fn wait_for_preview(coordinator: &AgentHost, arguments: &[&str]) -> String
 
 async fn guest_boot_id(host: &AgentHost, id: Uuid) -> String {
     let output = run_in_guest(&mut host.shell(id).await, "cat /proc/sys/kernel/random/boot_id").await;
-    let boot_id = output.split_whitespace().find(|word| Uuid::parse_str(word).is_ok());
-    boot_id.unwrap_or_else(|| panic!("no boot ID in {output}")).to_owned()
+    let boot_id = output
+        .split_whitespace()
+        .find(|word| Uuid::parse_str(word).is_ok());
+    boot_id
+        .unwrap_or_else(|| panic!("no boot ID in {output}"))
+        .to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,12 +57,20 @@ async fn ha_pool_is_rebooted_in_turn_while_its_guest_keeps_running() {
     let (mut hosts, _switch): ([AgentHost; 3], _) = form_ha_pool(hosts).await;
     let id = create_protected_instance(&hosts[0], &hosts[1], "web-1").await;
     let boot_id = guest_boot_id(&hosts[0], id).await;
-    assert!(wait_for_preview(&hosts[0], &["--packages"]).await.contains("web-1"));
+    assert!(
+        wait_for_preview(&hosts[0], &["--packages"])
+            .await
+            .contains("web-1")
+    );
     cli_ok(&hosts[0], &["update", "start", "--packages", "--yes"]);
 
     let check_pool = async |hosts: &mut [AgentHost], rebooting: usize| {
         for (index, host) in hosts.iter().enumerate() {
-            let snapshot = host.client.snapshot(&host.context).await.expect("every host is up");
+            let snapshot = host
+                .client
+                .snapshot(&host.context)
+                .await
+                .expect("every host is up");
             if index == rebooting {
                 assert!(snapshot.instances.is_empty(), "{:?}", snapshot.instances);
             } else {
@@ -66,7 +78,11 @@ async fn ha_pool_is_rebooted_in_turn_while_its_guest_keeps_running() {
                 assert_eq!(snapshot.host.draining, Some(false));
             }
             for instance in snapshot.instances {
-                assert!(instance.copy.is_some_and(|replica| replica.is_guarded && replica.problem.is_none()));
+                assert!(
+                    instance
+                        .copy
+                        .is_some_and(|replica| replica.is_guarded && replica.problem.is_none())
+                );
             }
         }
         if rebooting == 2 {
@@ -74,7 +90,12 @@ async fn ha_pool_is_rebooted_in_turn_while_its_guest_keeps_running() {
         }
     };
     let (update, requests) = serve_until_finished(&mut hosts, check_pool).await;
-    assert_eq!(update.state, TaskState::Succeeded, "{update:?}\n{}", hosts[0].agent.log());
+    assert_eq!(
+        update.state,
+        TaskState::Succeeded,
+        "{update:?}\n{}",
+        hosts[0].agent.log()
+    );
     assert_eq!(requests, [1, 2, 0].map(|index| (index, "reboot".to_owned())));
     for host in &hosts {
         assert_eq!(upgrades(host), "started finished");
@@ -93,7 +114,11 @@ fn agent_with_version(dir: &Path, version: &str) -> PathBuf {
     run(Command::new("strip").arg("-o").arg(&path).arg(current)).expect("agent is copied");
     if version != VERSION {
         let expression = format!("s/{}/{version}/g", VERSION.replace('.', "\\."));
-        run(Command::new("sed").env("LC_ALL", "C").args(["-i", &expression]).arg(&path)).expect("version is replaced");
+        run(Command::new("sed")
+            .env("LC_ALL", "C")
+            .args(["-i", &expression])
+            .arg(&path))
+        .expect("version is replaced");
     }
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("agent is executable");
     path
@@ -114,21 +139,46 @@ async fn newer_agent_is_installed_only_from_a_host_that_root_trusts() {
 
     let (client, context) = (&hosts[0].client, &hosts[0].context);
     let source = hosts[1].info().await.id;
-    let request = StartUpdateOperation { id: Uuid::now_v7(), action: UpdateAction::Agent { source } };
-    client.start_update_operation(context, &request).await.expect("request is accepted");
+    let request = StartUpdateOperation {
+        id: Uuid::now_v7(),
+        action: UpdateAction::Agent { source },
+    };
+    client
+        .start_update_operation(context, &request)
+        .await
+        .expect("request is accepted");
     let refused = async || client.host_update_status(context).await.ok()?.operation?.error;
     let refusal = wait_until_async("the operation has failed", SETTLE_TIMEOUT, refused).await;
-    assert!(refusal.expect("operation fails").message.contains("does not trust"));
+    assert!(
+        refusal
+            .expect("operation fails")
+            .message
+            .contains("does not trust")
+    );
 
     cli_ok(&hosts[0], &["update", "trust", "--yes"]);
     let preview = wait_for_preview(&hosts[0], &["--no-reboot"]).await;
     assert!(preview.contains(&format!("{older} -> {VERSION}")), "{preview}");
     cli_ok(&hosts[0], &["update", "start", "--no-reboot", "--yes"]);
     let (update, requests) = serve_until_finished(&mut hosts, async |_, _| {}).await;
-    assert_eq!(update.state, TaskState::Succeeded, "{update:?}\n{}", hosts[0].agent.log());
+    assert_eq!(
+        update.state,
+        TaskState::Succeeded,
+        "{update:?}\n{}",
+        hosts[0].agent.log()
+    );
     assert_eq!(requests, [(0, "restart".to_owned())]);
     assert_eq!(hosts[0].info().await.agent_version, VERSION);
-    let modes = hosts[0].exec("stat", &["-L", "-c", "%a", "/opt/millpond/current", "/opt/millpond/current/bin/microvm"]);
+    let modes = hosts[0].exec(
+        "stat",
+        &[
+            "-L",
+            "-c",
+            "%a",
+            "/opt/millpond/current",
+            "/opt/millpond/current/bin/microvm",
+        ],
+    );
     assert_eq!(modes.trim(), "755\n755");
     assert!(cli_error(&hosts[0], &["update", "preview", "--no-reboot"]).contains("nothing to do"));
 }
@@ -137,18 +187,26 @@ async fn newer_agent_is_installed_only_from_a_host_that_root_trusts() {
 fn released_agent() -> PathBuf {
     let current = support::host_runner().expect("agent binary is built");
     let path = current.with_file_name("released-agent").join("host-runner");
-    assert!(path.exists(), "run tests/build-released-agent.sh {}", path.with_file_name("").display());
+    assert!(
+        path.exists(),
+        "run tests/build-released-agent.sh {}",
+        path.with_file_name("").display()
+    );
     path
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn released_agent_is_not_updated_but_takes_instances_meanwhile() {
-    let mut hosts = [None, Some(released_agent())].map(|binary| start_agent(host_with_stand_ins(), binary, true));
+    let mut hosts =
+        [None, Some(released_agent())].map(|binary| start_agent(host_with_stand_ins(), binary, true));
     let _switch = connect(&hosts).await;
     let id = hosts[0].create_instance("web-1", None).await;
     hosts[0].wait_until_ready(id).await;
     let error = cli_error(&hosts[0], &["update", "start", "--yes"]);
-    assert!(error.contains("the agent on machine-2 predates rolling updates"), "{error}");
+    assert!(
+        error.contains("the agent on machine-2 predates rolling updates"),
+        "{error}"
+    );
     assert!(cli_error(&hosts[1], &["update", "preview"]).contains("predates rolling updates"));
 
     wait_for_preview(&hosts[0], &["machine-1"]).await;
@@ -157,7 +215,12 @@ async fn released_agent_is_not_updated_but_takes_instances_meanwhile() {
         hosts[1].wait_until_ready(id).await;
     };
     let (update, requests) = serve_until_finished(&mut hosts, is_on_released_agent).await;
-    assert_eq!(update.state, TaskState::Succeeded, "{update:?}\n{}", hosts[0].agent.log());
+    assert_eq!(
+        update.state,
+        TaskState::Succeeded,
+        "{update:?}\n{}",
+        hosts[0].agent.log()
+    );
     assert_eq!(requests, [(0, "reboot".to_owned())]);
     hosts[0].wait_until_ready(id).await;
 }

@@ -10,7 +10,8 @@ use api::{RollingUpdate, TaskKind, TaskState, UpdateStep};
 use support::wait_until_async;
 
 use self::stand_ins::{
-    cli_error, cli_ok, host_with_stand_ins, restart_agent, set_flag, shut_down, start_agent, take_request, upgrades,
+    cli_error, cli_ok, host_with_stand_ins, restart_agent, set_flag, shut_down, start_agent, take_request,
+    upgrades,
 };
 use crate::agent_host::{AgentHost, SETTLE_TIMEOUT};
 
@@ -18,7 +19,12 @@ use crate::agent_host::{AgentHost, SETTLE_TIMEOUT};
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(480);
 
 async fn latest_update(coordinator: &AgentHost) -> Option<RollingUpdate> {
-    coordinator.client.rolling_updates(&coordinator.context).await.ok()?.pop()
+    coordinator
+        .client
+        .rolling_updates(&coordinator.context)
+        .await
+        .ok()?
+        .pop()
 }
 
 /// Performs the hosts' requests to systemd until the update that the first host coordinates has ended. Returns the
@@ -30,7 +36,9 @@ async fn serve_until_finished(
     let (mut requests, mut last) = (Vec::new(), None);
     let finished = wait_until_async("the update has ended", UPDATE_TIMEOUT, async || {
         for index in 0..hosts.len() {
-            let Some(request) = take_request(&hosts[index]) else { continue };
+            let Some(request) = take_request(&hosts[index]) else {
+                continue;
+            };
             before_request(hosts, index).await;
             if request == "restart" {
                 restart_agent(&mut hosts[index]);
@@ -45,7 +53,8 @@ async fn serve_until_finished(
         last.clone().filter(|update| update.state != TaskState::Running)
     });
     let finished = finished.await;
-    let update = finished.unwrap_or_else(|err| panic!("{err}; last seen: {last:?}\n{}", hosts[0].agent.log()));
+    let update =
+        finished.unwrap_or_else(|err| panic!("{err}; last seen: {last:?}\n{}", hosts[0].agent.log()));
     (update, requests)
 }
 
@@ -63,8 +72,14 @@ async fn failed_upgrade_stops_the_update_and_a_retry_survives_a_crash_and_the_re
     let error = cli_error(&hosts[0], &["update", "start", "--packages", "--yes", "--wait"]);
     assert!(error.contains("E: Unable to fetch some archives"), "{error}");
     let failed = latest_update(&hosts[0]).await.expect("update is listed");
-    assert_eq!((failed.hosts[0].state, failed.hosts[0].step), (TaskState::Failed, Some(UpdateStep::Packages)));
-    assert_eq!((take_request(&hosts[0]), hosts[0].info().await.draining), (None, Some(true)));
+    assert_eq!(
+        (failed.hosts[0].state, failed.hosts[0].step),
+        (TaskState::Failed, Some(UpdateStep::Packages))
+    );
+    assert_eq!(
+        (take_request(&hosts[0]), hosts[0].info().await.draining),
+        (None, Some(true))
+    );
 
     set_flag(&hosts[0], "broken", false);
     set_flag(&hosts[0], "hold", true);
@@ -74,12 +89,23 @@ async fn failed_upgrade_stops_the_update_and_a_retry_survives_a_crash_and_the_re
     set_flag(&hosts[0], "hold", false);
 
     let (update, requests) = serve_until_finished(&mut hosts, async |_, _| {}).await;
-    assert_eq!((update.id, update.state), (failed.id, TaskState::Succeeded), "{update:?}");
+    assert_eq!(
+        (update.id, update.state),
+        (failed.id, TaskState::Succeeded),
+        "{update:?}"
+    );
     assert_eq!(requests, [(0, "reboot".to_owned())]);
     assert_eq!(upgrades(&hosts[0]), "started started finished");
     assert_eq!(hosts[0].info().await.draining, Some(false));
-    let tasks = hosts[0].client.tasks(&hosts[0].context).await.expect("tasks are listed");
-    assert_eq!((tasks[0].kind, tasks[0].state), (TaskKind::RollingUpdate, TaskState::Succeeded));
+    let tasks = hosts[0]
+        .client
+        .tasks(&hosts[0].context)
+        .await
+        .expect("tasks are listed");
+    assert_eq!(
+        (tasks[0].kind, tasks[0].state),
+        (TaskKind::RollingUpdate, TaskState::Succeeded)
+    );
     assert!(!tasks.iter().any(api::Task::is_open), "{tasks:?}");
 }
 
@@ -94,7 +120,11 @@ async fn cancelled_update_lets_the_upgrade_finish_and_skips_the_reboot() {
     set_flag(&hosts[0], "hold", false);
 
     let (update, requests) = serve_until_finished(&mut hosts, async |_, _| {}).await;
-    assert_eq!((update.state, requests.len()), (TaskState::Cancelled, 0), "{update:?}");
+    assert_eq!(
+        (update.state, requests.len()),
+        (TaskState::Cancelled, 0),
+        "{update:?}"
+    );
     assert_eq!(upgrades(&hosts[0]), "started finished");
     assert_eq!(hosts[0].info().await.draining, Some(false));
 }

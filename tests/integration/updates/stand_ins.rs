@@ -33,7 +33,12 @@ esac"#;
 /// Creates a host on which nothing can reboot the computer, upgrade its packages or add users to it.
 pub fn host_with_stand_ins() -> TestHost {
     let netns = TestHost::new().expect("host namespace is created");
-    for (name, body) in [("systemctl", SYSTEMCTL), ("apt-get", APT_GET), ("groupadd", ":"), ("useradd", ":")] {
+    for (name, body) in [
+        ("systemctl", SYSTEMCTL),
+        ("apt-get", APT_GET),
+        ("groupadd", ":"),
+        ("useradd", ":"),
+    ] {
         let path = netns.dir().join(name);
         let script = format!("#!/bin/sh\nDIR={}\n{body}\n", netns.dir().display());
         fs::write(&path, script).expect("stand-in is written");
@@ -64,14 +69,22 @@ install -D -m 755 -t "/opt/millpond/$1/bin" "$2" "$3"
 ln -s "$1" /opt/millpond/current"#;
     let microvm = support::workspace_binary("microvm").expect("VMM binary is built");
     let mut command = netns.command("sh");
-    run(command.args(["-c", SCRIPT, "sh", version]).arg(agent).arg(microvm)).expect("agent is installed");
+    run(command
+        .args(["-c", SCRIPT, "sh", version])
+        .arg(agent)
+        .arg(microvm))
+    .expect("agent is installed");
     "/opt/millpond/current/bin/host-runner".into()
 }
 
 /// Creates or removes one of the files that steer the stand-ins.
 pub fn set_flag(host: &AgentHost, name: &str, is_set: bool) {
     let path = host.netns.dir().join(name);
-    let result = if is_set { fs::write(path, "") } else { fs::remove_file(path) };
+    let result = if is_set {
+        fs::write(path, "")
+    } else {
+        fs::remove_file(path)
+    };
     result.expect("flag file is changed");
 }
 
@@ -109,7 +122,9 @@ pub fn restart_agent(host: &mut AgentHost) {
 /// Runs the command line against the host's agent.
 pub fn cli(host: &AgentHost, arguments: &[&str]) -> Output {
     let mut command = Command::new(support::host_runner().expect("agent binary is built"));
-    command.arg("--socket").arg(host.netns.run_path("host-runner/api.sock"));
+    command
+        .arg("--socket")
+        .arg(host.netns.run_path("host-runner/api.sock"));
     command.arg("--state-dir").arg(host.agent.state_dir());
     command.args(arguments).output().expect("command runs")
 }
@@ -118,7 +133,11 @@ pub fn cli(host: &AgentHost, arguments: &[&str]) -> Output {
 pub fn cli_ok(host: &AgentHost, arguments: &[&str]) -> String {
     let output = cli(host, arguments);
     let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{arguments:?}: {stderr}\n{}", host.agent.log());
+    assert!(
+        output.status.success(),
+        "{arguments:?}: {stderr}\n{}",
+        host.agent.log()
+    );
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 

@@ -28,10 +28,19 @@ mod long {
         fn start(netns: &TestHost, address: &str) -> Self {
             let dir = tempfile::tempdir().expect("temporary directory is created");
             for (file, text) in [
-                ("ups.conf", "[rack]\ndriver = dummy-ups\nport = rack.seq\nmode = dummy-loop\npollinterval = 1\n"),
+                (
+                    "ups.conf",
+                    "[rack]\ndriver = dummy-ups\nport = rack.seq\nmode = dummy-loop\npollinterval = 1\n",
+                ),
                 ("upsd.conf", &format!("LISTEN {address} 3493\n")),
-                ("upsd.users", "[kvm]\npassword = \"s3 \\\"c\\#r\\\\et\"\nupsmon primary\n"),
-                ("rack.seq", "ups.status: OL\nbattery.charge: 100\nbattery.runtime: 1800\n"),
+                (
+                    "upsd.users",
+                    "[kvm]\npassword = \"s3 \\\"c\\#r\\\\et\"\nupsmon primary\n",
+                ),
+                (
+                    "rack.seq",
+                    "ups.status: OL\nbattery.charge: 100\nbattery.runtime: 1800\n",
+                ),
                 ("password", PASSWORD),
             ] {
                 fs::write(dir.path().join(file), text).expect("NUT's file is written");
@@ -39,11 +48,17 @@ mod long {
             let start = |name: &'static str, arguments: &[&str]| {
                 let mut command: Command = netns.command(format!("/lib/nut/{name}"));
                 command.args(["-u", "root", "-F"]).args(arguments);
-                command.envs(["NUT_CONFPATH", "NUT_STATEPATH", "NUT_ALTPIDPATH"].map(|key| (key, dir.path())));
-                Process::start(name, &mut command, &dir.path().join(format!("{name}.log"))).expect("NUT starts")
+                command
+                    .envs(["NUT_CONFPATH", "NUT_STATEPATH", "NUT_ALTPIDPATH"].map(|key| (key, dir.path())));
+                Process::start(name, &mut command, &dir.path().join(format!("{name}.log")))
+                    .expect("NUT starts")
             };
             let (driver, upsd) = (start("dummy-ups", &["-a", "rack"]), start("upsd", &[]));
-            Self { driver, _upsd: upsd, dir }
+            Self {
+                driver,
+                _upsd: upsd,
+                dir,
+            }
         }
 
         fn report(&self, status: &str, charge_percent: u8) {
@@ -70,14 +85,25 @@ mod long {
     }
 
     async fn wait_for_problem(host: &AgentHost, problem: Problem) {
-        let is_reported = async || host.info().await.health?.problems.contains(&problem).then_some(());
+        let is_reported = async || {
+            host.info()
+                .await
+                .health?
+                .problems
+                .contains(&problem)
+                .then_some(())
+        };
         let wait = wait_until_async("the problem is reported", SETTLE_TIMEOUT, is_reported).await;
         wait.unwrap_or_else(|err| panic!("{err}: {problem:?}\n{}", host.agent.log()));
     }
 
     async fn wait_for_power_off(host: &AgentHost) {
-        let request = wait_until_async("the host powers off", SETTLE_TIMEOUT, async || take_request(host)).await;
-        assert_eq!(request.unwrap_or_else(|err| panic!("{err}\n{}", host.agent.log())), "poweroff");
+        let request =
+            wait_until_async("the host powers off", SETTLE_TIMEOUT, async || take_request(host)).await;
+        assert_eq!(
+            request.unwrap_or_else(|err| panic!("{err}\n{}", host.agent.log())),
+            "poweroff"
+        );
     }
 
     #[tokio::test(flavor = "multi_thread")]
@@ -91,20 +117,43 @@ mod long {
         assert!(cli_error(&host, &["ups", "set", "rack", "--user", "guest"]).contains("rejected the login"));
 
         restart_agent(&mut host);
-        let is_logged_in = async || ask_nut(&host, "GET NUMLOGINS rack").contains("NUMLOGINS rack 1").then_some(());
-        wait_until_async("the agent has logged in", SETTLE_TIMEOUT, is_logged_in).await.expect("agent logs in");
+        let is_logged_in = async || {
+            ask_nut(&host, "GET NUMLOGINS rack")
+                .contains("NUMLOGINS rack 1")
+                .then_some(())
+        };
+        wait_until_async("the agent has logged in", SETTLE_TIMEOUT, is_logged_in)
+            .await
+            .expect("agent logs in");
         let status = cli_ok(&host, &["ups", "status", "--json"]);
         assert!(status.contains("\"rack\"") && !status.contains("s3"), "{status}");
 
         nut.driver.kill();
-        wait_for_problem(&host, Problem::UpsUnreachable { ups: "rack".to_owned() }).await;
+        wait_for_problem(
+            &host,
+            Problem::UpsUnreachable {
+                ups: "rack".to_owned(),
+            },
+        )
+        .await;
         assert_eq!(take_request(&host), None);
         drop(nut);
 
         let _nut = NutServer::start(&host.netns, "127.0.0.1");
-        let is_online = async || host.client.ups(&host.context).await.ok().filter(|ups| ups.state == Some(UpsState::Online));
-        let online = wait_until_async("contact is restored", SETTLE_TIMEOUT, is_online).await.expect("UPS is online");
-        assert_eq!((online.charge_percent, online.runtime_s, online.error), (Some(100), Some(1800), None));
+        let is_online = async || {
+            host.client
+                .ups(&host.context)
+                .await
+                .ok()
+                .filter(|ups| ups.state == Some(UpsState::Online))
+        };
+        let online = wait_until_async("contact is restored", SETTLE_TIMEOUT, is_online)
+            .await
+            .expect("UPS is online");
+        assert_eq!(
+            (online.charge_percent, online.runtime_s, online.error),
+            (Some(100), Some(1800), None)
+        );
         let response = ask_nut(&host, "USERNAME kvm\nPASSWORD \"s3 \\\"c\\#r\\\\et\"\nFSD rack");
         assert!(response.contains("OK FSD-SET"), "{response}");
         wait_for_power_off(&host).await;
@@ -116,7 +165,9 @@ mod long {
         let hosts = std::array::from_fn(|_| start_agent(host_with_stand_ins(), None, true));
         let (mut hosts, switch): ([AgentHost; 3], _) = form_ha_pool(hosts).await;
         let nut = NutServer::start(&switch, "198.19.7.254");
-        let database = hosts[0].create_instance_with("database", |spec| spec.autostart.priority = 50).await;
+        let database = hosts[0]
+            .create_instance_with("database", |spec| spec.autostart.priority = 50)
+            .await;
         let web = create_protected_instance(&hosts[0], &hosts[1], "web-1").await;
         hosts[0].wait_until_ready(database).await;
         for host in &hosts {
@@ -124,7 +175,13 @@ mod long {
         }
 
         nut.report("OB DISCHRG", 60);
-        wait_for_problem(&hosts[0], Problem::UpsOnBattery { ups: "rack".to_owned() }).await;
+        wait_for_problem(
+            &hosts[0],
+            Problem::UpsOnBattery {
+                ups: "rack".to_owned(),
+            },
+        )
+        .await;
         assert!(cli_error(&hosts[0], &["update", "preview"]).contains("storage or power problem"));
         assert_eq!(take_request(&hosts[0]), None);
 
@@ -132,26 +189,44 @@ mod long {
         // The empty hosts go first, and take the quorum with them.
         for host in hosts.iter().rev() {
             wait_for_power_off(host).await;
-            let instances = host.client.instances(&host.context).await.expect("instances are listed");
-            let is_leased = |instance: &api::Instance| instance.copy.as_ref().is_some_and(|replica| replica.is_guarded);
-            assert!(!instances.iter().any(is_leased), "fencing would cut the guest's power");
+            let instances = host
+                .client
+                .instances(&host.context)
+                .await
+                .expect("instances are listed");
+            let is_leased =
+                |instance: &api::Instance| instance.copy.as_ref().is_some_and(|replica| replica.is_guarded);
+            assert!(
+                !instances.iter().any(is_leased),
+                "fencing would cut the guest's power"
+            );
             shut_down(host);
         }
         let log = hosts[0].agent.log();
-        let stopped: Vec<&str> = log.lines().filter(|line| line.contains("the guest has shut down")).collect();
-        assert!(matches!(stopped[..], [first, last] if first.contains("web-1") && last.contains("database")), "{log}");
+        let stopped: Vec<&str> = log
+            .lines()
+            .filter(|line| line.contains("the guest has shut down"))
+            .collect();
+        assert!(
+            matches!(stopped[..], [first, last] if first.contains("web-1") && last.contains("database")),
+            "{log}"
+        );
 
         nut.report("OL CHRG", 20);
         let is_online = async || {
             let status = support::run(switch.command("upsc").args(["rack@198.19.7.254", "ups.status"]));
             status.ok().filter(|status| status.contains("OL"))
         };
-        wait_until_async("power is back", SETTLE_TIMEOUT, is_online).await.expect("UPS is online");
+        wait_until_async("power is back", SETTLE_TIMEOUT, is_online)
+            .await
+            .expect("UPS is online");
         hosts.iter_mut().rev().for_each(restart_agent);
         let is_protected = |instance: &api::Instance| {
-            instance.state == RunState::Running && instance.copy.as_ref().is_some_and(|replica| replica.is_guarded)
+            instance.state == RunState::Running
+                && instance.copy.as_ref().is_some_and(|replica| replica.is_guarded)
         };
-        let instance = wait_for_instance(&hosts[0], web, "HA protects the instance again", is_protected).await;
+        let instance =
+            wait_for_instance(&hosts[0], web, "HA protects the instance again", is_protected).await;
         assert_eq!(instance.recovered, None);
         hosts[0].wait_until_ready(database).await;
         hosts[0].wait_until_ready(web).await;

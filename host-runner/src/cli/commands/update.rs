@@ -18,7 +18,8 @@ use super::table::{Align, Table};
 use super::wait::Waiter;
 use super::{CommandError, print, print_notice};
 use crate::cli::args::{
-    CommonArgs, TargetArgs, UpdateCommand, UpdateScopeArgs, UpdateStartArgs, UpdateStatusArgs, UpdateTrustArgs,
+    CommonArgs, TargetArgs, UpdateCommand, UpdateScopeArgs, UpdateStartArgs, UpdateStatusArgs,
+    UpdateTrustArgs,
 };
 use crate::updates::TrustedSources;
 
@@ -67,7 +68,10 @@ fn refusal(code: ErrorCode, message: &str) -> RequestError {
 }
 
 fn host_ids(agent: &AgentClient, names: &[String]) -> Result<Vec<Uuid>, RequestError> {
-    names.iter().map(|name| Ok(agent.find_host(name)?.host_id())).collect()
+    names
+        .iter()
+        .map(|name| Ok(agent.find_host(name)?.host_id()))
+        .collect()
 }
 
 fn options(agent: &AgentClient, scope: &UpdateScopeArgs) -> Result<RollingUpdateOptions, RequestError> {
@@ -79,7 +83,10 @@ fn options(agent: &AgentClient, scope: &UpdateScopeArgs) -> Result<RollingUpdate
     })
 }
 
-async fn fetch_preview(agent: &AgentClient, options: &RollingUpdateOptions) -> Result<UpdatePreview, RequestError> {
+async fn fetch_preview(
+    agent: &AgentClient,
+    options: &RollingUpdateOptions,
+) -> Result<UpdatePreview, RequestError> {
     let preview = agent.client.preview_rolling_update(&agent.context, options).await;
     preview.map_err(|err| match err.to_api().code {
         ErrorCode::NoSuchEndpoint => refusal(
@@ -92,7 +99,11 @@ async fn fetch_preview(agent: &AgentClient, options: &RollingUpdateOptions) -> R
 
 /// Prints the preview's warnings and obstacles, and fails with the last obstacle.
 fn check_obstacles(mut preview: UpdatePreview) -> Result<(), RequestError> {
-    for warning in preview.hosts.iter().filter_map(|host| host.agent_obstacle.as_ref()) {
+    for warning in preview
+        .hosts
+        .iter()
+        .filter_map(|host| host.agent_obstacle.as_ref())
+    {
         print_notice(&format!("warning: {warning}"));
     }
     let last = preview.obstacles.pop();
@@ -110,9 +121,16 @@ async fn start(common: &CommonArgs, args: UpdateStartArgs) -> Result<(), Command
         eprint!("{}", preview_table(&preview));
     }
     check_obstacles(preview)?;
-    let action = if options.reboot { "update and reboot these hosts" } else { "update these hosts" };
+    let action = if options.reboot {
+        "update and reboot these hosts"
+    } else {
+        "update these hosts"
+    };
     confirm(args.confirm, action)?;
-    let started = agent.client.start_rolling_update(&agent.context, Uuid::now_v7(), &options).await;
+    let started = agent
+        .client
+        .start_rolling_update(&agent.context, Uuid::now_v7(), &options)
+        .await;
     let update = started.map_err(|err| agent.wrap_error(err))?;
     let args = UpdateStatusArgs {
         target: args.scope.target,
@@ -123,31 +141,55 @@ async fn start(common: &CommonArgs, args: UpdateStartArgs) -> Result<(), Command
 }
 
 /// Returns the pool's running update, or else its newest one, with its coordinator.
-async fn find_latest(common: &CommonArgs, target: &TargetArgs) -> Result<(AgentClient, RollingUpdate), CommandError> {
+async fn find_latest(
+    common: &CommonArgs,
+    target: &TargetArgs,
+) -> Result<(AgentClient, RollingUpdate), CommandError> {
     let agent = AgentClient::connect(common, target).await?;
     let fetch = async |host: &AgentClient| host.client.rolling_updates(&host.context).await;
     let lists = agent.on_each_host(fetch).await?.into_iter();
     let updates = lists.filter_map(|(host, mut updates)| Some((host, updates.pop()?)));
     let latest = updates.max_by_key(|(_, update)| (update.state == TaskState::Running, update.started_at));
-    Ok(latest.ok_or_else(|| refusal(ErrorCode::TaskNotFound, "no host that responds has run a rolling update"))?)
+    Ok(latest.ok_or_else(|| {
+        refusal(
+            ErrorCode::TaskNotFound,
+            "no host that responds has run a rolling update",
+        )
+    })?)
 }
 
 async fn fetch_update(agent: &AgentClient, id: Uuid) -> Result<RollingUpdate, RequestError> {
     let updates = agent.client.rolling_updates(&agent.context).await;
     let mut updates = updates.map_err(|err| agent.wrap_error(err))?.into_iter();
-    (updates.find(|update| update.id == id))
-        .ok_or_else(|| refusal(ErrorCode::TaskNotFound, "another rolling update has replaced this one"))
-}
-
-fn task_in_state(update: &RollingUpdate, state: TaskState, action: &'static str) -> Result<Uuid, RequestError> {
-    update.task.filter(|_| update.state == state).ok_or_else(|| RequestError::TaskState {
-        action,
-        state: wire_name(update.state),
+    (updates.find(|update| update.id == id)).ok_or_else(|| {
+        refusal(
+            ErrorCode::TaskNotFound,
+            "another rolling update has replaced this one",
+        )
     })
 }
 
+fn task_in_state(
+    update: &RollingUpdate,
+    state: TaskState,
+    action: &'static str,
+) -> Result<Uuid, RequestError> {
+    update
+        .task
+        .filter(|_| update.state == state)
+        .ok_or_else(|| RequestError::TaskState {
+            action,
+            state: wire_name(update.state),
+        })
+}
+
 /// Prints an update. With `--wait`, first waits for its end, and fails unless it has succeeded.
-async fn show(common: &CommonArgs, agent: AgentClient, mut update: RollingUpdate, args: &UpdateStatusArgs) -> Result<(), CommandError> {
+async fn show(
+    common: &CommonArgs,
+    agent: AgentClient,
+    mut update: RollingUpdate,
+    args: &UpdateStatusArgs,
+) -> Result<(), CommandError> {
     let waiter = Waiter::if_requested(args.wait);
     if let Some(waiter) = waiter {
         update = Box::pin(follow(common, agent, update.id, waiter)).await?;
@@ -159,7 +201,11 @@ async fn show(common: &CommonArgs, agent: AgentClient, mut update: RollingUpdate
     }
     if waiter.is_some() && update.state != TaskState::Succeeded {
         let outcome = format!("rolling update: {}", wire_name(update.state));
-        return Err(RequestError::TaskFailed { outcome, cause: update.error }.into());
+        return Err(RequestError::TaskFailed {
+            outcome,
+            cause: update.error,
+        }
+        .into());
     }
     if let Some(error) = update.error.filter(|_| !args.output.json) {
         print_notice(&error.message);
@@ -174,7 +220,10 @@ async fn follow(
     waiter: Waiter,
 ) -> Result<RollingUpdate, RequestError> {
     let (mut progress, mut reported, mut reached_at) = (Progress::new(), None, Instant::now());
-    let entry = TargetArgs { on: None, host: agent.entry_address().cloned() };
+    let entry = TargetArgs {
+        on: None,
+        host: agent.entry_address().cloned(),
+    };
     let poll = async || {
         let update = match fetch_update(&agent, id).await {
             Err(error) if error.is_outage() && reached_at.elapsed() < REBOOT_TIMEOUT => {
@@ -205,12 +254,32 @@ async fn follow(
 }
 
 fn preview_table(preview: &UpdatePreview) -> String {
-    let list = |items: &[String]| if items.is_empty() { "-".to_owned() } else { items.join(",") };
+    let list = |items: &[String]| {
+        if items.is_empty() {
+            "-".to_owned()
+        } else {
+            items.join(",")
+        }
+    };
     let mut table = Table::new(0, &[Align::Left; 6]);
-    table.row(["HOST", "AGENT", "STEPS", "LIVE-MIGRATED", "INTERRUPTED", "STRANDED"]);
+    table.row([
+        "HOST",
+        "AGENT",
+        "STEPS",
+        "LIVE-MIGRATED",
+        "INTERRUPTED",
+        "STRANDED",
+    ]);
     for host in &preview.hosts {
-        let is_check = |step: &UpdateStep| matches!(step, UpdateStep::Check | UpdateStep::Rejoin | UpdateStep::Verify);
-        let steps: Vec<String> = host.steps.iter().copied().filter(|step| !is_check(step)).map(wire_name).collect();
+        let is_check =
+            |step: &UpdateStep| matches!(step, UpdateStep::Check | UpdateStep::Rejoin | UpdateStep::Verify);
+        let steps: Vec<String> = host
+            .steps
+            .iter()
+            .copied()
+            .filter(|step| !is_check(step))
+            .map(wire_name)
+            .collect();
         table.row([
             host.name.clone(),
             describe_agent(host),
@@ -246,15 +315,25 @@ async fn trust(common: &CommonArgs, args: &UpdateTrustArgs) -> Result<(), Comman
     }
     let agent = AgentClient::connect(common, &TargetArgs { host: None, on: None }).await?;
     let (pool, named) = (agent.fetch_pool().await?, host_ids(&agent, &args.hosts)?);
-    let is_selected = |member: &&PoolMember| !args.none && (named.is_empty() || named.contains(&member.machine));
-    let peers = pool.active_members().filter(|member| member.machine != agent.host_id() && member.link.is_some());
+    let is_selected =
+        |member: &&PoolMember| !args.none && (named.is_empty() || named.contains(&member.machine));
+    let peers = pool
+        .active_members()
+        .filter(|member| member.machine != agent.host_id() && member.link.is_some());
     let trusted: Vec<&PoolMember> = peers.filter(is_selected).collect();
     if !args.none {
         if trusted.is_empty() {
-            return Err(refusal(ErrorCode::WrongState, "no other selected host is on the cluster network").into());
+            return Err(refusal(
+                ErrorCode::WrongState,
+                "no other selected host is on the cluster network",
+            )
+            .into());
         }
         let names: Vec<&str> = trusted.iter().map(|member| member.name.as_str()).collect();
-        confirm(args.confirm, &format!("let this host run the agent of {} as root", names.join(", ")))?;
+        confirm(
+            args.confirm,
+            &format!("let this host run the agent of {} as root", names.join(", ")),
+        )?;
     }
     Ok(TrustedSources::new(trusted).save(&common.paths()?.state_dir)?)
 }

@@ -32,7 +32,10 @@ pub async fn run(common: &CommonArgs, command: UpsCommand) -> Result<ExitCode, C
 }
 
 async fn set(common: &CommonArgs, args: UpsSetArgs) -> Result<(), CommandError> {
-    let password = args.password_file.map(|file| text_file::read(&file, PASSWORD_BYTES_MAX)).transpose()?;
+    let password = args
+        .password_file
+        .map(|file| text_file::read(&file, PASSWORD_BYTES_MAX))
+        .transpose()?;
     let request = SetUps {
         settings: UpsSettings {
             name: args.name,
@@ -54,12 +57,25 @@ fn print_statuses(statuses: &[(AgentClient, UpsStatus)], is_json: bool) -> Resul
         let items = statuses.iter().map(|(host, status)| OnHost::new(host, status));
         return print_json(&items.collect::<Vec<_>>());
     }
-    let mut table = Table::new(0, &[Align::Left, Align::Left, Align::Left, Align::Right, Align::Right, Align::Left]);
+    let mut table = Table::new(
+        0,
+        &[
+            Align::Left,
+            Align::Left,
+            Align::Left,
+            Align::Right,
+            Align::Right,
+            Align::Left,
+        ],
+    );
     table.row(["HOST", "UPS", "STATE", "CHARGE", "RUNTIME", "PROBLEM"]);
     for (host, status) in statuses {
         let cells = [
             Some(host.host_name().to_owned()),
-            status.settings.as_ref().map(|ups| format!("{}@{}", ups.name, ups.server)),
+            status
+                .settings
+                .as_ref()
+                .map(|ups| format!("{}@{}", ups.name, ups.server)),
             status.state.map(|state| wire_name(state).replace('_', " ")),
             status.charge_percent.map(|percent| format!("{percent}%")),
             status.runtime_s.map(|seconds| format!("{} min", seconds / 60)),

@@ -218,7 +218,7 @@ impl TaskEntry {
                     | Snapshot
                     | Plan
             ) || can_retry_import
- || can_retry_update);
+                || can_retry_update);
         if task.state != TaskState::Running && !task.can_retry {
             self.download = None;
         }

@@ -30,7 +30,9 @@ const LINE_CHARS_MAX: usize = 200;
 pub enum ScriptState {
     Running,
     Succeeded,
-    Failed { output_tail: String },
+    Failed {
+        output_tail: String,
+    },
     /// The script was never started, or was killed.
     Absent,
 }
@@ -99,7 +101,12 @@ impl DetachedScript {
         let mut bytes = Vec::new();
         file.take(OUTPUT_TAIL_BYTES).read_to_end(&mut bytes)?;
         let text = String::from_utf8_lossy(&bytes);
-        let printable = |line: &str| line.chars().filter(|c| !c.is_control()).take(LINE_CHARS_MAX).collect::<String>();
+        let printable = |line: &str| {
+            line.chars()
+                .filter(|c| !c.is_control())
+                .take(LINE_CHARS_MAX)
+                .collect::<String>()
+        };
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
         let mut tail: Vec<String> = lines.rev().take(OUTPUT_TAIL_LINES).map(printable).collect();
         tail.reverse();
@@ -132,7 +139,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let gate = dir.path().join("gate");
         fs::write(&gate, "").unwrap();
-        drop(start(dir.path(), &format!("while [ -e {} ]; do sleep 0.01; done", gate.display())));
+        drop(start(
+            dir.path(),
+            &format!("while [ -e {} ]; do sleep 0.01; done", gate.display()),
+        ));
         let adopted = DetachedScript::new(dir.path().join("script"));
         assert_eq!(adopted.state(), ScriptState::Running);
         fs::remove_file(gate).unwrap();

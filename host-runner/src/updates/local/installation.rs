@@ -49,7 +49,9 @@ fn format_in(bin_dir: &Path) -> Option<AgentPackageFormat> {
     if bin_dir == Path::new("/usr/bin") {
         return Some(AgentPackageFormat::Deb);
     }
-    bin_dir.starts_with(INSTALL_DIR).then_some(AgentPackageFormat::Archive)
+    bin_dir
+        .starts_with(INSTALL_DIR)
+        .then_some(AgentPackageFormat::Archive)
 }
 
 /// Returns whether the file and every directory above it belong to root and are writable by nobody else.
@@ -70,7 +72,10 @@ mod tests {
     fn format_follows_from_the_directory() {
         let format = |dir| format_in(Path::new(dir));
         assert_eq!(format("/usr/bin"), Some(AgentPackageFormat::Deb));
-        assert_eq!(format("/opt/millpond/0.2.0/bin"), Some(AgentPackageFormat::Archive));
+        assert_eq!(
+            format("/opt/millpond/0.2.0/bin"),
+            Some(AgentPackageFormat::Archive)
+        );
         assert_eq!(format("/opt/millpond-build/bin"), None);
         assert_eq!(format("/home/ada/.local/share/host-runner/0.2.0/bin"), None);
     }

@@ -19,8 +19,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use api::client::RequestContext;
 use api::{
-    AgentPackageFormat, ApiError, ClusterConfig, ErrorCode, EventBody, HostUpdateStatus, PoolMember, PowerAction,
-    StartUpdateOperation, TaskState, Timestamp, UpdateAction, UpdateOperation,
+    AgentPackageFormat, ApiError, ClusterConfig, ErrorCode, EventBody, HostUpdateStatus, PoolMember,
+    PowerAction, StartUpdateOperation, TaskState, Timestamp, UpdateAction, UpdateOperation,
 };
 use packages::{INSTALL_SCRIPT, is_older};
 use serde::{Deserialize, Serialize};
@@ -104,7 +104,11 @@ impl HostUpdater {
         ha: &Arc<HaManager>,
         events: &Arc<EventLog>,
     ) -> Arc<Self> {
-        let file = StateFile::new(state_dir.join("host-update.json"), FORMAT_VERSION, OnCorruption::Discard);
+        let file = StateFile::new(
+            state_dir.join("host-update.json"),
+            FORMAT_VERSION,
+            OnCorruption::Discard,
+        );
         let current = Current {
             record: file.load_or_log(),
             is_preparing: false,
@@ -138,7 +142,10 @@ impl HostUpdater {
         let sources = TrustedSources::load(&self.state_dir);
         let pool = self.host_info.cluster_config().ok();
         let members = pool.iter().flat_map(ClusterConfig::active_members);
-        members.filter(|member| sources.contains(member)).cloned().collect()
+        members
+            .filter(|member| sources.contains(member))
+            .cloned()
+            .collect()
     }
 
     /// Returns what this host can update, and its latest operation.
@@ -147,7 +154,11 @@ impl HostUpdater {
         HostUpdateStatus {
             can_upgrade_packages: upgrade_script().is_some(),
             agent_format: Installation::detect().map(|installation| installation.format),
-            trusted_sources: self.trusted_members().iter().map(|member| member.machine).collect(),
+            trusted_sources: self
+                .trusted_members()
+                .iter()
+                .map(|member| member.machine)
+                .collect(),
             coordinates: None,
             operation,
         }
@@ -186,13 +197,18 @@ impl HostUpdater {
     pub fn start(self: &Arc<Self>, request: StartUpdateOperation) -> Result<(), ApiError> {
         let mut current = self.current();
         let previous = self.operation(&current);
-        if (previous.as_ref()).is_some_and(|known| known.id == request.id && known.state != TaskState::Interrupted) {
+        if (previous.as_ref())
+            .is_some_and(|known| known.id == request.id && known.state != TaskState::Interrupted)
+        {
             return Ok(());
         }
         if previous.is_some_and(|known| known.state == TaskState::Running)
             || self.script.state() == ScriptState::Running
         {
-            return Err(UpdateError::Busy { host: self.host_name() }.into());
+            return Err(UpdateError::Busy {
+                host: self.host_name(),
+            }
+            .into());
         }
         let mut record = OperationRecord {
             version: FORMAT_VERSION,
@@ -211,7 +227,10 @@ impl HostUpdater {
             let launched = updater.launch(request.action).await;
             record.phase = launched.unwrap_or_else(|error| Phase::Failed(error.message));
             if let Err(error) = updater.file.save(&record) {
-                tracing::warn!(error = &error as &dyn std::error::Error, "cannot persist the update operation");
+                tracing::warn!(
+                    error = &error as &dyn std::error::Error,
+                    "cannot persist the update operation"
+                );
             }
             *updater.current() = Current {
                 record: Some(record),
@@ -230,18 +249,31 @@ impl HostUpdater {
     }
 
     fn upgrade_packages(&self) -> Result<Phase, ApiError> {
-        let script = upgrade_script().ok_or_else(|| UpdateError::NoPackageManager { host: self.host_name() })?;
+        let script = upgrade_script().ok_or_else(|| UpdateError::NoPackageManager {
+            host: self.host_name(),
+        })?;
         let spawned = self.script.spawn(&["-c", &script], &search_path());
         spawned.map(|()| Phase::Launched).map_err(|error| error.to_api())
     }
 
     async fn install_agent(&self, source: Uuid) -> Result<Phase, ApiError> {
         let installation = Installation::detect();
-        let format = installation.ok_or_else(|| UpdateError::UnmanagedAgent { host: self.host_name() })?.format;
-        let source = self.trusted_members().into_iter().find(|member| member.machine == source);
-        let source = source.ok_or_else(|| UpdateError::Untrusted { host: self.host_name() })?;
+        let format = installation
+            .ok_or_else(|| UpdateError::UnmanagedAgent {
+                host: self.host_name(),
+            })?
+            .format;
+        let source = self
+            .trusted_members()
+            .into_iter()
+            .find(|member| member.machine == source);
+        let source = source.ok_or_else(|| UpdateError::Untrusted {
+            host: self.host_name(),
+        })?;
         let client = self.mesh.pinned_client(&source);
-        let client = client.ok_or_else(|| UpdateError::OffNetwork { host: source.name.clone() })?;
+        let client = client.ok_or_else(|| UpdateError::OffNetwork {
+            host: source.name.clone(),
+        })?;
         let (context, local) = (RequestContext::generate(), self.host_info.current());
         let offered = client.snapshot(&context).await?.host;
         // Never downgrade: an older agent cannot read the state of a newer one.
@@ -259,14 +291,23 @@ impl HostUpdater {
         spawned.map(|()| Phase::Launched).map_err(|error| error.to_api())
     }
 
-    fn run_installer(&self, format: AgentPackageFormat, package: &[u8], version: &str) -> Result<(), FileError> {
+    fn run_installer(
+        &self,
+        format: AgentPackageFormat,
+        package: &[u8],
+        version: &str,
+    ) -> Result<(), FileError> {
         // The install script deletes this directory when it ends.
         let dir = self.script.dir().join("agent");
         let (script, file) = (dir.join("install.sh"), dir.join("agent.deb"));
         create_private_dir(&dir)?;
         write_private(&script, INSTALL_SCRIPT.as_bytes())?;
         write_private(&file, package)?;
-        let method = if format == AgentPackageFormat::Deb { "package" } else { "folder" };
+        let method = if format == AgentPackageFormat::Deb {
+            "package"
+        } else {
+            "folder"
+        };
         let digest = hex(&Sha256::digest(package));
         let arguments: [&OsStr; 7] = [
             script.as_ref(),
@@ -300,7 +341,9 @@ impl HostUpdater {
         format: AgentPackageFormat,
     ) -> Result<impl Future<Output = std::io::Result<Vec<u8>>> + Send + use<>, ApiError> {
         let installation = Installation::detect();
-        let installation = installation.ok_or_else(|| UpdateError::UnmanagedAgent { host: self.host_name() })?;
+        let installation = installation.ok_or_else(|| UpdateError::UnmanagedAgent {
+            host: self.host_name(),
+        })?;
         let permits = Arc::clone(&self.packaging_permit);
         Ok(async move {
             let permit = permits.acquire_owned().await;
@@ -309,7 +352,10 @@ impl HostUpdater {
                 installation.build_package(format)
             });
             built.await.map_err(std::io::Error::other)?.map_err(|error| {
-                tracing::warn!(error = &error as &dyn std::error::Error, "cannot package the agent");
+                tracing::warn!(
+                    error = &error as &dyn std::error::Error,
+                    "cannot package the agent"
+                );
                 std::io::Error::other(error)
             })
         })
@@ -317,7 +363,12 @@ impl HostUpdater {
 }
 
 /// Returns the state of an operation that no task of this agent is preparing, or the reason why it has failed.
-fn evaluate(record: &OperationRecord, script: ScriptState, boot_id: &str, now: Timestamp) -> Result<TaskState, String> {
+fn evaluate(
+    record: &OperationRecord,
+    script: ScriptState,
+    boot_id: &str,
+    now: Timestamp,
+) -> Result<TaskState, String> {
     let running_for_at_most = |minutes: i64| {
         let is_overdue = now.unix_ms() - record.started_at.unix_ms() > minutes * 60_000;
         if is_overdue {
@@ -357,31 +408,52 @@ fn describe_output(tail: &str) -> String {
 mod tests {
     use super::*;
 
-    fn state(action: UpdateAction, phase: Phase, script: ScriptState, boot_id: &str, minutes: i64) -> Result<TaskState, String> {
+    fn state(
+        action: UpdateAction,
+        phase: Phase,
+        script: ScriptState,
+        boot_id: &str,
+        minutes: i64,
+    ) -> Result<TaskState, String> {
         let record = OperationRecord {
             version: FORMAT_VERSION,
-            request: StartUpdateOperation { id: Uuid::nil(), action },
+            request: StartUpdateOperation {
+                id: Uuid::nil(),
+                action,
+            },
             boot_id: "first".to_owned(),
             started_at: Timestamp::default(),
             phase,
         };
-        evaluate(&record, script, boot_id, Timestamp::from_unix_ms(minutes * 60_000).unwrap())
+        evaluate(
+            &record,
+            script,
+            boot_id,
+            Timestamp::from_unix_ms(minutes * 60_000).unwrap(),
+        )
     }
 
     #[test]
     fn reboot_succeeds_only_in_another_boot() {
-        let reboot = |phase, boot_id, minutes| state(UpdateAction::Reboot, phase, ScriptState::Absent, boot_id, minutes);
+        let reboot = |phase, boot_id, minutes| {
+            state(UpdateAction::Reboot, phase, ScriptState::Absent, boot_id, minutes)
+        };
         assert_eq!(reboot(Phase::Launched, "first", 1), Ok(TaskState::Running));
         assert!(reboot(Phase::Launched, "first", 21).is_err());
         assert_eq!(reboot(Phase::Preparing, "first", 1), Ok(TaskState::Interrupted));
-        for phase in [Phase::Preparing, Phase::Launched, Phase::Failed("killed".to_owned())] {
+        for phase in [
+            Phase::Preparing,
+            Phase::Launched,
+            Phase::Failed("killed".to_owned()),
+        ] {
             assert_eq!(reboot(phase, "second", 60), Ok(TaskState::Succeeded));
         }
     }
 
     #[test]
     fn script_decides_even_if_its_launch_was_not_recorded() {
-        let packages = |script, minutes| state(UpdateAction::Packages, Phase::Preparing, script, "first", minutes);
+        let packages =
+            |script, minutes| state(UpdateAction::Packages, Phase::Preparing, script, "first", minutes);
         assert_eq!(packages(ScriptState::Running, 60), Ok(TaskState::Running));
         assert!(packages(ScriptState::Running, 121).is_err());
         assert_eq!(packages(ScriptState::Succeeded, 500), Ok(TaskState::Succeeded));

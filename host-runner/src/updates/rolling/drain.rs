@@ -24,10 +24,14 @@ pub struct Drain {
 pub fn plan_drain(snapshots: &[HostSnapshot], host: Uuid) -> Result<Drain, ApiError> {
     let internal = |error: &dyn std::error::Error| ApiError::new(ErrorCode::Internal, error.to_string());
     let mut inventory = inventory(snapshots, |_| true);
-    (inventory.instances).retain(|instance| instance.machine != Some(host) || instance.activity != Activity::Stopped);
+    (inventory.instances)
+        .retain(|instance| instance.machine != Some(host) || instance.activity != Activity::Stopped);
     let options = DrainOptions {
         // A busy CPU slows guests down until the refill, whereas a stranded instance is shut down.
-        cpu: CpuLimit { load_max: None, deviations: 0.0 },
+        cpu: CpuLimit {
+            load_max: None,
+            deviations: 0.0,
+        },
         // Only this host's instances move, so that the refill restores the original placement.
         make_room: false,
         wake: false,
@@ -42,13 +46,17 @@ pub fn plan_drain(snapshots: &[HostSnapshot], host: Uuid) -> Result<Drain, ApiEr
             let moves = plan.steps.iter().flat_map(|step| &step.moves);
             let not_live = moves.filter(|planned| planned.how != Mobility::Live);
             return Ok(Drain {
-                steps: execution_request(&plan, Some).map(|request| request.steps).unwrap_or_default(),
+                steps: execution_request(&plan, Some)
+                    .map(|request| request.steps)
+                    .unwrap_or_default(),
                 not_live: not_live.map(|planned| planned.instance).collect(),
                 stranded,
             });
         }
         for left in plan.stranded {
-            inventory.instances.retain(|instance| instance.id != left.instance);
+            inventory
+                .instances
+                .retain(|instance| instance.id != left.instance);
             stranded.push((left.instance, left.name));
         }
     }
@@ -56,7 +64,11 @@ pub fn plan_drain(snapshots: &[HostSnapshot], host: Uuid) -> Result<Drain, ApiEr
 
 /// Plans the return of the `displaced` instances from wherever they are now. They all fitted on `host` before, so
 /// their order does not matter.
-pub fn plan_refill(snapshots: &[HostSnapshot], host: Uuid, displaced: &BTreeSet<Uuid>) -> Vec<PlannedMigration> {
+pub fn plan_refill(
+    snapshots: &[HostSnapshot],
+    host: Uuid,
+    displaced: &BTreeSet<Uuid>,
+) -> Vec<PlannedMigration> {
     let reported = snapshots.iter().flat_map(|snapshot| {
         let id = snapshot.host.id;
         snapshot.instances.iter().map(move |instance| (id, instance))

@@ -30,7 +30,10 @@ impl PoolHosts {
         if host == self.local_id() {
             return Ok(None);
         }
-        self.replication.client(host).map(Some).map_err(|error| error.to_api())
+        self.replication
+            .client(host)
+            .map(Some)
+            .map_err(|error| error.to_api())
     }
 
     pub async fn status(&self, host: Uuid) -> Result<HostUpdateStatus, ApiError> {
@@ -44,14 +47,18 @@ impl PoolHosts {
         let Some(client) = self.remote(host)? else {
             return self.updater.start(request);
         };
-        client.start_update_operation(&RequestContext::generate(), &request).await?;
+        client
+            .start_update_operation(&RequestContext::generate(), &request)
+            .await?;
         Ok(())
     }
 
     pub async fn set_draining(&self, host: Uuid, draining: bool) -> Result<(), ApiError> {
         let Some(client) = self.remote(host)? else {
             let result = self.replication.host_info().set_draining(draining);
-            return result.map(drop).map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()));
+            return result
+                .map(drop)
+                .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()));
         };
         client.set_draining(&RequestContext::generate(), draining).await?;
         Ok(())
@@ -69,7 +76,9 @@ impl PoolHosts {
         }
         let mut requests = Vec::new();
         for member in pool.active_members() {
-            let has_responded = snapshots.iter().any(|snapshot| snapshot.host.id == member.machine);
+            let has_responded = snapshots
+                .iter()
+                .any(|snapshot| snapshot.host.id == member.machine);
             let is_peer = member.machine == local_id || (is_on_network && member.link.is_some());
             requests.push(self.survey_host(member, is_peer, has_responded));
         }

@@ -102,8 +102,10 @@ impl UpdateCoordinator {
     pub async fn preview(&self, options: &RollingUpdateOptions) -> Result<UpdatePreview, ApiError> {
         let survey = self.hosts.survey().await?;
         let (options, local_id) = (options.clone(), self.hosts.local_id());
-        let planned = tokio::task::spawn_blocking(move || preview::preview(&survey, &options, local_id)).await;
-        let mut preview = planned.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))??;
+        let planned =
+            tokio::task::spawn_blocking(move || preview::preview(&survey, &options, local_id)).await;
+        let mut preview =
+            planned.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))??;
         if self.store.running().is_some() {
             preview.obstacles = vec![self.busy()];
         }
@@ -122,7 +124,9 @@ impl UpdateCoordinator {
         if let Some(obstacle) = preview.obstacles.first() {
             return Err(obstacle.clone());
         }
-        let started = self.store.insert(UpdateRecord::new(id, options, preview, now()))?;
+        let started = self
+            .store
+            .insert(UpdateRecord::new(id, options, preview, now()))?;
         self.wakeup.notify_one();
         started.ok_or_else(|| self.busy())
     }
@@ -142,7 +146,9 @@ impl UpdateCoordinator {
     /// Continues a failed update at the step that failed.
     pub fn retry(&self, id: Uuid) -> Result<(), ApiError> {
         let has_failed = |update: &UpdateRecord| update.state == TaskState::Failed;
-        (self.store).change_if(id, has_failed, |update| (update.state, update.error) = (TaskState::Running, None))?;
+        (self.store).change_if(id, has_failed, |update| {
+            (update.state, update.error) = (TaskState::Running, None)
+        })?;
         self.wakeup.notify_one();
         Ok(())
     }
@@ -171,8 +177,10 @@ impl UpdateCoordinator {
                 }
                 Err(Unfinished::Blocked(obstacle)) => {
                     let blocked_for = blocked_since.get_or_insert_with(Instant::now).elapsed();
-                    tolerate(obstacle, blocked_for)
-                        .and_then(|obstacle| self.store.change(update.id, |update| update.error = Some(obstacle)))
+                    tolerate(obstacle, blocked_for).and_then(|obstacle| {
+                        self.store
+                            .change(update.id, |update| update.error = Some(obstacle))
+                    })
                 }
                 Err(Unfinished::Failed(error)) => Err(error),
             };
@@ -192,14 +200,21 @@ impl UpdateCoordinator {
         let current = update.current_host().and_then(|host| Some((host, host.step()?)));
         let change: fn(&mut UpdateRecord) = match current {
             None => UpdateRecord::complete_step,
-            Some((_, UpdateStep::Check)) if update.is_cancelling => |update| update.finish(TaskState::Cancelled),
+            Some((_, UpdateStep::Check)) if update.is_cancelling => {
+                |update| update.finish(TaskState::Cancelled)
+            }
             Some((host, _)) if update.is_cancelling && host.can_skip_step() => {
                 self.cancel_plan(host).await;
                 |update| update.update_current_host(HostRecord::cut_short)
             }
             Some((host, step)) => {
                 let (hosts, store) = (&self.hosts, &self.store);
-                let runner = StepRunner { hosts, store, update, host };
+                let runner = StepRunner {
+                    hosts,
+                    store,
+                    update,
+                    host,
+                };
                 runner.run(step).await?;
                 tracing::info!(host = host.name, ?step, "update step completed");
                 UpdateRecord::complete_step
@@ -224,7 +239,11 @@ fn tolerate(obstacle: ApiError, blocked_for: Duration) -> Result<ApiError, ApiEr
     }
     let message = format!("gave up after {BLOCKED_MINUTES_MAX} minutes: {obstacle}");
     let mut failure = ApiError { message, ..obstacle };
-    if let Some(why) = failure.details.get_mut("why").filter(|why| **why == DetailValue::from("rebooting")) {
+    if let Some(why) = failure
+        .details
+        .get_mut("why")
+        .filter(|why| **why == DetailValue::from("rebooting"))
+    {
         *why = "not_rebooted".into();
     }
     Err(failure)

@@ -15,7 +15,11 @@ use crate::updates::error::UpdateError;
 ///
 /// # Errors
 /// Fails if the options name a host that is not in the pool.
-pub fn preview(survey: &PoolSurvey, options: &RollingUpdateOptions, coordinator: Uuid) -> Result<UpdatePreview, ApiError> {
+pub fn preview(
+    survey: &PoolSurvey,
+    options: &RollingUpdateOptions,
+    coordinator: Uuid,
+) -> Result<UpdatePreview, ApiError> {
     if let Some(id) = options.hosts.iter().find(|id| survey.host(**id).is_none()) {
         let message = format!("cannot update host {id}: it is not in the pool");
         return Err(ApiError::new(ErrorCode::MachineNotFound, message).with("id", id.to_string()));
@@ -61,7 +65,12 @@ fn preview_host(
         Err(obstacle) => return Ok((preview, Some(obstacle))),
     };
     if options.packages && !status.can_upgrade_packages {
-        return Ok((preview, Some(UpdateError::NoPackageManager { host: host.name.clone() })));
+        return Ok((
+            preview,
+            Some(UpdateError::NoPackageManager {
+                host: host.name.clone(),
+            }),
+        ));
     }
     match agent_source(survey, host, status) {
         Ok(source) => preview.new_agent_version = source.and_then(version_of),
@@ -74,7 +83,8 @@ fn preview_host(
     let drain = plan_drain(&survey.snapshots, host.id)?;
     for migration in drain.steps.into_iter().flat_map(|step| step.moves) {
         // An older agent may not know the guest's machine type, and then restarts it.
-        let is_to_older_agent = (survey.host(migration.to)).is_some_and(|to| matches!(to.availability, Availability::Outdated));
+        let is_to_older_agent =
+            (survey.host(migration.to)).is_some_and(|to| matches!(to.availability, Availability::Outdated));
         if is_to_older_agent || drain.not_live.contains(&migration.instance) {
             preview.interrupted.push(migration.name);
         } else {
@@ -87,7 +97,11 @@ fn preview_host(
 }
 
 /// Refuses a reboot that would shut down instances without permission.
-pub fn check_stranded(host: &str, stranded: &[(Uuid, String)], options: &RollingUpdateOptions) -> Result<(), UpdateError> {
+pub fn check_stranded(
+    host: &str,
+    stranded: &[(Uuid, String)],
+    options: &RollingUpdateOptions,
+) -> Result<(), UpdateError> {
     match list_names(stranded.iter().map(|(_, name)| name.as_str())) {
         Some(instances) if options.reboot && !options.allow_downtime => Err(UpdateError::Stranded {
             host: host.to_owned(),
@@ -98,11 +112,20 @@ pub fn check_stranded(host: &str, stranded: &[(Uuid, String)], options: &Rolling
 }
 
 /// Returns the host with the newest agent that `host` may install, or `None` if no host offers a newer one.
-pub fn agent_source(survey: &PoolSurvey, host: &SurveyedHost, status: &HostUpdateStatus) -> Result<Option<Uuid>, UpdateError> {
+pub fn agent_source(
+    survey: &PoolSurvey,
+    host: &SurveyedHost,
+    status: &HostUpdateStatus,
+) -> Result<Option<Uuid>, UpdateError> {
     let Some(target) = survey.snapshot(host.id).map(|snapshot| &snapshot.host) else {
-        return Err(UpdateError::Unreachable { host: host.name.clone() });
+        return Err(UpdateError::Unreachable {
+            host: host.name.clone(),
+        });
     };
-    let offers_agent = |id| (survey.host(id)).is_some_and(|other| other.status().is_ok_and(|status| status.agent_format.is_some()));
+    let offers_agent = |id| {
+        (survey.host(id))
+            .is_some_and(|other| other.status().is_ok_and(|status| status.agent_format.is_some()))
+    };
     let newer: Vec<_> = (survey.snapshots.iter())
         .map(|snapshot| &snapshot.host)
         .filter(|other| other.arch == target.arch && is_older(&target.agent_version, &other.agent_version))
@@ -112,11 +135,19 @@ pub fn agent_source(survey: &PoolSurvey, host: &SurveyedHost, status: &HostUpdat
         return Ok(None);
     }
     if status.agent_format.is_none() {
-        return Err(UpdateError::UnmanagedAgent { host: host.name.clone() });
+        return Err(UpdateError::UnmanagedAgent {
+            host: host.name.clone(),
+        });
     }
-    let trusted = newer.into_iter().filter(|other| status.trusted_sources.contains(&other.id));
+    let trusted = newer
+        .into_iter()
+        .filter(|other| status.trusted_sources.contains(&other.id));
     let newest = trusted.max_by_key(|other| parse_version(&other.agent_version));
-    newest.map(|source| Some(source.id)).ok_or_else(|| UpdateError::Untrusted { host: host.name.clone() })
+    newest
+        .map(|source| Some(source.id))
+        .ok_or_else(|| UpdateError::Untrusted {
+            host: host.name.clone(),
+        })
 }
 
 fn steps(options: &RollingUpdateOptions, has_newer_agent: bool) -> Vec<UpdateStep> {
@@ -133,5 +164,8 @@ fn steps(options: &RollingUpdateOptions, has_newer_agent: bool) -> Vec<UpdateSte
         (UpdateStep::Refill, drains),
         (UpdateStep::Verify, has_work),
     ];
-    steps.into_iter().filter_map(|(step, is_needed)| is_needed.then_some(step)).collect()
+    steps
+        .into_iter()
+        .filter_map(|(step, is_needed)| is_needed.then_some(step))
+        .collect()
 }

@@ -113,7 +113,11 @@ impl UpdateRecord {
         self.error = None;
         if self.current_host().is_none() {
             let is_cut_short = self.hosts.iter().any(|host| host.is_cut_short);
-            self.finish(if is_cut_short { TaskState::Cancelled } else { TaskState::Succeeded });
+            self.finish(if is_cut_short {
+                TaskState::Cancelled
+            } else {
+                TaskState::Succeeded
+            });
         }
     }
 
@@ -146,7 +150,9 @@ impl UpdateRecord {
                 name: host.name.clone(),
                 state,
                 steps: host.steps.clone(),
-                step: host.step().filter(|_| is_current && state != TaskState::Cancelled),
+                step: host
+                    .step()
+                    .filter(|_| is_current && state != TaskState::Cancelled),
             }
         };
         self.hosts.iter().map(progress).collect()
@@ -174,7 +180,9 @@ impl UpdateRecord {
         }
         let total: usize = self.hosts.iter().map(|host| host.steps.len()).sum();
         let completed: usize = self.hosts.iter().map(|host| host.completed).sum();
-        let percent = (completed * 100).checked_div(total).and_then(|percent| u8::try_from(percent).ok());
+        let percent = (completed * 100)
+            .checked_div(total)
+            .and_then(|percent| u8::try_from(percent).ok());
         // A long list starts no later than at the current host.
         let finished = self.hosts.iter().take_while(|host| host.step().is_none()).count();
         let skipped = finished.min(self.hosts.len().saturating_sub(TASK_STEPS_MAX));

@@ -84,21 +84,30 @@ impl StepRunner<'_> {
     }
 
     fn unreachable(&self) -> Unfinished {
-        blocked(UpdateError::Unreachable { host: self.host.name.clone() })
+        blocked(UpdateError::Unreachable {
+            host: self.host.name.clone(),
+        })
     }
 
     fn check(&self, survey: &PoolSurvey) -> StepResult {
         let host = survey.host(self.host.id).ok_or_else(|| self.unreachable())?;
         host.status().map_err(blocked)?;
-        survey.check_all(Some(self.update.id)).map_err(|error| match error {
-            // A large replica may need longer than an obstacle is tolerated.
-            UpdateError::ReplicasBehind { .. } if survey.is_replica_catching_up() => Unfinished::Working(Some(error.into())),
-            _ => blocked(error),
-        })
+        survey
+            .check_all(Some(self.update.id))
+            .map_err(|error| match error {
+                // A large replica may need longer than an obstacle is tolerated.
+                UpdateError::ReplicasBehind { .. } if survey.is_replica_catching_up() => {
+                    Unfinished::Working(Some(error.into()))
+                }
+                _ => blocked(error),
+            })
     }
 
     async fn drain(&self, survey: &PoolSurvey) -> StepResult {
-        survey.check_hosts().and_then(|()| survey.check_no_migration()).map_err(blocked)?;
+        survey
+            .check_hosts()
+            .and_then(|()| survey.check_no_migration())
+            .map_err(blocked)?;
         let snapshot = survey.snapshot(self.host.id).ok_or_else(|| self.unreachable())?;
         let drain = plan_drain(&survey.snapshots, self.host.id).map_err(blocked)?;
         check_stranded(&self.host.name, &drain.stranded, &self.update.options).map_err(failed)?;
@@ -107,10 +116,14 @@ impl StepRunner<'_> {
             host.was_draining = host.was_draining.or(Some(is_draining));
             host.stranded = drain.stranded.iter().map(|(id, _)| *id).collect();
             let migrations = drain.steps.iter().flat_map(|step| &step.moves);
-            host.displaced.extend(migrations.map(|migration| migration.instance));
+            host.displaced
+                .extend(migrations.map(|migration| migration.instance));
         })?;
         if !is_draining {
-            self.hosts.set_draining(self.host.id, true).await.map_err(blocked)?;
+            self.hosts
+                .set_draining(self.host.id, true)
+                .await
+                .map_err(blocked)?;
             // An instance may have arrived since the survey.
             return Err(Unfinished::Working(None));
         }
@@ -127,7 +140,10 @@ impl StepRunner<'_> {
         }
         let snapshot = survey.snapshot(self.host.id).ok_or_else(|| self.unreachable())?;
         if snapshot.host.draining == Some(true) {
-            self.hosts.set_draining(self.host.id, false).await.map_err(blocked)?;
+            self.hosts
+                .set_draining(self.host.id, false)
+                .await
+                .map_err(blocked)?;
         }
         // Instances on a host that does not respond would be overlooked. A cancellation accepts that.
         if !self.update.is_cancelling {
@@ -147,7 +163,8 @@ impl StepRunner<'_> {
         }
         let snapshot = survey.snapshot(self.host.id).ok_or_else(|| self.unreachable())?;
         let down = snapshot.instances.iter().filter(|instance| {
-            let was_running = self.host.stranded.contains(&instance.id) || self.host.displaced.contains(&instance.id);
+            let was_running =
+                self.host.stranded.contains(&instance.id) || self.host.displaced.contains(&instance.id);
             let should_run = instance.wanted_running || instance.state == RunState::Failed;
             was_running && should_run && instance.state != RunState::Running
         });
@@ -209,7 +226,11 @@ impl StepRunner<'_> {
     async fn start_operation(&self, action: UpdateAction) -> StepResult {
         let id = Uuid::now_v7();
         self.record(|host| (host.operation, host.attempts) = (Some(id), host.attempts + 1))?;
-        match self.hosts.start_operation(self.host.id, StartUpdateOperation { id, action }).await {
+        match self
+            .hosts
+            .start_operation(self.host.id, StartUpdateOperation { id, action })
+            .await
+        {
             Err(error) if matches!(error.code, ErrorCode::UpdateFailed | ErrorCode::DiskFull) => {
                 self.record(|host| host.operation = None)?;
                 Err(failed(error))
@@ -221,7 +242,9 @@ impl StepRunner<'_> {
 
     async fn follow_operation(&self, id: Uuid, step: UpdateStep) -> StepResult {
         let status = self.hosts.status(self.host.id).await.map_err(|_| match step {
-            UpdateStep::Reboot => blocked(UpdateError::Rebooting { host: self.host.name.clone() }),
+            UpdateStep::Reboot => blocked(UpdateError::Rebooting {
+                host: self.host.name.clone(),
+            }),
             _ => self.unreachable(),
         })?;
         let operation = status.operation.filter(|operation| operation.id == id);
@@ -236,7 +259,8 @@ impl StepRunner<'_> {
             None if self.host.attempts < OPERATION_ATTEMPTS_MAX => Err(Unfinished::Working(None)),
             None => {
                 let (name, attempts) = (&self.host.name, self.host.attempts);
-                let message = format!("the update of {name} was interrupted {attempts} times; see its agent's log");
+                let message =
+                    format!("the update of {name} was interrupted {attempts} times; see its agent's log");
                 Err(failed(ApiError::new(ErrorCode::UpdateFailed, message)))
             }
         }

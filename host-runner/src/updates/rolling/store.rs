@@ -19,7 +19,11 @@ pub struct UpdateStore {
 
 impl UpdateStore {
     pub fn open(state_dir: &Path, task_log: &Arc<TaskLog>) -> Self {
-        let file = StateFile::new(state_dir.join("rolling-update.json"), FORMAT_VERSION, OnCorruption::SetAside);
+        let file = StateFile::new(
+            state_dir.join("rolling-update.json"),
+            FORMAT_VERSION,
+            OnCorruption::SetAside,
+        );
         let record: Option<UpdateRecord> = file.load_or_log();
         if let Some(record) = &record {
             record.report(task_log);
@@ -66,9 +70,14 @@ impl UpdateStore {
         change: impl FnOnce(&mut UpdateRecord),
     ) -> Result<(), ApiError> {
         let mut stored = self.lock();
-        let expected = stored.as_mut().filter(|record| record.id == id && is_expected(record));
+        let expected = stored
+            .as_mut()
+            .filter(|record| record.id == id && is_expected(record));
         let record = expected.ok_or_else(|| {
-            ApiError::new(ErrorCode::WrongState, "the rolling update has ended, or another has replaced it")
+            ApiError::new(
+                ErrorCode::WrongState,
+                "the rolling update has ended, or another has replaced it",
+            )
         })?;
         let mut changed = record.clone();
         change(&mut changed);
@@ -88,13 +97,19 @@ impl UpdateStore {
     /// Stops a running update, even if the disk is full. The next agent would then try its step again.
     pub fn fail(&self, id: Uuid, error: ApiError) {
         let mut stored = self.lock();
-        let Some(record) = stored.as_mut().filter(|record| record.id == id && record.is_running()) else {
+        let Some(record) = stored
+            .as_mut()
+            .filter(|record| record.id == id && record.is_running())
+        else {
             return;
         };
         tracing::warn!(%error, "the rolling update has failed");
         record.fail(error);
         if let Err(error) = self.file.save(record) {
-            tracing::warn!(error = &error as &dyn std::error::Error, "cannot persist the rolling update");
+            tracing::warn!(
+                error = &error as &dyn std::error::Error,
+                "cannot persist the rolling update"
+            );
         }
         record.report(&self.task_log);
     }

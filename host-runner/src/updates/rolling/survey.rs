@@ -62,7 +62,8 @@ impl PoolSurvey {
     }
 
     fn name(&self, id: Uuid) -> String {
-        self.host(id).map_or_else(|| id.to_string(), |host| host.name.clone())
+        self.host(id)
+            .map_or_else(|| id.to_string(), |host| host.name.clone())
     }
 
     /// Checks everything that must hold before the update `update` takes a host out of service.
@@ -78,7 +79,9 @@ impl PoolSurvey {
     pub fn check_hosts(&self) -> Result<(), UpdateError> {
         let is_unreachable = |host: &&SurveyedHost| matches!(host.availability, Availability::Unreachable);
         if let Some(host) = self.hosts.iter().find(is_unreachable) {
-            return Err(UpdateError::Unreachable { host: host.name.clone() });
+            return Err(UpdateError::Unreachable {
+                host: host.name.clone(),
+            });
         }
         for snapshot in &self.snapshots {
             let (info, host) = (&snapshot.host, self.name(snapshot.host.id));
@@ -87,12 +90,18 @@ impl PoolSurvey {
                 return Err(UpdateError::Disconnected { host });
             }
             self.check_rejoined(info.id)?;
-            let misses_a_voter = (info.failover.as_ref())
-                .is_some_and(|ha| !ha.silent.is_empty() || ha.machines.iter().any(|id| self.snapshot(*id).is_none()));
+            let misses_a_voter = (info.failover.as_ref()).is_some_and(|ha| {
+                !ha.silent.is_empty() || ha.machines.iter().any(|id| self.snapshot(*id).is_none())
+            });
             if misses_a_voter {
                 return Err(UpdateError::NoQuorum { host });
             }
-            if info.health.iter().flat_map(|health| &health.problems).any(endangers_data) {
+            if info
+                .health
+                .iter()
+                .flat_map(|health| &health.problems)
+                .any(endangers_data)
+            {
                 return Err(UpdateError::Unhealthy { host });
             }
         }
@@ -121,7 +130,9 @@ impl PoolSurvey {
             coordinated.is_some() && coordinated != update
         };
         match self.hosts.iter().find(coordinates_another) {
-            Some(host) => Err(UpdateError::Busy { host: host.name.clone() }),
+            Some(host) => Err(UpdateError::Busy {
+                host: host.name.clone(),
+            }),
             None => Ok(()),
         }
     }
@@ -135,7 +146,9 @@ impl PoolSurvey {
             snapshot.plans.iter().any(is_active) || snapshot.instances.iter().any(is_migrating)
         };
         match self.snapshots.iter().find(is_busy) {
-            Some(snapshot) => Err(UpdateError::Migrating { host: self.name(snapshot.host.id) }),
+            Some(snapshot) => Err(UpdateError::Migrating {
+                host: self.name(snapshot.host.id),
+            }),
             None => Ok(()),
         }
     }
@@ -157,18 +170,25 @@ impl PoolSurvey {
         let instances = self.snapshots.iter().flat_map(|snapshot| &snapshot.instances);
         let mut behind = instances.filter(|instance| is_replica_behind(instance, false));
         behind.any(|instance| {
-            (instance.copy.as_ref()).is_some_and(|replica| replica.percent.is_some() && replica.problem.is_none())
+            (instance.copy.as_ref())
+                .is_some_and(|replica| replica.percent.is_some() && replica.problem.is_none())
         })
     }
 }
 
 /// Returns whether a plan may still start migrations.
 pub fn is_active(plan: &PlanExecution) -> bool {
-    matches!(plan.progress, PlanExecutionState::Running | PlanExecutionState::Paused)
+    matches!(
+        plan.progress,
+        PlanExecutionState::Running | PlanExecutionState::Paused
+    )
 }
 
 fn is_replica_behind(instance: &Instance, has_ha: bool) -> bool {
-    let replica = instance.copy.as_ref().filter(|_| instance.state == RunState::Running);
+    let replica = instance
+        .copy
+        .as_ref()
+        .filter(|_| instance.state == RunState::Running);
     replica.is_some_and(|replica| {
         replica.taken_at.is_none()
             || replica.problem.is_some()
@@ -182,7 +202,10 @@ fn endangers_data(problem: &Problem) -> bool {
     match problem {
         // The hosts may run Ceph's own daemons. Other warnings are often permanent, and harmless here.
         Problem::CephUnhealthy { is_error, checks, .. } => {
-            *is_error || checks.iter().any(|check| check.contains("degraded") || check.contains(" down"))
+            *is_error
+                || checks
+                    .iter()
+                    .any(|check| check.contains("degraded") || check.contains(" down"))
         }
         Problem::StorageLost { .. }
         | Problem::ArrayDegraded { .. }

@@ -15,7 +15,10 @@ fn id(number: u128) -> Uuid {
 
 /// Returns a survey of healthy hosts that all trust each other. They are numbered from 1, and named `kvm-N`.
 fn pool(instances: &[&[Instance]]) -> PoolSurvey {
-    let snapshots: Vec<HostSnapshot> = (1..).zip(instances).map(|(number, instances)| host_snapshot(number, 1.0, instances)).collect();
+    let snapshots: Vec<HostSnapshot> = (1..)
+        .zip(instances)
+        .map(|(number, instances)| host_snapshot(number, 1.0, instances))
+        .collect();
     let status = HostUpdateStatus {
         can_upgrade_packages: true,
         agent_format: Some(AgentPackageFormat::Deb),
@@ -42,7 +45,10 @@ fn status(survey: &mut PoolSurvey, index: usize) -> &mut HostUpdateStatus {
 
 fn reasons(survey: &PoolSurvey, options: &RollingUpdateOptions) -> Vec<DetailValue> {
     let obstacles = preview(survey, options, id(1)).unwrap().obstacles;
-    obstacles.iter().map(|obstacle| obstacle.details["why"].clone()).collect()
+    obstacles
+        .iter()
+        .map(|obstacle| obstacle.details["why"].clone())
+        .collect()
 }
 
 fn parse<T: serde::de::DeserializeOwned>(value: Value) -> T {
@@ -69,7 +75,10 @@ fn instance_that_fits_nowhere_needs_permission_for_downtime() {
     let mut survey = pool(&[&[running_instance(10, 5.0), large], &[]]);
     survey.snapshots[1].host.memory_offered_mib = Mib(4_000);
     survey.snapshots[1].usage.memory_free_mib = Mib(4_000);
-    assert_eq!(reasons(&survey, &RollingUpdateOptions::default()), ["stranded".into()]);
+    assert_eq!(
+        reasons(&survey, &RollingUpdateOptions::default()),
+        ["stranded".into()]
+    );
     let options = RollingUpdateOptions {
         allow_downtime: true,
         ..RollingUpdateOptions::default()
@@ -93,7 +102,15 @@ fn agent_comes_only_from_a_trusted_newer_host_of_the_same_architecture() {
     let first_host = |survey: &PoolSurvey| preview(survey, &options, id(1)).unwrap().hosts.pop().unwrap();
     let host = first_host(&survey);
     assert_eq!(host.new_agent_version.as_deref(), Some("0.10.0"));
-    assert_eq!(host.steps, [UpdateStep::Check, UpdateStep::Agent, UpdateStep::Rejoin, UpdateStep::Verify]);
+    assert_eq!(
+        host.steps,
+        [
+            UpdateStep::Check,
+            UpdateStep::Agent,
+            UpdateStep::Rejoin,
+            UpdateStep::Verify
+        ]
+    );
 
     survey.snapshots[1].host.arch = "aarch64".to_owned();
     assert_eq!(first_host(&survey).new_agent_version.as_deref(), Some("0.9.0"));
@@ -112,7 +129,10 @@ fn outdated_or_suspended_host_blocks_only_its_own_update() {
     };
     let mut survey = pool(&[&[], &[], &[]]);
     survey.hosts[2].availability = Availability::Outdated;
-    assert_eq!(reasons(&survey, &RollingUpdateOptions::default()), ["outdated_agent".into()]);
+    assert_eq!(
+        reasons(&survey, &RollingUpdateOptions::default()),
+        ["outdated_agent".into()]
+    );
     assert_eq!(reasons(&survey, &others), []);
     survey.snapshots.pop();
     survey.hosts[2].availability = Availability::Suspended;
@@ -124,14 +144,26 @@ fn outdated_or_suspended_host_blocks_only_its_own_update() {
 #[test]
 fn every_voting_host_must_be_in_the_cluster_store() {
     let mut survey = pool(&[&[], &[], &[]]);
-    let ha = |state: &str, silent: &[Uuid]| parse(json!({"state": state, "machines": [id(1), id(2), id(3)], "silent": silent}));
+    let ha = |state: &str, silent: &[Uuid]| {
+        parse(json!({"state": state, "machines": [id(1), id(2), id(3)], "silent": silent}))
+    };
     for snapshot in &mut survey.snapshots {
         snapshot.host.failover = ha("ready", &[]);
     }
     assert_eq!(survey.check_hosts(), Ok(()));
-    for broken in [None, ha("cut_off", &[]), ha("preparing", &[]), ha("ready", &[id(1)])] {
+    for broken in [
+        None,
+        ha("cut_off", &[]),
+        ha("preparing", &[]),
+        ha("ready", &[id(1)]),
+    ] {
         survey.snapshots[2].host.failover = broken;
-        assert_eq!(survey.check_hosts(), Err(UpdateError::NoQuorum { host: "kvm-3".to_owned() }));
+        assert_eq!(
+            survey.check_hosts(),
+            Err(UpdateError::NoQuorum {
+                host: "kvm-3".to_owned()
+            })
+        );
     }
     survey.snapshots.pop();
     survey.hosts[2].availability = Availability::Suspended;
@@ -142,15 +174,31 @@ fn every_voting_host_must_be_in_the_cluster_store() {
 fn replica_must_be_complete_and_in_sync() {
     let taken_at = "2026-01-01T00:00:00Z";
     for (replica, is_current) in [
-        (json!({"machine": id(2), "every_minutes": 15, "taken_at": taken_at}), true),
+        (
+            json!({"machine": id(2), "every_minutes": 15, "taken_at": taken_at}),
+            true,
+        ),
         (json!({"machine": id(2), "every_minutes": 15}), false),
-        (json!({"machine": id(2), "every_minutes": 15, "taken_at": taken_at, "problem": {"code": "unreachable", "message": ""}}), false),
-        (json!({"machine": id(2), "every_minutes": 0, "taken_at": taken_at, "sync": "in_sync"}), true),
-        (json!({"machine": id(2), "every_minutes": 0, "taken_at": taken_at, "sync": "resynchronizing"}), false),
+        (
+            json!({"machine": id(2), "every_minutes": 15, "taken_at": taken_at, "problem": {"code": "unreachable", "message": ""}}),
+            false,
+        ),
+        (
+            json!({"machine": id(2), "every_minutes": 0, "taken_at": taken_at, "sync": "in_sync"}),
+            true,
+        ),
+        (
+            json!({"machine": id(2), "every_minutes": 0, "taken_at": taken_at, "sync": "resynchronizing"}),
+            false,
+        ),
     ] {
         let mut instance = running_instance(10, 5.0);
         instance.copy = parse(replica.clone());
-        assert_eq!(pool(&[&[instance], &[]]).check_all(None).is_ok(), is_current, "{replica}");
+        assert_eq!(
+            pool(&[&[instance], &[]]).check_all(None).is_ok(),
+            is_current,
+            "{replica}"
+        );
     }
 }
 
@@ -158,14 +206,25 @@ fn replica_must_be_complete_and_in_sync() {
 fn another_update_or_a_battery_blocks_the_next_host() {
     let mut survey = pool(&[&[], &[]]);
     status(&mut survey, 1).coordinates = Some(id(77));
-    assert!(matches!(survey.check_all(Some(id(78))), Err(UpdateError::Busy { .. })));
+    assert!(matches!(
+        survey.check_all(Some(id(78))),
+        Err(UpdateError::Busy { .. })
+    ));
     assert_eq!(survey.check_all(Some(id(77))), Ok(()));
     let mut with_problem = |problem| {
-        survey.snapshots[1].host.health = Some(Health { problems: vec![problem], ..Health::default() });
+        survey.snapshots[1].host.health = Some(Health {
+            problems: vec![problem],
+            ..Health::default()
+        });
         survey.check_hosts()
     };
     assert_eq!(with_problem(Problem::RestartPending), Ok(()));
-    assert!(with_problem(Problem::UpsOnBattery { ups: "rack".to_owned() }).is_err());
+    assert!(
+        with_problem(Problem::UpsOnBattery {
+            ups: "rack".to_owned()
+        })
+        .is_err()
+    );
 }
 
 #[test]
@@ -173,8 +232,15 @@ fn refill_finds_displaced_instances_wherever_they_are() {
     let [home, moved, stranger] = [10, 11, 12].map(|number| running_instance(number, 5.0));
     let survey = pool(&[&[home], &[stranger], &[moved]]);
     let deleted = id(13);
-    let moves = plan_refill(&survey.snapshots, id(1), &BTreeSet::from([id(10), id(11), deleted]));
-    let summary: Vec<_> = moves.iter().map(|planned| (planned.instance, planned.from, planned.to)).collect();
+    let moves = plan_refill(
+        &survey.snapshots,
+        id(1),
+        &BTreeSet::from([id(10), id(11), deleted]),
+    );
+    let summary: Vec<_> = moves
+        .iter()
+        .map(|planned| (planned.instance, planned.from, planned.to))
+        .collect();
     assert_eq!(summary, [(id(11), id(3), id(1))]);
 }
 
@@ -195,14 +261,24 @@ fn cancellation_skips_to_the_refill_but_not_past_a_running_operation() {
         remaining.push(step);
         update.complete_step();
     }
-    assert_eq!(remaining, [UpdateStep::Rejoin, UpdateStep::Refill, UpdateStep::Verify]);
+    assert_eq!(
+        remaining,
+        [UpdateStep::Rejoin, UpdateStep::Refill, UpdateStep::Verify]
+    );
     assert_eq!(update.state, TaskState::Cancelled);
 }
 
 #[test]
 fn host_that_never_returns_fails_the_update() {
-    let rebooting = || ApiError::from(UpdateError::Rebooting { host: "kvm-2".to_owned() });
-    assert_eq!(tolerate(rebooting(), Duration::from_secs(29 * 60)), Ok(rebooting()));
+    let rebooting = || {
+        ApiError::from(UpdateError::Rebooting {
+            host: "kvm-2".to_owned(),
+        })
+    };
+    assert_eq!(
+        tolerate(rebooting(), Duration::from_secs(29 * 60)),
+        Ok(rebooting())
+    );
     let failure = tolerate(rebooting(), Duration::from_secs(30 * 60)).unwrap_err();
     assert_eq!(failure.details["why"], "not_rebooted".into());
 }
