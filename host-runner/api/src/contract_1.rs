@@ -272,6 +272,10 @@ impl Contract1Response for ClusterConfig {
     fn to_contract_1(_answer: &mut Value) {}
 }
 
+impl Contract1Response for crate::NewMember {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
 impl Contract1Response for IngressStatus {
     fn to_contract_1(_answer: &mut Value) {}
 }
