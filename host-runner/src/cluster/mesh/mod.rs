@@ -48,7 +48,6 @@ use wireguard_uapi::get;
 pub use self::error::ClusterNetworkError;
 pub use self::keys::EtcdCredentials;
 pub use self::peer_api::{PeerIdentity, PeerRouters};
-pub use self::peers::PeerAgent;
 pub use self::tls::{PinnedCertificates, client_config_from_der, fingerprint};
 
 use self::endpoint_discovery::{EndpointDiscovery, order_endpoints};
