@@ -233,4 +233,9 @@ async fn instances_are_placed_reached_over_ssh_and_promoted() {
     assert!(names(cygnus).await.is_empty(), "promoted while the owner is up");
     cli("replica promote web --yes --force --timeout 180");
     assert_eq!(names(cygnus).await, ["web"]);
+
+    cli("instance delete web --on cygnus --timeout 60");
+    set_link_state(borea, "down");
+    assert_contains(&refusal("recycle-bin purge web --yes"), "borea does not respond");
+    cli("recycle-bin purge web --yes --on cygnus");
 }

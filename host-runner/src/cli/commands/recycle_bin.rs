@@ -3,13 +3,14 @@
 use std::cmp::Reverse;
 use std::process::ExitCode;
 
-use api::{DeletedInstance, RestoreInstance};
+use api::{DeletedInstance, ErrorCode, RestoreInstance};
+use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
 use super::lookup::find_by_name_or_id;
 use super::output::{OnHost, confirm, print_json};
 use super::table::{Align, Table};
-use super::{CommandError, print, print_notice};
+use super::{CommandError, print, print_notice, refusal};
 use crate::cli::args::{CommonArgs, InstanceArgs, RecycleBinCommand};
 
 /// Runs a `recycle-bin` subcommand.
@@ -43,6 +44,9 @@ pub async fn run(common: &CommonArgs, command: RecycleBinCommand) -> Result<Exit
             confirmation,
         } => {
             let (host, deleted) = Box::pin(locate(common, &instance)).await?;
+            if instance.name.parse::<Uuid>().ok() != Some(deleted.id) && instance.target.on.is_none() {
+                Box::pin(require_all_hosts(&host, &deleted)).await?;
+            }
             let what = format!("the disks of {} on {}", deleted.spec.name, host.host_name());
             confirm(confirmation, &format!("permanently remove {what}"))?;
             let removed = host.client.remove_deleted(&host.context, deleted.id).await;
@@ -51,6 +55,22 @@ pub async fn run(common: &CommonArgs, command: RecycleBinCommand) -> Result<Exit
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Refuses to go by a name while a host does not respond: the user may mean an instance on that host.
+async fn require_all_hosts(host: &AgentClient, deleted: &DeletedInstance) -> Result<(), RequestError> {
+    let results = host.try_each_host(async |host| host.client.host(&host.context).await.map(drop));
+    let Some((silent, _)) = results.await?.into_iter().find(|(_, result)| result.is_err()) else {
+        return Ok(());
+    };
+    let message = format!(
+        "{} does not respond, and may also have a deleted instance named {}; add --on {}, or use the ID {}",
+        silent.host_name(),
+        deleted.spec.name,
+        host.host_name(),
+        deleted.id
+    );
+    Err(refusal(ErrorCode::Unreachable, message))
 }
 
 async fn list(agent: &AgentClient) -> Result<Vec<(AgentClient, DeletedInstance)>, RequestError> {
