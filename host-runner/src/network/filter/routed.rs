@@ -17,6 +17,10 @@ use crate::network::{NetworkPlan, Nic};
 pub const PROBE_MARK: u32 = 0x706f_6e64;
 /// After the built-in isolation, so that a rule neither counts nor answers a packet that isolation drops.
 const PRIORITY: i32 = 10;
+/// Matches every TCP segment but the first of a connection.
+const MID_STREAM: &str = "tcp flags & (syn | ack) != syn";
+/// The conntrack label of a connection that no inbound rule has accepted. Its outbound segments must each pass the rules.
+const UNAPPROVED_LABEL: u8 = 77;
 const NEIGHBOUR_DISCOVERY: &str = "icmpv6 type { nd-router-solicit, nd-router-advert, nd-neighbor-solicit, \
     nd-neighbor-advert, mld-listener-query, mld-listener-report, mld-listener-done, mld2-listener-report }";
 
@@ -32,23 +36,19 @@ pub fn render(plan: &NetworkPlan) -> Table {
     let groups = PeerGroups::new(plan, rules);
     let mut table = Table::default();
     table.add_sets(&groups.render_sets());
-    table.add_chain(
-        "refuse",
-        "    meta l4proto tcp reject with tcp reset\n    reject\n",
-    );
-    // A host has no conntrack state for a guest that migrates in, so TCP is filtered by its first packet. That
-    // packet always meets the rules, even if an earlier stray segment has left a conntrack entry.
-    let ongoing = "    tcp flags & (syn | ack) != syn accept\n    meta l4proto != tcp ct state established,related accept\n";
     for (direction, device) in [
         (FirewallDirection::In, "oifname"),
         (FirewallDirection::Out, "iifname"),
     ] {
         let name = direction_name(direction);
-        let mut dispatch = format!("    {device} != \"{INTERFACE_PREFIX}*\" accept\n{ongoing}");
+        let mut dispatch = format!("    {device} != \"{INTERFACE_PREFIX}*\" accept\n");
+        dispatch += &known_connections(direction);
+        add_denial_chains(&mut table, direction);
         for (nic, policy) in filtered_nics(plan) {
             let chain = format!("{name}_{}", nic.instance.simple());
             let mut rules = health_check_exemption(nic, direction);
-            rules += &table.render_policy(policy, (FirewallInterface::Pool, direction), &groups, verdict);
+            let scope = (FirewallInterface::Pool, direction);
+            rules += &table.render_policy(policy, scope, &groups, |action| verdict(action, direction));
             table.add_chain(&chain, &rules);
             let _ = writeln!(
                 dispatch,
@@ -79,13 +79,43 @@ pub fn render(plan: &NetworkPlan) -> Table {
     table
 }
 
-fn verdict(action: FirewallAction) -> String {
-    let verdict = match action {
-        FirewallAction::Accept => "accept",
-        FirewallAction::Reject => "goto refuse",
-        FirewallAction::Drop | FirewallAction::Unknown => "drop",
+/// Renders the rules that let the packets of known connections pass. A SYN always meets the rules, even if a stray
+/// segment has left a conntrack entry for it.
+fn known_connections(direction: FirewallDirection) -> String {
+    let is_approved = match direction {
+        FirewallDirection::In => String::new(),
+        _ => format!("ct label & {UNAPPROVED_LABEL} != {UNAPPROVED_LABEL} "),
     };
-    verdict.to_owned()
+    format!(
+        "    {MID_STREAM} ct state established,related {is_approved}accept\n    meta l4proto != tcp ct state established,related accept\n"
+    )
+}
+
+/// Adds the chains that drop and reject packets in one direction.
+///
+/// A host has no conntrack state for a guest that migrates in, so a segment from the middle of a connection meets
+/// the rules as if it opened one. If they deny an inbound segment, it may still be the reply to a connection that
+/// the guest has opened. It passes, since the guest discards it otherwise, but its label keeps it from opening the
+/// way out. An outbound segment that they deny is dropped without a reset: the peer's next one may revive the
+/// connection.
+fn add_denial_chains(table: &mut Table, direction: FirewallDirection) {
+    let name = direction_name(direction);
+    let mid_stream = match direction {
+        FirewallDirection::In => format!("    {MID_STREAM} ct label set {UNAPPROVED_LABEL} accept\n"),
+        _ => format!("    {MID_STREAM} drop\n"),
+    };
+    table.add_chain(&format!("drop_{name}"), &format!("{mid_stream}    drop\n"));
+    let reject = format!("{mid_stream}    meta l4proto tcp reject with tcp reset\n    reject\n");
+    table.add_chain(&format!("reject_{name}"), &reject);
+}
+
+fn verdict(action: FirewallAction, direction: FirewallDirection) -> String {
+    let name = direction_name(direction);
+    match action {
+        FirewallAction::Accept => "accept".to_owned(),
+        FirewallAction::Reject => format!("goto reject_{name}"),
+        FirewallAction::Drop | FirewallAction::Unknown => format!("goto drop_{name}"),
+    }
 }
 
 /// Lets every host's load balancer reach a service member. Its health checks cannot be told from its clients'

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::os::fd::AsFd as _;
 use std::time::Duration;
@@ -211,6 +211,37 @@ fn first_matching_rule_decides_and_replies_pass() {
     let was_hit: Vec<bool> = hits.rules.iter().map(|count| *count > 0).collect();
     assert_eq!(was_hit, [false, true, true, true, false, true]);
     assert!(hits.inbound_policy >= 2 && hits.outbound_policy >= 1, "{hits:?}");
+}
+
+#[test]
+fn untracked_connection_continues_only_if_the_rules_allow_it() {
+    let mut pool = Pool::new(["web", "web"]);
+    // Without any table the host tracks nothing, like the destination of a migration.
+    let open = |[client, server]: [&TestHost; 2], address: &str, port: u16| {
+        let listener = listen(server, port);
+        let client = inside(client, || TcpStream::connect((address, port)).unwrap());
+        (client, listener.accept().unwrap().0)
+    };
+    let [guest, peer] = &pool.guests;
+    let (allowed_client, allowed_server) = open([peer, guest], "10.77.1.1", 80);
+    let [allowed, denied] = [443, 444].map(|port| open([guest, peer], "10.77.1.2", port));
+    let rules = [tcp_rule("in", "accept", "80"), tcp_rule("out", "accept", "443")];
+    let own = json!({"inbound_policy": "drop", "outbound_policy": "reject", "rules": rules});
+    pool.set_rules(&json!({}), &own);
+    let arrives = |mut from: &TcpStream, mut to: &TcpStream, timeout: Duration| {
+        from.write_all(b"x").unwrap();
+        to.set_read_timeout(Some(timeout)).unwrap();
+        to.read_exact(&mut [0]).is_ok()
+    };
+    for (at_peer, at_guest) in [(&allowed_client, &allowed_server), (&allowed.1, &allowed.0)] {
+        assert!(arrives(at_peer, at_guest, TIMEOUT) && arrives(at_guest, at_peer, TIMEOUT));
+    }
+    assert!(!arrives(&denied.0, &denied.1, SILENCE));
+    assert!(arrives(&denied.1, &denied.0, TIMEOUT));
+    assert!(
+        !arrives(&denied.0, &denied.1, SILENCE),
+        "an inbound segment must not open the way out"
+    );
 }
 
 #[test]
