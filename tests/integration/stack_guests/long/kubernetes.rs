@@ -5,9 +5,12 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
-use api::StackTemplate;
+use api::{Mib, StackTemplate};
 use catalogue::stacks::TemplateFile;
-use support::{DebianRecipe, PassRecord, Process, TestHost, TestInputs, debian_release_of, host_runner, run};
+use support::{
+    AgentOptions, DebianRecipe, PassRecord, Process, TestHost, TestInputs, debian_release_of, host_runner,
+    run,
+};
 
 use super::{DeployedStack, STACK, import_image};
 use crate::agent_host::AgentHost;
@@ -16,6 +19,7 @@ use crate::stack_scripts::templates::target_dir;
 const TEMPLATE: &str = "host-runner/catalogue/stacks/kubernetes.toml";
 const MIRROR: &str = "tests/integration/stack_guests/long/kubernetes/mirror.py";
 const WORKLOAD: &str = "tests/integration/stack_guests/long/kubernetes/web.yaml";
+const QEMU_WRAPPER: &str = "tests/integration/stack_guests/long/kubernetes/qemu-system-x86_64";
 /// The version that `tests/setup.sh` installs. The template's default has to match, or its downloads fail.
 const VERSION: &str = "v1.34.3";
 const RECIPE: DebianRecipe = DebianRecipe {
@@ -29,7 +33,7 @@ const RECIPE: DebianRecipe = DebianRecipe {
 fn inputs() -> TestInputs {
     TestInputs::default()
         .programs(["host-runner"])
-        .files([file!(), TEMPLATE, MIRROR, WORKLOAD])
+        .files([file!(), TEMPLATE, MIRROR, WORKLOAD, QEMU_WRAPPER])
         .files(["tests/integration/stack_guests/long/kubernetes/image.sh"])
         .files([
             "tests/integration/stack_guests.rs",
@@ -56,6 +60,13 @@ fn programs_dir() -> PathBuf {
     dir
 }
 
+fn start_host() -> AgentHost {
+    let netns = TestHost::new().expect("create the host");
+    let installed = netns.install_binary(&source_path(QEMU_WRAPPER));
+    installed.expect("install the QEMU wrapper");
+    AgentHost::start(netns, AgentOptions::default())
+}
+
 fn start_mirror(computer: &TestHost, address: Ipv4Addr) -> Process {
     let mut serve = computer.command("python3");
     serve.arg(source_path(MIRROR)).arg(address.to_string());
@@ -71,7 +82,10 @@ fn template_with_mirror(address: Ipv4Addr) -> StackTemplate {
             .expect("set the parameter");
     }
     let mut template = file.into_template();
-    template.roles[1].members = 1;
+    for role in &mut template.roles {
+        // The memory that a guest leaves untouched makes room in its cgroup for the translation cache.
+        (role.members, role.memory_mib) = (1, Mib(3072));
+    }
     template
 }
 
@@ -89,10 +103,7 @@ async fn nodes_become_ready_and_deployment_answers_through_load_balancer() {
     let Some(record) = PassRecord::unless_passed(inputs()) else {
         return;
     };
-    let (host, computer) = (
-        AgentHost::new(),
-        TestHost::new().expect("create the second computer"),
-    );
+    let (host, computer) = (start_host(), TestHost::new().expect("create the second computer"));
     let [host_address, computer_address] = host.netns.connect(&computer).expect("connect the computers");
     let _mirror = start_mirror(&computer, computer_address);
     let template = template_with_mirror(computer_address);
