@@ -342,6 +342,7 @@ mod tests {
             is_fenced: false,
             is_incoming: false,
             forwards: Vec::new(),
+            udp_forwards: Vec::new(),
             virtual_ip_ports: Vec::new(),
             is_also_on_lan: false,
             is_service_member: false,

@@ -96,7 +96,10 @@ mod tests {
     fn drop_frees_port_despite_inherited_socket() {
         let reservation = PortReservation::bind(0, true).unwrap();
         let port = reservation.port().unwrap();
-        let _child_copy = reservation.0.try_clone().unwrap();
+        let Socket::Tcp(listener) = &reservation.0 else {
+            panic!("expected a TCP socket");
+        };
+        let _child_copy = listener.try_clone().unwrap();
         assert!(PortReservation::bind(port, true).is_err());
         drop(reservation);
         PortReservation::bind(port, true).unwrap();

@@ -18,7 +18,7 @@ use super::network::start_passt;
 use super::passt::has_listener;
 use crate::hypervisor::HypervisorError;
 use crate::hypervisor::cgroups::GuestCgroup;
-use crate::state::port_forwards::PortForwards;
+use crate::state::port_forwards::{PortForwards, Transport};
 
 /// Shell helpers. `find` parses `--fd=N` or `--fd N` into `fd`, stopping where `$1` specifies. `close_others`
 /// closes every other descriptor above 2.
@@ -113,7 +113,7 @@ async fn every_release_starts_or_reports_why_not() {
         drop(reservation);
 
         let (guest, process) = start(&[port]).await.unwrap_or_else(|err| panic!("{name}: {err}"));
-        assert!(has_listener(port), "{name}");
+        assert!(has_listener((Transport::Tcp, port)), "{name}");
         drop(guest);
         tokio::time::timeout(Duration::from_secs(10), process.exited())
             .await
