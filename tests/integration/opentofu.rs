@@ -233,6 +233,11 @@ mod long {
             assert_eq!(member.spec.memory_mib, Mib(160));
         }
 
+        project.edit("tiny-linux", "missing");
+        project.assert_fails(&APPLY, "rolled the update of web back");
+        project.edit("missing", "tiny-linux");
+        assert_eq!(project.plan(), NO_CHANGES);
+
         let service = host.client.services(&host.context).await.unwrap().remove(0);
         let scaled = host
             .client

@@ -21,8 +21,9 @@ impl Plan {
                 let (configured, current) = (config.get(attribute.name), before.get(attribute.name));
                 match &attribute.source {
                     Source::Default(default) if configured.is_nil() => default.clone(),
-                    Source::Retained if configured.is_nil() => current.clone(),
-                    Source::Required | Source::Optional | Source::Default(_) | Source::Retained => {
+                    Source::Retained(default) if configured.is_nil() && current.is_nil() => default.clone(),
+                    Source::Retained(_) if configured.is_nil() => current.clone(),
+                    Source::Required | Source::Optional | Source::Default(_) | Source::Retained(_) => {
                         configured.clone()
                     }
                     Source::Computed if is_changing => unknown(),

@@ -28,8 +28,8 @@ pub(super) enum Source {
     Optional,
     /// The configuration, or else this value.
     Default(Value),
-    /// The configuration, or else the current value.
-    Retained,
+    /// The configuration, or else the current value, or else this one.
+    Retained(Value),
     /// The provider. Any change to the resource may change it.
     Computed,
     /// The provider. It never changes once it is set.
@@ -78,7 +78,11 @@ impl Attribute {
     }
 
     pub fn retained(self) -> Self {
-        self.with_source(Source::Retained)
+        self.retained_or(Value::Nil)
+    }
+
+    pub fn retained_or(self, default: impl Into<Value>) -> Self {
+        self.with_source(Source::Retained(default.into()))
     }
 
     pub fn computed(self) -> Self {
@@ -118,7 +122,7 @@ impl Attribute {
             required: self.source == Source::Required,
             optional: matches!(
                 self.source,
-                Source::Optional | Source::Default(_) | Source::Retained
+                Source::Optional | Source::Default(_) | Source::Retained(_)
             ),
             computed: !matches!(self.source, Source::Required | Source::Optional),
             sensitive: self.is_sensitive,

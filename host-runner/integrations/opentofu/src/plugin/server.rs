@@ -106,6 +106,10 @@ pub async fn serve(provider: impl Provider) -> Result<(), ServeError> {
 }
 
 /// Returns an acceptor with a new certificate, and that certificate as the handshake announces it.
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum algorithms, but this traffic never leaves the computer"
+)]
 fn self_signed_tls() -> Result<(TlsAcceptor, String), ServeError> {
     let identity = rcgen::generate_simple_self_signed(["localhost".to_owned()])?;
     let key = PrivatePkcs8KeyDer::from(identity.signing_key.serialize_der());

@@ -20,6 +20,7 @@ use crate::plugin::{Attribute, Object, Schema, Type};
 use crate::pool::{Agent, Host, Pool, Survey};
 
 const KIND: &str = "image";
+const HIDDEN_URL: &str = "(sensitive URL)";
 const UPLOAD_CHUNK_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -189,9 +190,32 @@ impl ImageResource {
         let hosts: Vec<&Host> = outdated.map(|(host, _)| host).collect();
         let digests = join_all(hosts.iter().map(|host| self.store(pool, host))).await;
         for (host, digest) in hosts.into_iter().zip(digests) {
-            self.digests.insert(host.id, digest?);
+            let digest = digest.map_err(|error| self.hide_url(error))?;
+            self.digests.insert(host.id, digest);
         }
         Ok(())
+    }
+
+    /// Removes the URL from an error. Agents quote it, and OpenTofu shows errors as they are.
+    fn hide_url(&self, mut error: Error) -> Error {
+        let message = match &mut error {
+            Error::Agent { error, .. } => &mut error.message,
+            Error::Timeout { status, .. } => status,
+            _ => return error,
+        };
+        if let Some(url) = self.url.as_deref().filter(|url| !url.is_empty()) {
+            // The agent may also have normalized it, or followed a redirect.
+            let text = message.replace(url, HIDDEN_URL);
+            let hide = |word| {
+                if str::contains(word, "://") {
+                    HIDDEN_URL
+                } else {
+                    word
+                }
+            };
+            *message = text.split(' ').map(hide).collect::<Vec<_>>().join(" ");
+        }
+        error
     }
 
     /// Stores the image on one host, and returns its digest there.
@@ -280,5 +304,24 @@ impl ImageResource {
                 .await?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_do_not_show_the_url() {
+        let image = ImageResource {
+            url: Some("https://ada:two words@example.com/a".to_owned()),
+            ..ImageResource::default()
+        };
+        let message = "https://ada:two words@example.com/a leads to https://example.com/b?sig=1 and fails";
+        let error = Error::agent("atlas", ApiError::new(ErrorCode::DownloadFailed, message));
+        assert_eq!(
+            image.hide_url(error).to_string(),
+            "atlas: (sensitive URL) leads to (sensitive URL) and fails"
+        );
     }
 }

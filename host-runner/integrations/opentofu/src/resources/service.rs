@@ -23,7 +23,7 @@ pub struct ServiceResource {
     member_port: u16,
     check_path: Option<String>,
     sticky: bool,
-    stateful: Option<bool>,
+    stateful: bool,
     certificate: Option<String>,
     members_min: u32,
     members_max: u32,
@@ -51,7 +51,7 @@ impl Resource for ServiceResource {
             Attribute::new("check_path", Type::String, "Path for HTTP health checks."),
             Attribute::new("sticky", Type::Bool, "Whether a client stays with one member.").default(false),
             Attribute::new("stateful", Type::Bool, "Whether the members keep data.")
-                .retained()
+                .retained_or(false)
                 .forces_replacement(),
             Attribute::new("certificate", Type::String, "TLS certificate and key, as PEM.").sensitive(),
             Attribute::new("members_min", Type::Number, "Minimum number of members.").required(),
@@ -170,7 +170,7 @@ impl ServiceResource {
         spec.name.clone_from(&self.name);
         (spec.port, spec.member_port) = (self.port, self.member_port);
         spec.check_path.clone_from(&self.check_path);
-        (spec.sticky, spec.keeps_data) = (self.sticky, self.stateful == Some(true));
+        (spec.sticky, spec.keeps_data) = (self.sticky, self.stateful);
         spec.certificate.clone_from(&self.certificate);
         spec.scale = self.scale();
         self.member.write_to(&mut spec.member);
@@ -181,7 +181,7 @@ impl ServiceResource {
         self.name.clone_from(&spec.name);
         (self.port, self.member_port) = (spec.port, spec.member_port);
         self.check_path.clone_from(&spec.check_path);
-        (self.sticky, self.stateful) = (spec.sticky, Some(spec.keeps_data));
+        (self.sticky, self.stateful) = (spec.sticky, spec.keeps_data);
         self.certificate.clone_from(&spec.certificate);
         (self.members_min, self.members_max) = (spec.scale.members_min, spec.scale.members_max);
         (self.cpu_percent, self.requests_per_s) = (spec.scale.cpu_percent, spec.scale.requests_per_s);
@@ -190,7 +190,7 @@ impl ServiceResource {
     }
 
     fn check_rename(&self, prior: &Self) -> Result<()> {
-        if prior.stateful == Some(true) && self.name != prior.name {
+        if prior.stateful && self.name != prior.name {
             return Err(Error::StatefulRename(prior.name.clone()));
         }
         Ok(())
