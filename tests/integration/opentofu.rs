@@ -1,4 +1,4 @@
-//! The OpenTofu provider, run by the real `tofu` against real agents. `make test-opentofu` builds the provider.
+//! The provider for `tofu`, run by the real program against real agents. `make test-opentofu` builds it.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -416,5 +416,20 @@ mod long {
 
         borea.agent.kill();
         project.assert_fails(&["plan"], "which may have the instance web");
+
+        // The remaining host can still be used, and placement finds it.
+        let survivor = Project::local(&atlas);
+        survivor.write_resources(
+            r#"resource "millpond_instance" "spare" {
+              name       = "spare"
+              image      = "tiny-linux"
+              memory_mib = 128
+              running    = false
+            }"#,
+        );
+        survivor.succeed(&APPLY);
+        assert_eq!(instances(&atlas).await.len(), 1);
+        survivor.succeed(&DESTROY);
+        assert_eq!(instances(&atlas).await, []);
     }
 }

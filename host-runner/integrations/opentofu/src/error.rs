@@ -72,7 +72,7 @@ impl Error {
         }
     }
 
-    fn has_code(&self, code: ErrorCode) -> bool {
+    pub fn has_code(&self, code: ErrorCode) -> bool {
         matches!(self, Self::Agent { error, .. } if error.code == code)
     }
 

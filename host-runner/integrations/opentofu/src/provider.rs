@@ -24,7 +24,9 @@ pub struct Millpond {
 impl Millpond {
     async fn pool(&self) -> Result<&Pool> {
         let settings = self.settings.get().ok_or(Error::NotConfigured)?;
-        self.pool.get_or_try_init(|| Pool::connect(settings)).await
+        self.pool
+            .get_or_try_init(|| Box::pin(Pool::connect(settings)))
+            .await
     }
 
     async fn unless_stopped<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {

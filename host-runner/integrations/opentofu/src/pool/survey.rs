@@ -50,10 +50,11 @@ impl Pool {
     /// Returns `None` only if the instance certainly no longer exists, because OpenTofu then forgets it and
     /// creates an empty one.
     pub async fn locate(&self, id: Uuid, name: &str, last_host: Option<Uuid>) -> Result<Option<Located>> {
-        if let Some(found) = self.survey().await?.instance(id) {
+        if let Some(found) = self.ask_for(id).await? {
             return Ok(Some(found));
         }
-        // The hosts answer at different moments, so one survey can miss an instance that is changing hosts.
+        // This is also a second attempt: the hosts answer at different moments, so one round of requests can
+        // miss an instance that is changing hosts.
         let survey = self.survey().await?;
         if let Some(found) = survey.instance(id) {
             return Ok(Some(found));
@@ -71,6 +72,22 @@ impl Pool {
             }
             _ => Ok(None),
         }
+    }
+
+    /// Asks every host for one instance, which costs much less than a survey. A miss proves nothing.
+    async fn ask_for(&self, id: Uuid) -> Result<Option<Located>> {
+        let mut requests = Vec::new();
+        for host in self.members().await? {
+            if host.is_up {
+                requests.push(async move {
+                    let instance = host.agent.client.instance(&host.agent.context, id).await.ok()?;
+                    Some(Located { host, instance })
+                });
+            }
+        }
+        let found = join_all(requests).await.into_iter().flatten();
+        let owned = found.max_by_key(|found| found.instance.moves);
+        Ok(owned.filter(|found| found.instance.reset_to.is_none()))
     }
 }
 

@@ -173,16 +173,22 @@ impl Resource for InstanceResource {
     }
 
     async fn delete(&self, pool: &Pool) -> Result<()> {
-        let wait = pool.wait();
-        while let Some(Located { host, instance }) = self.locate(pool).await? {
-            if instance.state != RunState::Deleting {
-                let agent = &host.agent;
-                agent.check(agent.client.delete(&agent.context, instance.id).await)?;
+        let Some(Located { host, instance }) = self.locate(pool).await? else {
+            return Ok(());
+        };
+        let (agent, wait) = (&host.agent, pool.wait());
+        agent.check(agent.client.delete(&agent.context, instance.id).await)?;
+        // Until it is gone, its name and its image are in use.
+        loop {
+            match agent.check(agent.client.instance(&agent.context, instance.id).await) {
+                Ok(_) => {
+                    wait.pause(format!("{} is still being deleted", self.name))
+                        .await?
+                }
+                Err(error) if error.has_code(ErrorCode::InstanceNotFound) => return Ok(()),
+                Err(error) => return Err(error),
             }
-            wait.pause(format!("{} is still being deleted", self.name))
-                .await?;
         }
-        Ok(())
     }
 
     async fn import(pool: &Pool, name_or_id: &str) -> Result<Self> {
