@@ -19,14 +19,6 @@ pub(super) struct Located {
 }
 
 impl AgentClient {
-    /// Lists this host's instances, ordered by name.
-    pub(super) async fn instances(&self) -> Result<Vec<Instance>, RequestError> {
-        let instances = self.client.instances(&self.context).await;
-        let mut instances = instances.map_err(|err| self.wrap_error(err))?;
-        instances.sort_by(|left, right| left.spec.name.cmp(&right.spec.name));
-        Ok(instances)
-    }
-
     /// Lists the instances of all hosts that respond, ordered by name.
     pub(super) async fn all_instances(&self) -> Result<Vec<Located>, RequestError> {
         let (instances, failures) = self.gather_instances().await?;
