@@ -99,7 +99,7 @@ function ListenerRow({ entry: { host: id, listener, error }, changeError }: { en
   const i18n = useI18n();
   const host = useSession().pool((state) => state.pool.hosts.get(id));
   const renderState = () => {
-    if (error) return <Status tone="warn">{formatError(error, i18n)}</Status>;
+    if (error) return <Status tone="warn">{error.code === 'unreachable' ? i18n.t('prometheus.state.unreachable') : formatError(error, i18n)}</Status>;
     if (listener?.address === undefined) return <span>{i18n.t('prometheus.state.disabled')}</span>;
     if (listener.problem !== undefined) return <Status tone="no">{i18n.t('prometheus.state.down', { reason: listener.problem })}</Status>;
     return <Status tone="ok">{i18n.t('prometheus.state.listening', { address: listener.address })}</Status>;

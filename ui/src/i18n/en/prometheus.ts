@@ -16,6 +16,7 @@ export const prometheus = {
   'prometheus.loading': 'Loading the hosts’ settings…',
   'prometheus.state.disabled': 'Disabled',
   'prometheus.state.listening': 'Listening on {{address}}',
+  'prometheus.state.unreachable': 'Unreachable; left out here',
   'prometheus.state.down': 'Not listening: {{reason}}',
   'prometheus.config': 'Prometheus configuration',
   'prometheus.config.line': 'Add this to prometheus.yml. Then create an API token with read permission for all instances, and save its secret in the credentials file.',

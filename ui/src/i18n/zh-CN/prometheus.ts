@@ -19,6 +19,7 @@ export const prometheus: InWords<typeof english> = {
   'prometheus.loading': '正在加载主机设置…',
   'prometheus.state.disabled': '已禁用',
   'prometheus.state.listening': '正在监听 {{address}}',
+  'prometheus.state.unreachable': '不可达，此处已略过',
   'prometheus.state.down': '未在监听：{{reason}}',
   'prometheus.config': 'Prometheus 配置',
   'prometheus.config.line': '将以下内容添加到 prometheus.yml，然后创建一个对所有实例具有只读权限的 API 令牌，并将其密钥保存到凭据文件中。',
