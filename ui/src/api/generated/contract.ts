@@ -192,7 +192,7 @@ keyring?: string, };
 /**
  * An operation recorded in the audit log.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "storage_key_replace" | "host_change" | "door_open" | "door_close" | "host_power" | "host_link" | "host_unlink" | "notifications_set" | "notifications_test" | "notifications_read" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "storage_key_replace" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
 
 /**
  * An entry in a host's audit log.
@@ -1200,7 +1200,7 @@ id: string,
 /**
  * If absent, the best host is chosen.
  */
-machine: string | null, request: InstanceRequest, } } | { "name": "batch_preview", "args": { batch: InstanceBatch, } } | { "name": "batch_create", "args": { batch: InstanceBatch, } } | { "name": "instance_act", "args": { machine: string, instance: string, action: InstanceAction, } } | { "name": "instance_snapshot", "args": { machine: string, instance: string, action: SnapshotAction, } } | { "name": "snapshot_schedule_set", "args": { machine: string, instance: string, policy: SnapshotPolicy | null, } } | { "name": "machine_storage", "args": { machine: string, action: StorageAction, } } | { "name": "machine_backups", "args": { machine: string, action: BackupAction, } } | { "name": "backups_find", "args": { machine: string, 
+machine: string | null, request: InstanceRequest, } } | { "name": "batch_preview", "args": { batch: InstanceBatch, } } | { "name": "batch_create", "args": { batch: InstanceBatch, } } | { "name": "instance_act", "args": { machine: string, instance: string, action: InstanceAction, } } | { "name": "instance_snapshot", "args": { machine: string, instance: string, action: SnapshotAction, } } | { "name": "firewall_get", "args": { machine: string, instance: string, } } | { "name": "firewall_set", "args": { machine: string, instance: string, request: SetFirewall, } } | { "name": "group_firewalls_list", "args": Record<symbol, never> } | { "name": "group_firewall_set", "args": { group: string, request: SetFirewall, } } | { "name": "snapshot_schedule_set", "args": { machine: string, instance: string, policy: SnapshotPolicy | null, } } | { "name": "machine_storage", "args": { machine: string, action: StorageAction, } } | { "name": "machine_backups", "args": { machine: string, action: BackupAction, } } | { "name": "backups_find", "args": { machine: string, 
 /**
  * Where to search, if not in the host's own backup target.
  */
@@ -1221,7 +1221,7 @@ accepted_agent?: string, } } | { "name": "login_answer", "args": { questions: st
 /**
  * One answer per prompt.
  */
-answers: Array<string>, } } | { "name": "machine_install", "args": { answer: InstallConfirmation, } } | { "name": "machine_install_cancel", "args": { question: string, } } | { "name": "machine_upgrade", "args": { machine: string, } } | { "name": "machine_leave", "args": { request: UninstallRequest, } } | { "name": "machine_suggest", "args": Record<symbol, never> } | { "name": "machine_switch", "args": { machine: string, action: PowerAction, } } | { "name": "machine_wake", "args": { machine: string, } } | { "name": "machines_link", "args": { machines: Array<string>, } } | { "name": "service_set", "args": { 
+answers: Array<string>, } } | { "name": "machine_install", "args": { answer: InstallConfirmation, } } | { "name": "machine_install_cancel", "args": { question: string, } } | { "name": "machine_upgrade", "args": { machine: string, } } | { "name": "machine_leave", "args": { request: UninstallRequest, } } | { "name": "machine_suggest", "args": Record<symbol, never> } | { "name": "machine_switch", "args": { machine: string, action: PowerAction, } } | { "name": "rolling_update_preview", "args": { machine: string, options: RollingUpdateOptions, } } | { "name": "rolling_update_start", "args": { machine: string, id: string, options: RollingUpdateOptions, } } | { "name": "rolling_update_get", "args": { machine: string, } } | { "name": "ups_get", "args": { machine: string, } } | { "name": "ups_set", "args": { machine: string, ups: SetUps | null, } } | { "name": "machine_wake", "args": { machine: string, } } | { "name": "machines_link", "args": { machines: Array<string>, } } | { "name": "service_set", "args": { 
 /**
  * Host that receives the request.
  */
@@ -1249,7 +1249,11 @@ machine: string, template: StackTemplate, } } | { "name": "stack_start", "args":
 /**
  * Host that receives the request. Members are placed on it and on its cluster network peers.
  */
-machine: string, template: StackTemplate, } } | { "name": "stack_secrets", "args": { machine: string, stack: string, } } | { "name": "stack_end", "args": { machine: string, stack: string, } } | { "name": "door_open", "args": { machine: string, } } | { "name": "door_ports_set", "args": { 
+machine: string, template: StackTemplate, } } | { "name": "stack_kubeconfig", "args": { machine: string, stack: string, 
+/**
+ * Address at which the user's computer reaches the pool's load balancer.
+ */
+server: string, } } | { "name": "stack_secrets", "args": { machine: string, stack: string, } } | { "name": "stack_end", "args": { machine: string, stack: string, } } | { "name": "door_open", "args": { machine: string, } } | { "name": "door_ports_set", "args": { 
 /**
  * Agent id of the gateway.
  */
@@ -1309,11 +1313,15 @@ before: number | null,
 /**
  * Page size, 1..=200.
  */
-limit: number, } } | { "name": "plan_make", "args": { ask: PlanRequest, } } | { "name": "plan_check", "args": { plan: string, } } | { "name": "recovery_check", "args": Record<symbol, never> } | { "name": "recovery_report", "args": Record<symbol, never> } | { "name": "inventory_save", "args": Record<symbol, never> } | { "name": "settings_set", "args": { settings: Settings, } } | { "name": "versions_look", "args": { 
+limit: number, } } | { "name": "plan_make", "args": { ask: PlanRequest, } } | { "name": "plan_check", "args": { plan: string, } } | { "name": "recovery_check", "args": Record<symbol, never> } | { "name": "recovery_report", "args": Record<symbol, never> } | { "name": "pools_list", "args": Record<symbol, never> } | { "name": "pools_place", "args": { request: InstanceRequest, is_move: boolean, } } | { "name": "pool_create", "args": { name: string, } } | { "name": "pool_rename", "args": { pool: string, name: string, } } | { "name": "pool_forget", "args": { pool: string, } } | { "name": "pool_move_start", "args": { machine: string, instance: string, target: PoolMoveTarget, } } | { "name": "inventory_save", "args": Record<symbol, never> } | { "name": "settings_set", "args": { settings: Settings, } } | { "name": "versions_look", "args": { 
 /**
  * URL of the app's git repository.
  */
-source: string, } } | { "name": "metrics_charts", "args": { machine: string, 
+source: string, } } | { "name": "metrics_listeners_list", "args": Record<symbol, never> } | { "name": "metrics_listeners_set", "args": { 
+/**
+ * `None` disables the listeners.
+ */
+address: string | null, } } | { "name": "metrics_charts", "args": { machine: string, 
 /**
  * `None` selects the host itself.
  */
@@ -1352,7 +1360,7 @@ instance_act: Instance | null, instance_change: Instance, hardware_set: Instance
 /**
  * `null` if the image defines its own users, or before the instance's first start.
  */
-console_login_get: ConsoleLogin | null, machine_add: AddHostOutcome, machine_remove: null, machine_storage: string | null, machine_backups: BackupActionResult, backups_find: Array<BackupInfo>, machine_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, machine_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, machine_install: AddHostOutcome | null, machine_install_cancel: boolean, machine_upgrade: AddHostOutcome | null, machine_leave: UninstallOutcome, machine_site_set: null, machine_key_authorize: null, machine_audit: AuditPage, tasks_list: TaskList, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, import_request_get: StartImport | null, machine_switch: null, machine_wake: null, machines_link: Array<HostOutcome>, machine_unlink: null, service_set: null, service_scale: null, service_hours_set: null, service_rent_set: null, service_certificate_set: null, service_roll_out: null, service_roll_back: null, service_end: null, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_secrets: Array<Role>, stack_end: null, door_open: null, door_ports_set: null, door_close: null, failover_begin: null, failover_end: null, upkeep_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, user_remove: null, roster_decode: RosterFile, class_preview: ClassPreview, student_enroll: Enrollment, qr_encode: Array<QrSymbol>, plan_apply: string, moves_apply: string, plan_steer: null, instance_travel: Instance, copy_start: null, machine_log: Array<LogLine>, notifications_set: Array<HostOutcome>, notifications_test: Array<HostOutcome>, machine_suggest: Array<HostSuggestion>, port_open: PortTunnel, deleted_list: Array<RecycleBinItem>, instance_snapshot: Instance, snapshot_schedule_set: Instance, file_send: FileUpload, file_send_cancel: boolean, deleted_restore: Instance, deleted_remove: null, activity_list: ActivityPage, plan_make: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, inventory_save: SavedFile, settings_set: Settings, versions_look: ReleaseInfo, metrics_charts: Array<MetricsChart>, };
+console_login_get: ConsoleLogin | null, machine_add: AddHostOutcome, machine_remove: null, machine_storage: string | null, machine_backups: BackupActionResult, backups_find: Array<BackupInfo>, machine_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, machine_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, machine_install: AddHostOutcome | null, machine_install_cancel: boolean, machine_upgrade: AddHostOutcome | null, machine_leave: UninstallOutcome, machine_site_set: null, machine_key_authorize: null, machine_audit: AuditPage, tasks_list: TaskList, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, import_request_get: StartImport | null, machine_switch: null, machine_wake: null, rolling_update_preview: UpdatePreview, rolling_update_start: RollingUpdate, rolling_update_get: RollingUpdate | null, ups_get: UpsStatus, ups_set: null, machines_link: Array<HostOutcome>, machine_unlink: null, service_set: null, service_scale: null, service_hours_set: null, service_rent_set: null, service_certificate_set: null, service_roll_out: null, service_roll_back: null, service_end: null, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_secrets: Array<Role>, stack_kubeconfig: string, stack_end: null, door_open: null, door_ports_set: null, door_close: null, failover_begin: null, failover_end: null, upkeep_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, user_remove: null, roster_decode: RosterFile, class_preview: ClassPreview, student_enroll: Enrollment, qr_encode: Array<QrSymbol>, plan_apply: string, moves_apply: string, plan_steer: null, instance_travel: Instance, copy_start: null, machine_log: Array<LogLine>, notifications_set: Array<HostOutcome>, notifications_test: Array<HostOutcome>, machine_suggest: Array<HostSuggestion>, port_open: PortTunnel, deleted_list: Array<RecycleBinItem>, instance_snapshot: Instance, snapshot_schedule_set: Instance, firewall_get: FirewallStatus, firewall_set: FirewallStatus, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, file_send: FileUpload, file_send_cancel: boolean, deleted_restore: Instance, deleted_remove: null, activity_list: ActivityPage, plan_make: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, settings_set: Settings, versions_look: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
 
 /**
  * State of the desktop app's connection to a host.
@@ -1681,7 +1689,7 @@ error: ApiError | null, };
  *
  * Agent, connection and desktop errors share one enum, so that the UI translates them in one place.
  */
-export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "ceph_failed" | "mount_failed" | "disk_move_failed" | "notification_failed" | "power_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
+export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "ceph_failed" | "mount_failed" | "disk_move_failed" | "notification_failed" | "power_failed" | "update_failed" | "ups_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
 
 /**
  * A position in a host's event stream.
@@ -1815,6 +1823,138 @@ end: UploadOutcome | null, };
 export type FilterName = "state" | "pin" | "hardware" | "engine" | "image" | "sites" | "tags" | "threads" | "vcpus" | "memory" | "cpu" | "disks" | "name" | "together" | "apart" | "neighbours" | "recovery" | "features" | "devices";
 
 /**
+ * The firewall rules and default policies of an instance or a group.
+ */
+export type Firewall = { 
+/**
+ * What happens to an inbound connection that no rule matches. Defaults to `accept`.
+ */
+inbound_policy: FirewallAction, 
+/**
+ * What happens to an outbound connection that no rule matches. Defaults to `accept`.
+ */
+outbound_policy: FirewallAction, 
+/**
+ * The rules, at most 64. The first one that matches decides.
+ */
+rules: Array<FirewallRule>, };
+
+/**
+ * What the firewall does with a connection.
+ */
+export type FirewallAction = "accept" | "drop" | "reject" | "unknown";
+
+/**
+ * The direction of a connection, as seen from the instance.
+ */
+export type FirewallDirection = "in" | "out" | "unknown";
+
+/**
+ * How often rules matched, since the instance started on this host. A connection counts once if it is accepted,
+ * and once per attempt otherwise.
+ */
+export type FirewallHits = { 
+/**
+ * For each of the group's rules, in order.
+ */
+group_rules: number[], 
+/**
+ * For each of the instance's rules, in order.
+ */
+rules: number[], 
+/**
+ * For inbound connections that no rule matched.
+ */
+inbound_policy: number, 
+/**
+ * For outbound connections that no rule matched.
+ */
+outbound_policy: number, };
+
+/**
+ * A kind of network interface that rules apply to. Interfaces on isolated networks are never filtered.
+ */
+export type FirewallInterface = "pool" | "lan" | "unknown";
+
+/**
+ * A protocol that a rule can match.
+ */
+export type FirewallProtocol = "tcp" | "udp" | "icmp" | "unknown";
+
+/**
+ * One firewall rule. It matches a connection that meets all of its conditions.
+ */
+export type FirewallRule = { 
+/**
+ * Whether the rule applies to connections to the instance or from it.
+ */
+direction: FirewallDirection, 
+/**
+ * What happens to a connection that matches.
+ */
+action: FirewallAction, 
+/**
+ * Protocol. Defaults to any.
+ */
+protocol?: FirewallProtocol, 
+/**
+ * Destination ports and port ranges, such as `22,8000-8100`. Requires the protocol `tcp` or `udp`. For a
+ * port forward, this is the guest port. Defaults to all.
+ */
+ports?: string, 
+/**
+ * The peer's IPv4 or IPv6 address or network, such as `192.168.1.0/24`. The peer is the source of an
+ * inbound connection and the destination of an outbound one. Defaults to any.
+ */
+cidr?: string, 
+/**
+ * The peer's group, as an alternative to `cidr`. Matches the pool addresses of that group's instances.
+ */
+group?: string, 
+/**
+ * Restricts the rule to one kind of network interface. Defaults to both.
+ */
+interface?: FirewallInterface, 
+/**
+ * Free-form comment: one line of at most 100 characters.
+ */
+comment?: string, 
+/**
+ * Whether the rule is in effect. Defaults to `true`.
+ */
+enabled: boolean, };
+
+/**
+ * Whether an instance's rules are in effect.
+ */
+export type FirewallState = "inactive" | "stopped" | "enforced" | "not_enforced" | "unknown";
+
+/**
+ * Response of `GET` and `PUT /v1/instances/{id}/firewall`.
+ */
+export type FirewallStatus = { 
+/**
+ * The instance's own rules and policies.
+ */
+firewall: Firewall, 
+/**
+ * Those of its group, as its host knows them. Absent if the group has none.
+ */
+group?: GroupFirewall, 
+/**
+ * Whether they are in effect.
+ */
+state: FirewallState, 
+/**
+ * The cause and the remedy, in the state `not_enforced`.
+ */
+problem?: string, 
+/**
+ * Hit counters. Present only in the state `enforced`.
+ */
+hits?: FirewallHits, };
+
+/**
  * Firmware that boots the guest.
  */
 export type Firmware = "bios" | "uefi" | "secure_boot" | "unknown";
@@ -1849,6 +1989,23 @@ report: PlanReport,
  * the drained host's name.
  */
 added: Array<HypotheticalHost>, };
+
+/**
+ * The rules of a group, which apply to all of its instances ahead of their own.
+ */
+export type GroupFirewall = { 
+/**
+ * Name of the group.
+ */
+group: string, 
+/**
+ * The rules and policies. They are the defaults if the group's rules were removed.
+ */
+firewall: Firewall, 
+/**
+ * When they last changed. If hosts disagree, the later version wins.
+ */
+changed_at: Timestamp, };
 
 /**
  * Family of a guest's operating system.
@@ -2152,7 +2309,7 @@ disks_at_stake: DisksAtStake, };
 /**
  * Something that a host provides to any number of instances, or not at all.
  */
-export type HostFeature = { "kind": "hardware_settings" } | { "kind": "uefi" } | { "kind": "secure_boot" } | { "kind": "tpm" } | { "kind": "cpu_model", 
+export type HostFeature = { "kind": "hardware_settings" } | { "kind": "firewall" } | { "kind": "udp_forwards" } | { "kind": "uefi" } | { "kind": "secure_boot" } | { "kind": "tpm" } | { "kind": "cpu_model", 
 /**
  * Name of the model.
  */
@@ -2276,6 +2433,11 @@ wakes_on?: Array<string>,
  */
 hardware?: HardwareSupport, 
 /**
+ * Whether the agent supports a spec's `firewall` and `udp_ports`, and the rules of groups. Enforcing rules
+ * also requires pool networking.
+ */
+supports_firewall?: boolean, 
+/**
  * Results of all `host-runner doctor` checks.
  */
 capabilities: Array<Capability>, 
@@ -2287,6 +2449,11 @@ agent_version: string,
  * API version; see [`API_VERSION`](super::API_VERSION).
  */
 api_version: string, };
+
+/**
+ * One host's metrics listener, or why its status is unknown.
+ */
+export type HostMetricsListener = { host: string, listener: MetricsListenerStatus | null, error: ApiError | null, };
 
 /**
  * Outcome on one host of an operation applied to several hosts.
@@ -2400,6 +2567,72 @@ export type HostSuggestion = {
  * Destination, as it would be passed to `ssh`.
  */
 host: string, name: string, source: SuggestionSource, };
+
+/**
+ * What a rolling update would do to one host.
+ */
+export type HostUpdatePreview = { 
+/**
+ * Host ID.
+ */
+host: string, 
+/**
+ * Host name.
+ */
+name: string, 
+/**
+ * The steps. Empty if there is nothing to do, or the host cannot be updated.
+ */
+steps: Array<UpdateStep>, 
+/**
+ * The current agent version. `null` if the host does not respond.
+ */
+agent_version: string | null, 
+/**
+ * The agent version that the update installs. `null` if it installs none.
+ */
+new_agent_version: string | null, 
+/**
+ * Why the host keeps its agent although another host has a newer one. This does not prevent the update.
+ */
+agent_obstacle: ApiError | null, 
+/**
+ * Names of the instances that are live-migrated away and back.
+ */
+live_migrated: Array<string>, 
+/**
+ * Names of the instances that pause or restart while they are migrated.
+ */
+interrupted: Array<string>, 
+/**
+ * Names of the running instances that cannot be migrated.
+ */
+stranded: Array<string>, };
+
+/**
+ * The progress of one host in a rolling update.
+ */
+export type HostUpdateProgress = { 
+/**
+ * Host ID.
+ */
+host: string, 
+/**
+ * Host name.
+ */
+name: string, 
+/**
+ * `pending`, `running`, `succeeded`, `failed` or `cancelled`.
+ */
+state: TaskState, 
+/**
+ * All steps for this host.
+ */
+steps: Array<UpdateStep>, 
+/**
+ * The step that is running or has failed. `null` before the first step and after the last.
+ */
+step: UpdateStep | null, };
 
 /**
  * Resource usage of a host, sampled every two seconds.
@@ -2956,9 +3189,13 @@ failure: Failure | null,
  */
 engine: HypervisorChoice | null, 
 /**
- * Active port forwards. Empty if the instance is not running.
+ * Active TCP port forwards. Empty if the instance is not running.
  */
 ports: Array<PortForward>, 
+/**
+ * Active UDP port forwards. They have no port on the virtual IP.
+ */
+udp_ports?: Array<PortForward>, 
 /**
  * IPv4 address on the pool network, assigned from the first start until deletion. Absent if the host
  * assigns no addresses.
@@ -3211,7 +3448,11 @@ percent?: number,
 /**
  * Why the migration failed or is waiting.
  */
-problem?: ApiError, };
+problem?: ApiError, 
+/**
+ * Whether the destination is in another pool.
+ */
+leaves_pool?: boolean, };
 
 /**
  * What would happen to an instance if its host failed and did not return.
@@ -3344,7 +3585,16 @@ note?: string,
  * Virtual hardware. An update without it keeps the current hardware, so that a client that predates this
  * field cannot remove it; `{}` restores the defaults.
  */
-hardware?: Hardware, };
+hardware?: Hardware, 
+/**
+ * UDP port forwards. Each guest port may appear only once. An update without this field keeps the current
+ * ones; `[]` removes them.
+ */
+udp_ports?: Array<PortForwardSpec>, 
+/**
+ * Firewall rules. An update without this field keeps the current ones; `{}` removes them.
+ */
+firewall?: Firewall, };
 
 /**
  * A partial update of an instance. Absent fields are unchanged.
@@ -3367,9 +3617,13 @@ storage?: string, engine?: HypervisorRequest,
  */
 ssh_keys?: Array<string>, 
 /**
- * Port forwards.
+ * TCP port forwards.
  */
 ports?: Array<PortForwardSpec>, 
+/**
+ * UDP port forwards.
+ */
+udp_ports?: Array<PortForwardSpec>, 
 /**
  * Network interfaces.
  */
@@ -3666,6 +3920,40 @@ svg: string,
  * The plotted series, in the order of their colours.
  */
 series: Array<MetricSummary>, };
+
+/**
+ * Status of a host's metrics listener, which serves only `GET /metrics` and requires a read-only API token.
+ */
+export type MetricsListenerStatus = { 
+/**
+ * The host's name in the pool.
+ */
+host_name: string, 
+/**
+ * IP address and TCP port to listen on. Absent if the listener is disabled.
+ */
+address?: string, 
+/**
+ * The `HOST:PORT` for Prometheus to scrape. Absent if the listener is disabled.
+ */
+target?: string, 
+/**
+ * Why the host is not listening although the listener is enabled. It keeps trying.
+ */
+problem?: string, };
+
+/**
+ * The metrics listeners of the pool.
+ */
+export type MetricsListeners = { 
+/**
+ * Every host, including unreachable ones.
+ */
+hosts: Array<HostMetricsListener>, 
+/**
+ * The `scrape_configs` section for the enabled listeners. `None` if there is none.
+ */
+scrape_config: string | null, };
 
 /**
  * Period of a metrics history, which ends now.
@@ -4541,6 +4829,34 @@ upkeep?: PoolAutomation,
 asleep?: Array<string>, };
 
 /**
+ * The destination of a move to another pool.
+ */
+export type PoolMoveTarget = { pool: string, host: string, 
+/**
+ * Name or IP address under which the instance's host reaches the destination. `null` for the one that this
+ * computer uses.
+ */
+address: string | null, };
+
+/**
+ * Where another pool could run an instance.
+ */
+export type PoolPlacement = { pool: string, name: string | null, preview: PlacementPreview, 
+/**
+ * The hosts of `preview`.
+ */
+hosts: Array<PoolPlacementHost>, };
+
+/**
+ * A host of another pool.
+ */
+export type PoolPlacementHost = { id: string, name: string, 
+/**
+ * False for this computer, to which no instance can move from another pool.
+ */
+has_ssh: boolean, };
+
+/**
  * The complete pool view at one version.
  */
 export type PoolSnapshot = { 
@@ -4595,6 +4911,19 @@ machines_awake: number,
 instances_placed: number, };
 
 /**
+ * A pool and its capacity. The amounts cover its connected hosts.
+ */
+export type PoolSummary = { 
+/**
+ * Id of the pool in this app. Nil for the first pool, which has this computer and cannot be forgotten.
+ */
+id: string, 
+/**
+ * `null` for the first pool until it is renamed.
+ */
+name: string | null, hosts: number, connected_hosts: number, instances: number, threads: number, memory_allocated_mib: Mib, memory_free_mib: Mib, disk_allocated_mib: Mib, disk_free_mib: Mib, };
+
+/**
  * An API token for a program, or for a user who may not administer the hosts. The pool does not store its
  * secret.
  */
@@ -4637,7 +4966,7 @@ ends_at?: Timestamp,
 revoked: boolean, };
 
 /**
- * An active TCP port forward from the host to the guest.
+ * An active port forward from the host to the guest.
  */
 export type PortForward = { 
 /**
@@ -4659,7 +4988,7 @@ open?: boolean,
 pool?: number, };
 
 /**
- * A requested TCP port forward from the host to the guest.
+ * A requested port forward from the host to the guest.
  */
 export type PortForwardSpec = { 
 /**
@@ -4796,7 +5125,19 @@ checks: Array<string>, } | { "kind": "memory_pressure",
 /**
  * Percentage of the last five minutes spent stalled, rounded to a multiple of ten.
  */
-stalled_percent: number, } | { "kind": "clock_unset" } | { "kind": "restart_pending" } | { "kind": "instance_failed", 
+stalled_percent: number, } | { "kind": "clock_unset" } | { "kind": "restart_pending" } | { "kind": "ups_on_battery", 
+/**
+ * Name of the UPS.
+ */
+ups: string, } | { "kind": "ups_unreachable", 
+/**
+ * Name of the UPS.
+ */
+ups: string, } | { "kind": "ups_shutdown", 
+/**
+ * Name of the UPS.
+ */
+ups: string, } | { "kind": "instance_failed", 
 /**
  * Instance ID.
  */
@@ -5512,7 +5853,11 @@ waits_for: Array<string>,
 /**
  * Whether the role has generated passwords.
  */
-has_secrets: boolean, };
+has_secrets: boolean, 
+/**
+ * Whether the role is a Kubernetes control plane, for which a kubeconfig can be made from its secrets.
+ */
+has_kubeconfig?: boolean, };
 
 /**
  * A role in a stack template. It is deployed as the service `STACK-ROLE`.
@@ -5578,7 +5923,7 @@ check_port?: number,
 primary_path?: string, 
 /**
  * Names of passwords to generate when the stack is created. They are passed to the members of this role
- * and of the roles that depend on it.
+ * and, unless the name starts with `unshared-`, of the roles that depend on it.
  */
 secrets?: Array<string>, 
 /**
@@ -5586,6 +5931,64 @@ secrets?: Array<string>,
  * variables that start with `MILLPOND_`.
  */
 script: string, };
+
+/**
+ * A running or finished rolling update, as reported by the host that coordinates it.
+ */
+export type RollingUpdate = { 
+/**
+ * Update ID, chosen by the client that started it.
+ */
+id: string, 
+/**
+ * The task through which the update is cancelled, retried or dismissed. `null` once it has expired.
+ */
+task: string | null, 
+/**
+ * The request.
+ */
+options: RollingUpdateOptions, 
+/**
+ * `running`, `succeeded`, `failed` or `cancelled`.
+ */
+state: TaskState, 
+/**
+ * Whether the update was cancelled and is returning its current host to service.
+ */
+is_cancelling: boolean, 
+/**
+ * When the update started.
+ */
+started_at: Timestamp, 
+/**
+ * The hosts, in update order.
+ */
+hosts: Array<HostUpdateProgress>, 
+/**
+ * Why the update failed, or why it is waiting.
+ */
+error: ApiError | null, };
+
+/**
+ * What a rolling update does. Body of `PUT /v1/rolling-updates/{id}` and `POST /v1/rolling-updates/preview`.
+ */
+export type RollingUpdateOptions = { 
+/**
+ * IDs of the hosts to update. Empty selects all hosts of the pool.
+ */
+hosts: Array<string>, 
+/**
+ * Whether to upgrade the distribution's packages, from each host's own repositories. Default false.
+ */
+packages: boolean, 
+/**
+ * Whether to reboot each host. Default true.
+ */
+reboot: boolean, 
+/**
+ * Whether instances that cannot be migrated may be shut down for the reboot. Default false.
+ */
+allow_downtime: boolean, };
 
 /**
  * The contents of a roster file.
@@ -5674,6 +6077,20 @@ ca_certificate?: string, };
  * A file that the app wrote for the user.
  */
 export type SavedFile = { path: string, };
+
+/**
+ * Response of `PUT /v1/firewall-groups/{group}`.
+ */
+export type SavedGroupFirewall = { 
+/**
+ * The stored version.
+ */
+saved: GroupFirewall, 
+/**
+ * Names of the pool's hosts that have not confirmed it: they are unreachable, outside the cluster
+ * network, or run an older agent.
+ */
+unconfirmed_hosts: Array<string>, };
 
 /**
  * An SSH server that VMs were listed on. It has no member for a password, so none can be stored.
@@ -6049,6 +6466,20 @@ token: string, scope: SessionScope, };
 export type SessionScope = "console" | "portal";
 
 /**
+ * Body of `PUT /v1/instances/{id}/firewall` and `PUT /v1/firewall-groups/{group}`.
+ */
+export type SetFirewall = { 
+/**
+ * The new rules and policies. `{}` removes them all.
+ */
+firewall: Firewall, 
+/**
+ * The rules and policies that the change is based on. If present, the request fails with
+ * `conflicting_spec` if someone else has changed them since.
+ */
+replaces?: Firewall, };
+
+/**
  * Body of `PUT /v1/upkeep`. Absent fields are left unchanged.
  */
 export type SetPoolAutomation = { 
@@ -6077,6 +6508,19 @@ spec: RemoteTargetSpec,
  * The secret access key of an S3 target. If absent, the stored one is kept.
  */
 secret_access_key?: string, };
+
+/**
+ * Body of `PUT /v1/ups`.
+ */
+export type SetUps = { 
+/**
+ * The UPS.
+ */
+settings: UpsSettings, 
+/**
+ * The user's password. If absent, the stored one is kept, provided that the server, port and user are unchanged.
+ */
+password: string | null, };
 
 /**
  * Body of `POST /v1/users`.
@@ -6774,7 +7218,7 @@ export type TaskAction = "cancel" | "retry" | "dismiss";
 /**
  * The operation that a task performs.
  */
-export type TaskKind = "image_download" | "image_upload" | "image_save" | "disk_copy" | "disk_move" | "replication" | "migration" | "backup" | "restore" | "backup_browse" | "offsite_copy" | "restore_test" | "snapshot" | "plan" | "vm_import" | "vm_export" | "unknown";
+export type TaskKind = "image_download" | "image_upload" | "image_save" | "disk_copy" | "disk_move" | "replication" | "migration" | "pool_move" | "pool_arrival" | "backup" | "restore" | "backup_browse" | "offsite_copy" | "restore_test" | "snapshot" | "plan" | "rolling_update" | "vm_import" | "vm_export" | "unknown";
 
 /**
  * The merged tasks of the connected hosts.
@@ -6803,7 +7247,7 @@ export type TaskStep = {
  */
 kind: TaskStepKind, 
 /**
- * Name of the instance, for a step of a plan.
+ * Name of the instance, for a step of a plan, or of the host, for a step of a rolling update.
  */
 subject: string | null, 
 /**
@@ -6814,7 +7258,7 @@ state: TaskState, };
 /**
  * The work that one step does.
  */
-export type TaskStepKind = "wait" | "locate" | "receive" | "verify" | "import" | "start_appliance" | "snapshot" | "copy_disks" | "switch_disk" | "remove_copy" | "copy_memory" | "boot" | "shut_down" | "hand_over" | "migrate" | "unknown";
+export type TaskStepKind = "wait" | "locate" | "receive" | "verify" | "import" | "start_appliance" | "snapshot" | "copy_disks" | "switch_disk" | "remove_copy" | "copy_memory" | "boot" | "update_host" | "shut_down" | "hand_over" | "migrate" | "unknown";
 
 /**
  * The object of a task.
@@ -6979,9 +7423,83 @@ name: string,
 stranded: number, };
 
 /**
+ * What a rolling update would do now.
+ */
+export type UpdatePreview = { 
+/**
+ * The hosts, in update order.
+ */
+hosts: Array<HostUpdatePreview>, 
+/**
+ * Why the update cannot start. Empty if it can.
+ */
+obstacles: Array<ApiError>, };
+
+/**
+ * A step in the update of one host, in execution order.
+ */
+export type UpdateStep = "check" | "drain" | "packages" | "agent" | "reboot" | "rejoin" | "refill" | "verify" | "unknown";
+
+/**
  * Outcome of a file upload.
  */
 export type UploadOutcome = { "kind": "done" } | { "kind": "cancelled" } | { "kind": "failed", error: ApiError, };
+
+/**
+ * The UPS that powers a host.
+ */
+export type UpsSettings = { 
+/**
+ * Name of the UPS on the NUT server, as in `ups.conf`.
+ */
+name: string, 
+/**
+ * Host name or IP address of the NUT server.
+ */
+server: string, 
+/**
+ * TCP port of the NUT server. Default 3493.
+ */
+port: number, 
+/**
+ * A user from `upsd.users`. With it, the agent logs in as a secondary, so that NUT's primary waits for this
+ * host before it turns the UPS off.
+ */
+user: string | null, 
+/**
+ * Also shut down if the UPS is on battery and its charge is below this percentage, 1 to 100.
+ */
+shutdown_below_percent: number | null, };
+
+/**
+ * The state of a host's UPS.
+ */
+export type UpsState = "online" | "on_battery" | "shutting_down" | "unreachable" | "unknown";
+
+/**
+ * The settings and the latest reading of a host's UPS.
+ */
+export type UpsStatus = { 
+/**
+ * `null` if the host monitors no UPS.
+ */
+settings: UpsSettings | null, 
+/**
+ * `null` before the first reading.
+ */
+state: UpsState | null, 
+/**
+ * Battery charge from 0 to 100. `null` if the UPS does not report it.
+ */
+charge_percent: number | null, 
+/**
+ * Estimated runtime on battery, in seconds. `null` if the UPS does not report it.
+ */
+runtime_s: number | null, 
+/**
+ * Why the UPS cannot be read, or why the host cannot power off.
+ */
+error: ApiError | null, };
 
 /**
  * A user of the pool.
