@@ -51,6 +51,7 @@ export function FirewallTab({ host, instance }: { host: PoolHost; instance: Inst
           hint={i18n.t('firewall.rules.group.hint')}
           subject={{ kind: 'group', name: group }}
           firewall={groupFirewall}
+          hidesPolicies
           hits={status?.hits && { rules: status.hits.group_rules }}
           onSaved={reload}
         />

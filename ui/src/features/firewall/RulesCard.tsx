@@ -40,6 +40,8 @@ interface RulesCardProps {
   /** The group's rules, whose policies apply where the instance's own are `accept`. */
   inherited?: Firewall | undefined;
   hits?: Hits | undefined;
+  /** Leaves out the rows of the default policies, where the rules of another table are checked before them. */
+  hidesPolicies?: boolean;
   /** Why nothing can be changed. */
   disabledReason?: string | undefined;
   /** Why nothing can be added or tightened. Rules can still be removed. */
@@ -61,7 +63,7 @@ function listRows(firewall: Firewall, inherited: Firewall | undefined, hits: Hit
 function ruleColumns(i18n: I18n): readonly Column<Row>[] {
   const any = <small>{i18n.t('firewall.any')}</small>;
   const text = (value: string) => <span data-tip={value}>{value}</span>;
-  const traffic = ({ protocol, ports }: FirewallRule) => (protocol ? text([i18n.t(`firewall.protocol.${protocol}`), ports].filter(Boolean).join(' ')) : any);
+  const traffic = ({ protocol, ports }: FirewallRule) => (protocol ? text([i18n.t(`firewall.protocol.${protocol}`), ports?.replace(/,\s*/g, ', ')].filter(Boolean).join(' ')) : any);
   const peer = ({ cidr, group, interface: only }: FirewallRule) => (
     <>
       {group !== undefined ? text(i18n.t('firewall.peer.group', { group })) : cidr !== undefined ? <code data-tip={cidr}>{cidr}</code> : any}
@@ -82,7 +84,7 @@ function ruleColumns(i18n: I18n): readonly Column<Row>[] {
   ];
 }
 
-export function RulesCard({ title, hint, subject, firewall, inherited, hits, disabledReason, addDisabledReason = disabledReason, onSaved, children }: RulesCardProps) {
+export function RulesCard({ title, hint, subject, firewall, inherited, hits, hidesPolicies = false, disabledReason, addDisabledReason = disabledReason, onSaved, children }: RulesCardProps) {
   const session = useSession();
   const i18n = useI18n();
   const { openDialog } = session.view.getState();
@@ -125,8 +127,9 @@ export function RulesCard({ title, hint, subject, firewall, inherited, hits, dis
   const columns: readonly Column<Row>[] = [
     ...ruleColumns(i18n),
     ...(hits ? [hitsColumn] : []),
-    { id: 'actions', label: i18n.t('action.menu'), hideLabel: true, width: 52, align: 'end', cell: (row) => <MenuButton compact label={menuLabel(row)} actions={listActions(row)} /> },
+    { id: 'actions', label: i18n.t('action.menu'), hideLabel: true, width: 56, align: 'end', cell: (row) => <MenuButton compact label={menuLabel(row)} actions={listActions(row)} /> },
   ];
+  const rows = listRows(firewall, inherited, hits, i18n).filter(({ index }) => index !== undefined || !hidesPolicies);
   const fullReason = firewall.rules.length >= MAX_FIREWALL_RULES ? i18n.t('firewall.full', { max: MAX_FIREWALL_RULES }) : undefined;
   const actions = (
     <>
@@ -141,7 +144,7 @@ export function RulesCard({ title, hint, subject, firewall, inherited, hits, dis
   return (
     <Card title={title} hint={hint} actions={actions}>
       <div className={styles.header}>{children}</div>
-      <DataTable label={title} rows={listRows(firewall, inherited, hits, i18n)} rowId={({ rule, index }) => String(index ?? rule.direction)} columns={columns} empty={null} />
+      <DataTable label={title} rows={rows} rowId={({ rule, index }) => String(index ?? rule.direction)} columns={columns} empty={i18n.t('firewall.rules.none')} />
     </Card>
   );
 }

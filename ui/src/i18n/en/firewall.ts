@@ -17,6 +17,7 @@ export const firewall = {
   'firewall.rules.instance.hint': 'Checked from top to bottom',
   'firewall.rules.group': 'Rules of group {{name}}',
   'firewall.rules.group.hint': 'Checked before each instance’s own rules',
+  'firewall.rules.none': 'The group has no rules.',
   'firewall.groups': 'Group firewall rules',
   'firewall.groups.none': 'No instance is in a group. Set one under Firewall group on an instance’s Network tab.',
   'firewall.groups.option_one': '{{name}} (1 rule)',

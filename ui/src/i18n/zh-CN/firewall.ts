@@ -20,6 +20,7 @@ export const firewall: InWords<typeof english> = {
   'firewall.rules.instance.hint': '自上而下依次检查',
   'firewall.rules.group': '分组 {{name}} 的规则',
   'firewall.rules.group.hint': '先于各实例自身的规则检查',
+  'firewall.rules.none': '该分组没有规则。',
   'firewall.groups': '分组防火墙规则',
   'firewall.groups.none': '暂无实例属于任何分组。请在实例“网络”标签页的“防火墙分组”中设置。',
   'firewall.groups.option_one': '{{name}}（{{count}} 条规则）',
