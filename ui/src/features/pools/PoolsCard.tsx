@@ -67,7 +67,7 @@ export function PoolsCard() {
       id: 'actions',
       label: i18n.t('pools.column.actions'),
       hideLabel: true,
-      width: 48,
+      width: 56,
       cell: (pool) => pool.id !== TOTAL && <MenuButton compact label={i18n.t('pools.actions', { pool: poolName(pool, i18n) })} actions={actions(pool)} />,
     },
   ];
