@@ -244,12 +244,14 @@ async fn run_now(
             let runs = host.client.backup_runs(&host.context, job.id).await;
             let mut runs = runs.map_err(|err| host.wrap_error(err))?.into_iter();
             let run = runs.find(|run| run.is_manual && Some(run.scheduled_at) == requested_at);
-            Ok(run.filter(|run| run.results.iter().all(|result| result.finished_at.is_some())))
+            // A host without a selected instance lists no part of the run.
+            let mut results = run.iter().flat_map(|run| &run.results);
+            let is_finished = results.all(|result| result.finished_at.is_some());
+            Ok(is_finished.then(|| run.clone()))
         };
-        let run = waiter
-            .until(&format!("the backups of {}", host.host_name()), poll)
-            .await?;
-        runs.push((host, run));
+        let what = format!("the backups of {}", host.host_name());
+        let run = waiter.until(&what, poll).await?;
+        runs.extend(run.map(|run| (host, run)));
     }
     print(&format_runs(&runs))?;
     let results = runs.iter().flat_map(|(_, run)| &run.results);
