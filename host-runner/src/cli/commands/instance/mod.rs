@@ -177,7 +177,12 @@ async fn stop(common: &CommonArgs, args: &InstanceStopArgs) -> Result<(), Comman
         let Located { agent, instance } = &located;
         let stopped = agent.client.stop(&agent.context, instance.id, &request).await;
         stopped.map_err(|err| agent.wrap_error(err))?;
-        located.wait_until_stopped(&waiter).await?;
+        match located.wait_until_stopped(&waiter).await {
+            Ok(_) => {}
+            // A service deletes a member as soon as it has stopped.
+            Err(RequestError::Agent { err, .. }) if err.to_api().code == ErrorCode::InstanceNotFound => {}
+            Err(error) => return Err(error.into()),
+        }
         print_notice(&format!("stopped instance {}", located.name()));
     }
     Ok(())
