@@ -183,7 +183,7 @@ impl Resource for InstanceResource {
             match agent.check(agent.client.instance(&agent.context, instance.id).await) {
                 Ok(_) => {
                     wait.pause(format!("{} is still being deleted", self.name))
-                        .await?
+                        .await?;
                 }
                 Err(error) if error.has_code(ErrorCode::InstanceNotFound) => return Ok(()),
                 Err(error) => return Err(error),
