@@ -147,7 +147,7 @@ impl UpdateCoordinator {
     pub fn retry(&self, id: Uuid) -> Result<(), ApiError> {
         let has_failed = |update: &UpdateRecord| update.state == TaskState::Failed;
         (self.store).change_if(id, has_failed, |update| {
-            (update.state, update.error) = (TaskState::Running, None)
+            (update.state, update.error) = (TaskState::Running, None);
         })?;
         self.wakeup.notify_one();
         Ok(())
@@ -155,7 +155,7 @@ impl UpdateCoordinator {
 
     /// Advances updates until `stop` is cancelled.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
-        stop.run_until_cancelled(self.advance_forever()).await;
+        stop.run_until_cancelled(Box::pin(self.advance_forever())).await;
     }
 
     async fn advance_forever(&self) {
