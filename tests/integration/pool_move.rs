@@ -215,7 +215,7 @@ mod long {
         const SUMMARY: &str = "echo $(wc -l < /data/log) $(md5sum < /data/log)";
         let mut pools = TwoPools::new();
         let id = create_with_secret(&pools.atlas, |spec| {
-            spec.placement.group = Some("payroll".to_owned())
+            spec.placement.group = Some("payroll".to_owned());
         })
         .await;
         let snapshot = take_snapshot(&pools.atlas, id, false).await;

@@ -202,14 +202,9 @@ impl ReplicationManager {
             && self.started_at.elapsed() < DESTINATION_DISCOVERY_TIMEOUT
         {
             // A freshly started agent has not discovered its peers yet.
-            return self
-                .wait_and_retry(
-                    id,
-                    &ReplicationError::PeerNotDiscovered {
-                        host: self.host_name(destination),
-                    },
-                )
-                .await;
+            let host = self.host_name(destination);
+            let error = ReplicationError::PeerNotDiscovered { host };
+            return self.wait_and_retry(id, &error).await;
         }
         if record.intent.ha_protected && migration.step != MigrationPhase::Copying && !migration.keeps_ha {
             // An older destination agent does not release the source's HA entry, so wait until the source

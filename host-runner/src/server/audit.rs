@@ -156,6 +156,7 @@ async fn subject_name(api: &ApiState, name_or_id: &str) -> Option<String> {
 
 /// Maps a route to its audit action. Returns `None` for ordinary reads and for requests that the desktop app
 /// sends automatically.
+#[expect(clippy::too_many_lines, reason = "a flat match with one arm per action")]
 fn audit_action(method: &Method, route: &str) -> Option<AuditAction> {
     let action = match (method.as_str(), route.strip_prefix("/v1/")?) {
         ("PUT", "instances/{id}" | "instances/{id}/hardware")

@@ -26,7 +26,7 @@ pub async fn prepare(
     JsonBody(request): JsonBody<PrepareMigration>,
 ) -> Result<JsonResponse<MigrationReadiness>, ErrorResponse> {
     let readiness = run_detached(&api, |replication| async move {
-        replication.prepare_incoming(id, request, None).await
+        Box::pin(replication.prepare_incoming(id, request, None)).await
     });
     Ok(JsonResponse(readiness.await?))
 }

@@ -103,7 +103,7 @@ pub async fn prepare_migration(
     JsonBody(request): JsonBody<PrepareMigration>,
 ) -> Result<JsonResponse<MigrationReadiness>, ErrorResponse> {
     let readiness = run_detached(&api, |replication| async move {
-        replication.prepare_incoming(id, request, Some(mirror)).await
+        Box::pin(replication.prepare_incoming(id, request, Some(mirror))).await
     });
     Ok(JsonResponse(readiness.await?))
 }

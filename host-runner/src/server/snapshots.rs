@@ -140,8 +140,9 @@ pub async fn set_schedule(
     PathId(id): PathId,
     JsonBody(policy): JsonBody<SnapshotPolicy>,
 ) -> InstanceResult {
-    let work =
-        |instances: Arc<InstanceManager>| async move { instances.set_snapshot_schedule(id, policy).await };
+    let work = |instances: Arc<InstanceManager>| async move {
+        Box::pin(instances.set_snapshot_schedule(id, policy)).await
+    };
     Ok((StatusCode::ACCEPTED, JsonResponse(run_write(&api, work).await?)))
 }
 

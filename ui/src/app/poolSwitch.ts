@@ -23,8 +23,7 @@ export async function mountPools(first: Platform, onSwitch?: (session: Session) 
       // Loaded first, so that a failure leaves the current pool on screen.
       const { platform, state } = await load(pool);
       session.dispose();
-      remember(pool);
-      history.replaceState(null, '', '#/pool');
+      enter(pool);
       const next = await mountApp(platform, undefined, state);
       next.view.getState().openDialog(dialog);
       follow(next);
@@ -43,7 +42,10 @@ export async function mountPools(first: Platform, onSwitch?: (session: Session) 
   const remembered = recall();
   // The pool may have been forgotten meanwhile.
   const restored = remembered === FIRST_POOL ? undefined : await load(remembered).catch(() => undefined);
+  const hasFallenBack = remembered !== FIRST_POOL && !restored;
+  if (hasFallenBack) enter(FIRST_POOL);
   const session = await mountApp(restored?.platform ?? first, undefined, restored?.state);
+  if (hasFallenBack) session.toasts.getState().show({ kind: 'refused', title: { key: 'pools.fallback' }, reasons: [] });
   follow(session);
   return session;
 }
@@ -56,7 +58,9 @@ function recall(): string {
   }
 }
 
-function remember(pool: string): void {
+/** Remembers the pool, and leaves the address, which may name an object of another pool. */
+function enter(pool: string): void {
+  history.replaceState(null, '', '#/pool');
   try {
     sessionStorage.setItem(SHOWN_KEY, pool);
   } catch {

@@ -2,6 +2,7 @@ import { act, screen, waitFor, within } from '@testing-library/react';
 import userEvent from '@testing-library/user-event';
 import { afterEach, describe, expect, it } from 'vitest';
 
+import { FIRST_POOL } from '../domain/pools';
 import { ScriptedPools } from '../platform/testing/pools';
 import { SCENES } from '../platform/testing/scenes';
 import { previewPlacement, ScriptedPlatform, type Script } from '../platform/testing/scripted';
@@ -59,6 +60,14 @@ describe('several pools', () => {
     act(() => session.dispose());
     await mount();
     expect(shownHosts()).toEqual(['ssh']);
+  });
+
+  it('says so if the pool from before a reload cannot be opened, and stays in the first pool', async () => {
+    sessionStorage.setItem('millpond.shown-pool', 'forgotten');
+    history.replaceState(null, '', '#/instances');
+    await open(true);
+    expect(await screen.findByText(/^The pool that was shown before/)).toBeVisible();
+    expect([shownHosts(), location.hash, sessionStorage.getItem('millpond.shown-pool')]).toEqual([['local'], '#/pool', FIRST_POOL]);
   });
 
   it('adds up the capacity, and returns to the first pool when the shown one is forgotten', async () => {

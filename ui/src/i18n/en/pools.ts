@@ -20,6 +20,7 @@ export const pools = {
   'pools.switch': 'Switch pool, now {{pool}}',
   'pools.switch.note': '{{connected, number}} of {{hosts, number}} connected · {{free, mib}} of memory free',
   'pools.palette': 'Switch to pool {{pool}}',
+  'pools.fallback': 'The pool that was shown before cannot be opened. This is the first pool.',
   'pools.manage': 'Manage pools',
   'pools.open': 'Switch to pool',
   'pools.open.current': 'The window already shows this pool.',

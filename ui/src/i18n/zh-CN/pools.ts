@@ -23,6 +23,7 @@ export const pools: InWords<typeof english> = {
   'pools.switch': '切换资源池，当前为 {{pool}}',
   'pools.switch.note': '已连接 {{connected, number}} / {{hosts, number}} · 可用内存 {{free, mib}}',
   'pools.palette': '切换到资源池 {{pool}}',
+  'pools.fallback': '无法打开之前显示的资源池，现在显示的是第一个资源池。',
   'pools.manage': '管理资源池',
   'pools.open': '切换到此资源池',
   'pools.open.current': '窗口已在显示此资源池。',
