@@ -36,11 +36,16 @@ impl ReplicationManager {
         let record = record.ok_or(InstanceError::NotFound { id })?;
         if arrival_of(&record) != Some(arrival) {
             self.check_can_leave_pool(&record)?;
-            if !self.starting_moves().insert(arrival) {
-                return Err(InstanceError::Migrating.into());
+            if self.pool_moves.links.list().contains(&arrival) || !self.starting_moves().insert(arrival) {
+                return Err(refusal(&record, "the arrival is used by another request"));
             }
             let started = Box::pin(self.begin_move(&record, request)).await;
-            // If the move has not begun, upkeep now removes the link.
+            // Upkeep would keep logging in to an address that may be wrong. The client aborts the arrival.
+            if started.is_err()
+                && let Err(error) = self.remove_link(arrival).await
+            {
+                tracing::warn!(%arrival, %error, "cannot remove the key of a refused move");
+            }
             self.starting_moves().remove(&arrival);
             started?;
         }
@@ -65,9 +70,6 @@ impl ReplicationManager {
         let address = format!("{}:{}", endpoint.address, endpoint.port);
         if endpoint.host_key.contains(char::is_control) {
             return Err(refusal(record, "the destination's host key must be one line"));
-        }
-        if links.list().contains(&arrival_id) {
-            return Err(refusal(record, "the arrival was used by another move"));
         }
         spawn_blocking_thread(move || links.create(&request, now())).await??;
         let client = self.arrival_client(arrival_id).await?;
@@ -304,6 +306,10 @@ impl ReplicationManager {
         {
             return Err(error.into());
         }
+        self.remove_link(arrival).await
+    }
+
+    async fn remove_link(&self, arrival: Uuid) -> Result<(), ReplicationError> {
         let links = self.pool_moves.links.clone();
         Ok(spawn_blocking_thread(move || links.remove(arrival)).await??)
     }
