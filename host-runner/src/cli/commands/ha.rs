@@ -59,7 +59,7 @@ pub async fn run(common: &CommonArgs, command: HaCommand) -> Result<ExitCode, Co
             print_notice("disabled HA");
         }
         HaCommand::Status { target, output } => {
-            status(&AgentClient::connect(common, &target).await?, output).await?
+            status(&AgentClient::connect(common, &target).await?, output).await?;
         }
     }
     Ok(ExitCode::SUCCESS)

@@ -20,7 +20,8 @@ pub fn completions(shell: Shell) -> Result<ExitCode, CommandError> {
     // The generator panics if it cannot write, so it gets a buffer instead of stdout.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), PROGRAM, &mut script);
-    print(&String::from_utf8_lossy(&script))?;
+    // For Bash, the generator spells the hyphen in the program's name in two ways, so no subcommand would match.
+    print(&String::from_utf8_lossy(&script).replace("host__subcmd__runner", "host__runner"))?;
     Ok(ExitCode::SUCCESS)
 }
 

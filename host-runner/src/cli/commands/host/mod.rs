@@ -25,17 +25,17 @@ pub async fn run(common: &CommonArgs, command: HostCommand) -> Result<ExitCode, 
             .await?;
         }
         HostCommand::Show { host, output } => {
-            status::show(&connect_or_default(common, &host).await?, output).await?
+            status::show(&connect_or_default(common, &host).await?, output).await?;
         }
         HostCommand::Add(args) => Box::pin(membership::add(common, args)).await?,
         HostCommand::Remove { host, force, confirm } => {
             membership::remove(&connect(common, &host).await?, force, confirm).await?;
         }
         HostCommand::Set { host, site } => {
-            membership::set_site(&connect(common, &host).await?, &site).await?
+            membership::set_site(&connect(common, &host).await?, &site).await?;
         }
         HostCommand::Drain(args) => {
-            Box::pin(drain::drain(&connect(common, &args.host).await?, &args)).await?
+            Box::pin(drain::drain(&connect(common, &args.host).await?, &args)).await?;
         }
         HostCommand::Undrain(host) => drain::undrain(&connect(common, &host).await?).await?,
         HostCommand::Reboot { power, wait } => Box::pin(power::reboot(common, &power, wait)).await?,
@@ -56,7 +56,7 @@ pub async fn run(common: &CommonArgs, command: HostCommand) -> Result<ExitCode, 
             .await?;
         }
         HostCommand::Wake { host, mac, wait } => {
-            power::wake(&connect(common, &host).await?, &mac, wait).await?
+            power::wake(&connect(common, &host).await?, &mac, wait).await?;
         }
         HostCommand::Log { host, follow, json } => {
             logs::log(&connect_or_default(common, &host).await?, follow, json).await?;
