@@ -330,8 +330,8 @@ fn udp_forward_reaches_a_client_that_was_already_sending() {
     );
     let forget = |host: &TestHost| {
         inside(host, || {
-            conntrack::forget_udp_flows(&BTreeSet::from([4000])).unwrap()
-        })
+            conntrack::forget_udp_flows(&BTreeSet::from([4000])).unwrap();
+        });
     };
     assert!(send(&client, "192.0.2.1:4000", &reservation, TIMEOUT).is_some());
 
