@@ -2,14 +2,13 @@
 
 use std::process::ExitCode;
 
-use clap::Parser;
 use host_runner::cli::args::{Cli, Command};
 use host_runner::cli::commands;
 use rustix::fs::Mode;
 use tokio::runtime::Builder;
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = Cli::from_command_line();
     // Files are private by default. Code that shares a file widens its mode explicitly.
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
     if let Command::Guard(guard) = &cli.command {

@@ -104,6 +104,19 @@ async fn agent_serves_its_own_host_prefix_but_not_below_the_pool_api() {
         .expect_error(StatusCode::UNAUTHORIZED, ErrorCode::NotAllowed);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn socket_option_takes_precedence_over_the_host_variable() {
+    let agent = TestAgent::start(AgentOptions::default()).await;
+    let output = Command::new(env!("CARGO_BIN_EXE_host-runner"))
+        .arg("--socket")
+        .arg(agent.socket())
+        .args(["host", "list"])
+        .env("MILLPOND_HOST", "elsewhere.invalid")
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
 #[test]
 fn packaged_bash_completion_offers_subcommands() {
     let program = std::path::Path::new(env!("CARGO_BIN_EXE_host-runner"));

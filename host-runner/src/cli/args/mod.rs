@@ -22,6 +22,7 @@ mod plan;
 mod pool;
 mod pool_move;
 mod pool_settings;
+mod precedence;
 mod prometheus;
 mod recycle_bin;
 #[cfg(test)]

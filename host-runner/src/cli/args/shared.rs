@@ -5,6 +5,9 @@ use std::time::Duration;
 use api::client::ssh::SshAddress;
 use clap::Args;
 
+/// Environment variable with the default of `--host`.
+pub(super) const HOST_VARIABLE: &str = "MILLPOND_HOST";
+
 /// Selects the pool that a command is sent to, and optionally one of its hosts.
 #[derive(Debug, Clone, Args)]
 pub struct TargetArgs {
@@ -12,7 +15,7 @@ pub struct TargetArgs {
     ///
     /// Either [ssh://][USER@]HOST[:PORT] or an alias from your SSH configuration. Uses the same keys and
     /// known hosts as `ssh` but never prompts, so connect with `ssh` once first.
-    #[arg(long, env = "MILLPOND_HOST", value_name = "ADDRESS")]
+    #[arg(long, env = HOST_VARIABLE, value_name = "ADDRESS")]
     pub host: Option<SshAddress>,
 
     /// Limit the command to this host of the pool, by name or ID

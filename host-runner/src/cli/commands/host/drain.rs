@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use api::plan_execution::execution_request;
-use api::{ApiError, ErrorCode, ExecutePlan, HostSnapshot, MigrationReason, PlanExecution};
+use api::{ApiError, ErrorCode, ExecutePlan, HostSnapshot, MigrationReason, PlanExecution, RunState};
 use planner::plans::StrandedInstance;
 use planner::plans::request::{PlanRequest, create_plan};
 use uuid::Uuid;
@@ -19,29 +19,20 @@ use crate::cluster::view::inventory;
 /// Closes the host to new instances and executes its drain plan. The host is closed first, so that nothing is
 /// placed on it while it empties, and is opened again if the plan cannot start.
 pub(super) async fn drain(host: &AgentClient, args: &HostDrainArgs) -> Result<(), CommandError> {
+    if args.dry_run {
+        let (request, _) = plan(host, args).await?;
+        return Ok(print(&format_migrations(host, &request))?);
+    }
     let was_draining = host.fetch_info().await?.draining == Some(true);
-    let running = if args.dry_run {
-        None
-    } else {
-        find_drain(host).await?
-    };
-    let execution = if let Some((executor, plan)) = running {
-        Some((executor, plan.id))
-    } else {
-        let (request, executor) = plan(host, args).await?;
-        if args.dry_run {
-            return Ok(print(&format_migrations(host, &request))?);
-        }
-        set_draining(host, true).await?;
-        let started = start(executor, &request).await;
-        if started.is_err()
-            && !was_draining
-            && let Err(error) = set_draining(host, false).await
-        {
-            print_notice(&format!("cannot exit maintenance again: {}", error_chain(&error)));
-        }
-        started?
-    };
+    set_draining(host, true).await?;
+    let started = Box::pin(resume_or_start(host, args)).await;
+    if started.is_err()
+        && !was_draining
+        && let Err(error) = set_draining(host, false).await
+    {
+        print_notice(&format!("cannot exit maintenance again: {}", error_chain(&error)));
+    }
+    let execution = started?;
     let name = host.host_name();
     match (execution, Waiter::if_requested(args.wait)) {
         (Some((_, id)), None) => {
@@ -51,8 +42,47 @@ pub(super) async fn drain(host: &AgentClient, args: &HostDrainArgs) -> Result<()
         (Some((executor, id)), Some(waiter)) => executions::follow(waiter, &executor, id).await?,
         (None, _) => {}
     }
+    check_drained(host, &args.excluded).await?;
     print_notice(&format!("host {name} is drained and in maintenance"));
     Ok(())
+}
+
+/// Returns the drain that is being executed and its executor, or `None` if there is nothing to migrate.
+async fn resume_or_start(
+    host: &AgentClient,
+    args: &HostDrainArgs,
+) -> Result<Option<(AgentClient, Uuid)>, RequestError> {
+    if let Some((executor, running)) = find_drain(host).await? {
+        return Ok(Some((executor, running.id)));
+    }
+    let (request, executor) = plan(host, args).await?;
+    start(executor, &request).await
+}
+
+/// Fails if an instance that is not excluded still runs on the host, because a reboot usually follows.
+async fn check_drained(host: &AgentClient, excluded: &[String]) -> Result<(), RequestError> {
+    let instances = host.client.instances(&host.context).await;
+    let instances = instances.map_err(|err| host.wrap_error(err))?;
+    let candidates =
+        (instances.iter()).map(|instance| (instance.id, instance.spec.name.as_str(), instance.id));
+    let excluded: BTreeSet<Uuid> = (excluded.iter())
+        .filter_map(|name| find_by_name_or_id("instance", "on this host", candidates.clone(), name).ok())
+        .collect();
+    let remaining = (instances.iter()).find(|instance| {
+        instance.state == RunState::Running && instance.moving.is_none() && !excluded.contains(&instance.id)
+    });
+    let Some(remaining) = remaining else {
+        return Ok(());
+    };
+    let message = format!(
+        "instance {} still runs on host {}; repeat the command",
+        remaining.spec.name,
+        host.host_name()
+    );
+    Err(RequestError::Failed(ApiError::new(
+        ErrorCode::WrongState,
+        message,
+    )))
 }
 
 pub(super) async fn undrain(host: &AgentClient) -> Result<(), RequestError> {
