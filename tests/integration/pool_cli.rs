@@ -151,7 +151,7 @@ mod long {
             EventBody::InstanceChanged { .. }
         ) {}
         desktop.succeed("instance start web");
-        assert_eq!(desktop.column("instance list", "/machine_name"), ["borea"]);
+        assert_eq!(desktop.column("instance list -A", "/machine_name"), ["borea"]);
         let web = borea.client.instances(&borea.context).await.unwrap()[0].id;
         borea.wait_until_ready(web).await;
         log_in(&mut forwarded.console(&atlas.context, web).await.unwrap()).await;
@@ -181,7 +181,7 @@ mod long {
         assert!(desktop.succeed("host drain borea --dry-run").contains("web"));
         desktop.succeed("host drain borea --timeout 120");
         assert_eq!(
-            desktop.column("instance list", "/machine"),
+            desktop.column("instance list -A", "/machine"),
             [atlas_id.to_string()]
         );
         assert_eq!(desktop.column("pool plans list", "/progress"), ["done"]);
@@ -192,11 +192,11 @@ mod long {
                 "instance create twin --image tiny-linux --stopped --on {host}"
             ));
         }
-        desktop.fail("instance delete twin", 2, "(on borea)");
+        desktop.fail("instance reinstall twin --yes", 2, "(on borea)");
         desktop.hosts[1].agent.kill();
-        desktop.fail("instance delete twin", 6, "another host may also have");
+        desktop.fail("instance reinstall twin --yes", 6, "another host may also have");
         desktop.fail("instance start other", 6, "not on any host that responds");
-        assert_eq!(desktop.column("instance list", "/spec/name"), ["twin", "web"]);
+        assert_eq!(desktop.column("instance list -A", "/spec/name"), ["twin", "web"]);
         // The released meaning of `--on` is an SSH address.
         let line = format!("instance list --on {}", ssh(&desktop.hosts[0]));
         let output = desktop

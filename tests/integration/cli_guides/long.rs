@@ -197,10 +197,12 @@ async fn instances_are_placed_reached_over_ssh_and_promoted() {
             .await
             .expect("host is closed");
     }
-    cli("instance create web --image tiny-linux --disk 32");
+    cli("instance create web --image tiny-linux --disk 32 --place spread");
     assert_eq!(names(borea).await, ["web"]);
+    assert_contains(&cli("instance list"), "no instances");
+    assert_contains(&cli("instance list --all-hosts"), "borea");
     assert_contains(
-        &refusal("instance create big --image tiny-linux --memory 64TiB"),
+        &refusal("instance create big --image tiny-linux --memory 64TiB --place spread"),
         "no valid host",
     );
     cygnus
@@ -209,7 +211,7 @@ async fn instances_are_placed_reached_over_ssh_and_promoted() {
         .await
         .expect("host is opened");
     assert_contains(
-        &refusal("instance create web --image tiny-linux"),
+        &refusal("instance create web --image tiny-linux --place spread"),
         "already exists on borea",
     );
 
@@ -236,6 +238,22 @@ async fn instances_are_placed_reached_over_ssh_and_promoted() {
 
     cli("instance delete web --on cygnus --timeout 60");
     set_link_state(borea, "down");
-    assert_contains(&refusal("recycle-bin purge web --yes"), "borea does not respond");
+    for line in [
+        "recycle-bin purge web --yes",
+        "replica delete web --yes",
+        "backup restore web --as copy",
+        "instance create web --image tiny-linux --place spread",
+    ] {
+        assert_contains(&refusal(line), "a host does not respond");
+    }
+    // The connected host's own instances need no peer.
+    atlas
+        .client
+        .set_draining(&atlas.context, false)
+        .await
+        .expect("host is opened");
+    cli("instance create own --image tiny-linux --stopped");
+    assert_eq!(names(atlas).await, ["own"]);
+    cli("instance delete own");
     cli("recycle-bin purge web --yes --on cygnus");
 }

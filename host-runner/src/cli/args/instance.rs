@@ -16,7 +16,7 @@ use super::{
 /// Subcommands of `instance`.
 #[derive(Debug, Subcommand)]
 pub enum InstanceCommand {
-    /// List the instances of the pool
+    /// List the instances of a host, or of the pool
     List(InstanceListArgs),
     /// Show an instance's settings and state
     Show {
@@ -27,8 +27,8 @@ pub enum InstanceCommand {
     },
     /// Create an instance and wait until it is running
     ///
-    /// The planner chooses the host unless --on names one. A catalogue image is downloaded first if the host
-    /// does not have it. Your SSH keys are authorized to log in.
+    /// The instance is created on the host that the command connects to, unless --on or --place is given. A
+    /// catalogue image is downloaded first if the host does not have it. Your SSH keys are authorized to log in.
     Create(Box<InstanceCreateArgs>),
     /// Start instances
     Start {
@@ -110,6 +110,10 @@ pub enum InstanceCommand {
 pub struct InstanceListArgs {
     #[command(flatten)]
     pub target: TargetArgs,
+
+    /// List the instances of every host of the pool
+    #[arg(long, short = 'A', conflicts_with = "on")]
+    pub all_hosts: bool,
 
     /// Print JSON (the items of `GET /v1/instances`, with `machine` and `machine_name`)
     #[arg(long)]
@@ -360,9 +364,9 @@ pub struct InstanceCreateArgs {
     #[arg(long)]
     pub stopped: bool,
 
-    /// How the planner chooses among the hosts
-    #[arg(long, value_enum, default_value_t = PolicyChoice::Spread)]
-    pub policy: PolicyChoice,
+    /// Let the planner choose the host, with this policy
+    #[arg(long, value_enum, value_name = "POLICY", conflicts_with = "on")]
+    pub place: Option<PolicyChoice>,
 
     #[command(flatten)]
     pub windows: WindowsArgs,

@@ -24,7 +24,7 @@ type ReadableBackup = (AgentClient, BackupInfo);
 
 pub(super) async fn list(common: &CommonArgs, args: &BackupListArgs) -> Result<(), CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
-    let backups = find_all(&agent, &resolve_source(&agent, &args.source).await?).await?;
+    let backups = find_all(&agent, &resolve_source(&agent, &args.source).await?, false).await?;
     let backups: Vec<BackupInfo> = backups.into_iter().map(|(_, backup)| backup).collect();
     if args.json {
         return print_json(&backups);
@@ -59,6 +59,7 @@ async fn resolve_source(
 async fn find_all(
     agent: &AgentClient,
     location: &BackupLocation,
+    needs_all_hosts: bool,
 ) -> Result<Vec<ReadableBackup>, RequestError> {
     if *location != BackupLocation::default() {
         let backups = agent.client.find_backups(&agent.context, location).await;
@@ -73,7 +74,12 @@ async fn find_all(
         }
         host.client.find_backups(&host.context, location).await
     };
-    let mut backups = agent.list_on_each_host(find).await?;
+    let mut backups = if needs_all_hosts {
+        let remedy = "it may have a newer backup, so give a backup ID from `backup list`, or add --on";
+        super::hosts::flatten(agent.on_all_hosts(find, remedy).await?)
+    } else {
+        agent.list_on_each_host(find).await?
+    };
     backups.sort_by_key(|(_, backup)| Reverse(backup.taken_at));
     Ok(backups)
 }
@@ -84,9 +90,19 @@ pub(super) async fn find(
     location: &BackupLocation,
     query: &str,
 ) -> Result<ReadableBackup, RequestError> {
-    let backups = find_all(agent, location).await?;
-    let has_id = |backup: &BackupInfo| query.len() >= SHORT_ID_CHARS && backup.backup.starts_with(query);
-    let by_name = backups.iter().find(|(_, backup)| backup.name == query);
+    let is_id = query.len() >= SHORT_ID_CHARS && query.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let backups = find_all(agent, location, !is_id).await?;
+    let has_id = |backup: &BackupInfo| is_id && backup.backup.starts_with(query);
+    let mut named = backups.iter().filter(|(_, backup)| backup.name == query);
+    let by_name = named.next();
+    // On one host, the newest backup is that of the instance that had the name last.
+    if let Some((_, newest)) = by_name
+        && named.any(|(_, other)| other.instance != newest.instance && other.machine != newest.machine)
+    {
+        let message =
+            format!("several instances named {query} have backups; give a backup ID from `backup list`");
+        return Err(refusal(ErrorCode::MalformedRequest, message));
+    }
     let found = by_name.or_else(|| backups.iter().find(|(_, backup)| has_id(backup)));
     let not_found = || LookupError::NotFound {
         kind: "backup",

@@ -59,9 +59,22 @@ impl AgentClient {
         &self,
         call: impl AsyncFn(&Self) -> Result<Vec<T>, ClientError>,
     ) -> Result<Vec<(Self, T)>, RequestError> {
-        let lists = Box::pin(self.on_each_host(call)).await?.into_iter();
-        let items = lists.flat_map(|(host, items)| items.into_iter().map(move |item| (host.clone(), item)));
-        Ok(items.collect())
+        Ok(flatten(Box::pin(self.on_each_host(call)).await?))
+    }
+
+    /// Like [`on_each_host`](Self::on_each_host), for a decision that needs every response. If a peer fails, the
+    /// error says so and ends with `remedy`.
+    pub(super) async fn on_all_hosts<T>(
+        &self,
+        call: impl AsyncFn(&Self) -> Result<T, ClientError>,
+        remedy: &str,
+    ) -> Result<Vec<(Self, T)>, RequestError> {
+        let (responses, failures) = partition(Box::pin(self.try_each_host(call)).await?);
+        let Some(failure) = failures.first() else {
+            return Ok(responses);
+        };
+        let message = format!("a host does not respond ({}); {remedy}", error_chain(failure));
+        Err(super::refusal(api::ErrorCode::Unreachable, message))
     }
 
     /// Fetches this host's current cluster configuration.
@@ -75,6 +88,13 @@ impl AgentClient {
         let info = self.client.host(&self.context).await;
         info.map_err(|err| self.wrap_error(err))
     }
+}
+
+/// Pairs each item of the hosts' lists with its host.
+pub(super) fn flatten<T>(lists: Vec<(AgentClient, Vec<T>)>) -> Vec<(AgentClient, T)> {
+    let lists = lists.into_iter();
+    let items = lists.flat_map(|(host, items)| items.into_iter().map(move |item| (host.clone(), item)));
+    items.collect()
 }
 
 /// Separates the hosts that responded from the errors of the others.

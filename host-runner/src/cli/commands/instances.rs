@@ -43,17 +43,8 @@ impl AgentClient {
         Ok(found)
     }
 
-    /// Like [`find_instances`](Self::find_instances), for destructive commands. Names are unique only per host,
+    /// Like [`find_instance`](Self::find_instance), for destructive commands. Names are unique only per host,
     /// so a name is refused while a host does not respond: the user may mean an instance on that host.
-    pub(super) async fn find_instances_strict(&self, names: &[String]) -> Result<Vec<Located>, RequestError> {
-        let (instances, failures) = self.gather_instances().await?;
-        let found = names
-            .iter()
-            .map(|name| self.resolve_strict(&instances, &failures, name));
-        found.collect()
-    }
-
-    /// Like [`find_instances_strict`](Self::find_instances_strict), for one name.
     pub(super) async fn find_instance_strict(&self, name: &str) -> Result<Located, RequestError> {
         let (instances, failures) = self.gather_instances().await?;
         self.resolve_strict(&instances, &failures, name)

@@ -3,14 +3,14 @@
 use std::cmp::Reverse;
 use std::process::ExitCode;
 
-use api::{DeletedInstance, ErrorCode, RestoreInstance};
+use api::{DeletedInstance, RestoreInstance};
 use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
 use super::lookup::find_by_name_or_id;
 use super::output::{OnHost, confirm, print_json};
 use super::table::{Align, Table};
-use super::{CommandError, print, print_notice, refusal};
+use super::{CommandError, print, print_notice};
 use crate::cli::args::{CommonArgs, InstanceArgs, RecycleBinCommand};
 
 /// Runs a `recycle-bin` subcommand.
@@ -59,18 +59,14 @@ pub async fn run(common: &CommonArgs, command: RecycleBinCommand) -> Result<Exit
 
 /// Refuses to go by a name while a host does not respond: the user may mean an instance on that host.
 async fn require_all_hosts(host: &AgentClient, deleted: &DeletedInstance) -> Result<(), RequestError> {
-    let results = host.try_each_host(async |host| host.client.host(&host.context).await.map(drop));
-    let Some((silent, _)) = results.await?.into_iter().find(|(_, result)| result.is_err()) else {
-        return Ok(());
-    };
-    let message = format!(
-        "{} does not respond, and may also have a deleted instance named {}; add --on {}, or use the ID {}",
-        silent.host_name(),
+    let remedy = format!(
+        "it may also have a deleted instance named {}, so add --on {}, or use the ID {}",
         deleted.spec.name,
         host.host_name(),
         deleted.id
     );
-    Err(refusal(ErrorCode::Unreachable, message))
+    let ping = async |host: &AgentClient| host.client.host(&host.context).await.map(drop);
+    host.on_all_hosts(ping, &remedy).await.map(drop)
 }
 
 async fn list(agent: &AgentClient) -> Result<Vec<(AgentClient, DeletedInstance)>, RequestError> {

@@ -30,7 +30,7 @@ pub async fn run(common: &CommonArgs, command: ReplicaCommand) -> Result<ExitCod
             instance,
             confirmation,
         } => {
-            let (host, replica) = Box::pin(locate(common, &instance)).await?;
+            let (host, replica) = Box::pin(locate(common, &instance, true)).await?;
             let what = format!("the replica of {} on {}", replica.spec.name, host.host_name());
             let owner = host.name_of(replica.from);
             confirm(
@@ -46,7 +46,7 @@ pub async fn run(common: &CommonArgs, command: ReplicaCommand) -> Result<ExitCod
 }
 
 async fn promote(common: &CommonArgs, args: ReplicaPromoteArgs) -> Result<(), CommandError> {
-    let (agent, replica) = locate(common, &args.instance).await?;
+    let (agent, replica) = locate(common, &args.instance, false).await?;
     let (name, taken_at) = (&replica.spec.name, replica.taken_at.0);
     let outcome = format!("{name} on {} with its data of {taken_at:.0}", agent.host_name());
     confirm(args.confirmation, &format!("promote {outcome}"))?;
@@ -75,11 +75,20 @@ async fn list(agent: &AgentClient) -> Result<Vec<(AgentClient, StoredReplica)>, 
     Ok(replicas)
 }
 
+/// Finds a replica. Deleting one needs every host's response. A promotion cannot, since the owner has failed.
 async fn locate(
     common: &CommonArgs,
     args: &InstanceArgs,
+    needs_all_hosts: bool,
 ) -> Result<(AgentClient, StoredReplica), CommandError> {
-    let replicas = list(&AgentClient::connect(common, &args.target).await?).await?;
+    let agent = AgentClient::connect(common, &args.target).await?;
+    let replicas = if needs_all_hosts {
+        let fetch = async |host: &AgentClient| host.client.replicas(&host.context).await;
+        let remedy = "it may have such a replica too, so name the replica's host with --on";
+        super::hosts::flatten(agent.on_all_hosts(fetch, remedy).await?)
+    } else {
+        list(&agent).await?
+    };
     // Two replicas of one instance have the same ID, so only the host tells them apart.
     let is_named = |replica: &StoredReplica| {
         replica.spec.name == args.name || args.name.parse::<uuid::Uuid>() == Ok(replica.id)

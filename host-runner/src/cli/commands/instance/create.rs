@@ -54,10 +54,15 @@ pub(super) async fn run(common: &CommonArgs, args: InstanceCreateArgs) -> Result
 }
 
 async fn place_and_create(agent: &AgentClient, args: InstanceCreateArgs) -> Result<Located, RequestError> {
-    let mut hosts = agent
-        .on_each_host(async |host| host.client.snapshot(&host.context).await)
-        .await?;
-    let policy = Policy::from(PolicyName::from(args.policy));
+    let policy = args.place.map(|choice| Policy::from(PolicyName::from(choice)));
+    let fetch = async |host: &AgentClient| host.client.snapshot(&host.context).await;
+    let mut hosts = if policy.is_some() {
+        let remedy = "it may have an instance of this name, so choose a host with --on";
+        agent.on_all_hosts(fetch, remedy).await?
+    } else {
+        let snapshot = agent.client.snapshot(&agent.context).await;
+        vec![(agent.clone(), snapshot.map_err(|err| agent.wrap_error(err))?)]
+    };
     let request = CreateInstance {
         generation: 1,
         start: !args.stopped,
@@ -65,7 +70,7 @@ async fn place_and_create(agent: &AgentClient, args: InstanceCreateArgs) -> Resu
     };
     let id = Uuid::now_v7();
     // A single host has nothing to compete with, and explains a refusal best itself.
-    if hosts.len() > 1 {
+    if let Some(policy) = policy.filter(|_| hosts.len() > 1) {
         // Otherwise a repeated command would create a second instance on another host.
         let name = &request.spec.name;
         let has_name =

@@ -11,6 +11,7 @@ mod show;
 mod ssh;
 mod state;
 
+use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
 use api::{BootProgress, ConsoleLogin, ErrorCode, Instance, RunState, StopInstance};
@@ -19,6 +20,7 @@ use uuid::Uuid;
 use super::client::{AgentClient, RequestError};
 use super::formatting::{sanitize, wire_name};
 use super::instances::Located;
+use super::lookup::find_by_name_or_id;
 use super::output::{OnHost, confirm, print_json};
 use super::table::{Align, Table};
 use super::wait::Waiter;
@@ -99,11 +101,50 @@ pub(super) async fn locate_strict(
 
 /// Refuses a name that another host uses. A host keeps names unique only among its own instances.
 async fn check_name_is_free(agent: &AgentClient, name: &str) -> Result<(), RequestError> {
-    let instances = Box::pin(agent.all_instances()).await?;
-    match instances.iter().find(|other| other.name() == name) {
-        Some(other) => Err(name_taken(name, &other.agent)),
-        None => Ok(()),
+    let fetch = async |host: &AgentClient| host.client.instances(&host.context).await;
+    let remedy = "it may have an instance of that name, so limit the command to one host with --on";
+    for (host, instances) in agent.on_all_hosts(fetch, remedy).await? {
+        if instances.iter().any(|other| other.spec.name == name) {
+            return Err(name_taken(name, &host));
+        }
     }
+    Ok(())
+}
+
+/// Lists the instances of one host, ordered by name.
+async fn own_instances(agent: &AgentClient) -> Result<Vec<Located>, RequestError> {
+    let instances = agent.client.instances(&agent.context).await;
+    let mut instances = instances.map_err(|err| agent.wrap_error(err))?;
+    instances.sort_by(|left, right| left.spec.name.cmp(&right.spec.name));
+    let located = instances.into_iter().map(|instance| Located {
+        agent: agent.clone(),
+        instance,
+    });
+    Ok(located.collect())
+}
+
+/// Resolves names for the lifecycle verbs, which were released for a single host. A name that the connected
+/// host has therefore means its instance, whatever the peers have and whether or not they respond.
+async fn find_nearest(
+    agent: &AgentClient,
+    names: &[String],
+    is_destructive: bool,
+) -> Result<Vec<Located>, RequestError> {
+    let own = own_instances(agent).await?;
+    let mut found = Vec::new();
+    for name in names {
+        let candidates = own
+            .iter()
+            .map(|located| (located.instance.id, located.name(), located));
+        found.push(
+            match find_by_name_or_id("instance", "on this host", candidates, name) {
+                Ok(located) => located.clone(),
+                Err(_) if is_destructive => Box::pin(agent.find_instance_strict(name)).await?,
+                Err(_) => Box::pin(agent.find_instance(name)).await?,
+            },
+        );
+    }
+    Ok(found)
 }
 
 fn name_taken(name: &str, host: &AgentClient) -> RequestError {
@@ -113,7 +154,16 @@ fn name_taken(name: &str, host: &AgentClient) -> RequestError {
 
 async fn list(common: &CommonArgs, args: InstanceListArgs) -> Result<(), CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
-    let instances = agent.all_instances().await?;
+    let instances = if args.all_hosts {
+        agent.all_instances().await?
+    } else {
+        own_instances(&agent).await?
+    };
+    let has_peers = !args.all_hosts && !agent.is_pinned() && agent.hosts().len() > 1;
+    if has_peers && std::io::stdout().is_terminal() {
+        let host = agent.host_name();
+        print_notice(&format!("showing only {host}; --all-hosts lists the whole pool"));
+    }
     if args.json {
         let items = (instances.iter()).map(|found| OnHost::new(&found.agent, &found.instance));
         return print_json(&items.collect::<Vec<_>>());
@@ -144,7 +194,7 @@ async fn list(common: &CommonArgs, args: InstanceListArgs) -> Result<(), Command
 
 async fn start(common: &CommonArgs, args: &InstanceNamesArgs, waiter: &Waiter) -> Result<(), CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
-    for located in agent.find_instances(&args.names).await? {
+    for located in find_nearest(&agent, &args.names, false).await? {
         let Located { agent, instance } = &located;
         let started = agent.client.start(&agent.context, instance.id).await;
         started.map_err(|err| agent.wrap_error(err))?;
@@ -160,14 +210,12 @@ async fn prepare_stop(
     args: &InstanceStopArgs,
 ) -> Result<(Vec<Located>, StopInstance), CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
-    Ok(if args.force {
-        (
-            agent.find_instances_strict(&args.names).await?,
-            StopInstance::force(),
-        )
+    let request = if args.force {
+        StopInstance::force()
     } else {
-        (agent.find_instances(&args.names).await?, StopInstance::graceful())
-    })
+        StopInstance::graceful()
+    };
+    Ok((find_nearest(&agent, &args.names, args.force).await?, request))
 }
 
 async fn stop(common: &CommonArgs, args: &InstanceStopArgs) -> Result<(), CommandError> {
@@ -258,7 +306,7 @@ async fn delete(
     waiter: Option<Waiter>,
 ) -> Result<(), CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
-    for located in agent.find_instances_strict(&args.names).await? {
+    for located in find_nearest(&agent, &args.names, true).await? {
         let Located { agent, instance } = &located;
         let deleted = agent.client.delete(&agent.context, instance.id).await;
         deleted.map_err(|err| agent.wrap_error(err))?;
