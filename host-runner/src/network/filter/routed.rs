@@ -41,7 +41,8 @@ pub fn render(plan: &NetworkPlan) -> Table {
         (FirewallDirection::Out, "iifname"),
     ] {
         let name = direction_name(direction);
-        let mut dispatch = format!("    {device} != \"{INTERFACE_PREFIX}*\" accept\n");
+        let mut dispatch =
+            format!("    {device} != \"{INTERFACE_PREFIX}*\" ct status & dnat != dnat accept\n");
         dispatch += &known_connections(direction);
         add_denial_chains(&mut table, direction);
         for (nic, policy) in filtered_nics(plan) {
@@ -55,6 +56,15 @@ pub fn render(plan: &NetworkPlan) -> Table {
                 "    {device} \"{}\" goto {chain}",
                 tap_name(nic.address)
             );
+            if direction == FirewallDirection::In {
+                // When the host itself uses a port forward, the output hook still reports the interface from
+                // before the DNAT.
+                let _ = writeln!(
+                    dispatch,
+                    "    ct status dnat ip daddr {} goto {chain}",
+                    nic.address
+                );
+            }
         }
         table.add_chain(&format!("{name}bound"), &dispatch);
     }

@@ -186,6 +186,12 @@ fn first_matching_rule_decides_and_replies_pass() {
         json!({"direction": "out", "action": "accept", "protocol": "udp", "cidr": "192.0.2.0/24"}),
     ];
     let own = json!({"inbound_policy": "drop", "outbound_policy": "reject", "rules": rules});
+    let private_forward = pool.plan.nics[0].forwards[0];
+    pool.plan.nics[0].forwards.push(PortForward {
+        guest: 82,
+        host: 20_082,
+        ..private_forward
+    });
     pool.set_rules(&json!({}), &own);
     let [guest, peer] = &pool.guests;
     let _listeners = [80, 81, 82, 8200].map(|port| listen(guest, port));
@@ -197,6 +203,12 @@ fn first_matching_rule_decides_and_replies_pass() {
         );
         assert_dropped(from, "10.77.1.1:82");
     }
+    shell(
+        &pool.host,
+        "echo 1 >/proc/sys/net/ipv4/conf/pond77-1-1/route_localnet",
+    );
+    assert_connects(&pool.host, "127.0.0.1:20001");
+    assert_dropped(&pool.host, "127.0.0.1:20082");
     assert_connects(peer, "[fd77::1:1]:8200");
     assert_dropped(peer, "[fd77::1:1]:80");
 
