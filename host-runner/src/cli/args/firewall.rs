@@ -157,7 +157,7 @@ pub struct FirewallAddArgs {
     #[arg(long, value_name = "TEXT")]
     pub comment: Option<String>,
 
-    /// Give the rule this number, instead of adding it at the end
+    /// Give the rule this number, instead of appending it
     #[arg(long, value_name = "NUMBER")]
     pub position: Option<NonZeroUsize>,
 
