@@ -20,7 +20,7 @@ use crate::guest_console::run_in_guest;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Joins the hosts to a pool, in which they are named `machine-1` and upwards. Returns their switch.
+/// Joins the hosts to a pool, in which the second is named `machine-2`. Returns their switch.
 async fn connect(hosts: &[AgentHost]) -> TestHost {
     let switch = TestHost::new().expect("switch is created");
     let connected = switch.act_as_switch(hosts.iter().map(|host| &host.netns));
@@ -135,7 +135,7 @@ async fn newer_agent_is_installed_only_from_a_host_that_root_trusts() {
     });
     let _switch = connect(&hosts).await;
     let error = cli_error(&hosts[0], &["update", "start", "--no-reboot", "--yes"]);
-    assert!(error.contains("machine-1 does not trust"), "{error}");
+    assert!(error.contains("does not trust"), "{error}");
 
     let (client, context) = (&hosts[0].client, &hosts[0].context);
     let source = hosts[1].info().await.id;
@@ -209,8 +209,9 @@ async fn released_agent_is_not_updated_but_takes_instances_meanwhile() {
     );
     assert!(cli_error(&hosts[1], &["update", "preview"]).contains("predates rolling updates"));
 
-    wait_for_preview(&hosts[0], &["machine-1"]).await;
-    cli_ok(&hosts[0], &["update", "start", "machine-1", "--yes"]);
+    let coordinator = hosts[0].info().await.id.to_string();
+    wait_for_preview(&hosts[0], &[coordinator.as_str()]).await;
+    cli_ok(&hosts[0], &["update", "start", coordinator.as_str(), "--yes"]);
     let is_on_released_agent = async |hosts: &mut [AgentHost], _: usize| {
         hosts[1].wait_until_ready(id).await;
     };
