@@ -6,7 +6,7 @@ use std::path::Path;
 use api::{BackupInfo, BackupJobSet, BackupStatus, DeletedInstance, Image, Instance, Mib, RunState, Service};
 use serde::de::DeserializeOwned;
 
-use crate::support::{AgentOptions, TestAgent};
+use crate::support::{AgentOptions, BOOT_TIMEOUT, TestAgent, eventually};
 
 const USAGE: i32 = 2;
 const NOT_FOUND: i32 = 4;
@@ -259,7 +259,7 @@ mod long {
 
         succeed(
             &agent,
-            "service create shop --like web --member-port 80 --min 0 --max 2",
+            "service create shop --like web --member-port 80 --members 1",
         )
         .await;
         fail(&agent, "service rollback shop", REFUSED, "no update").await;
@@ -276,5 +276,11 @@ mod long {
         let (_, _, notices) = run(&agent, &format!("service apply {}", file.path().display())).await;
         assert!(notices.contains("up to date"), "{notices}");
         succeed(&agent, "service delete shop").await;
+        // The service is listed until its HAProxy has exited, which would otherwise outlive the agent.
+        eventually("the service is gone", BOOT_TIMEOUT, async || {
+            let listing = succeed(&agent, "service list").await;
+            listing.contains("no services").then_some(())
+        })
+        .await;
     }
 }
