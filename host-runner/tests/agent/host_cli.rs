@@ -68,7 +68,7 @@ async fn exit_status_tells_the_class_of_error() {
     let mut agent = TestAgent::start(AgentOptions::default()).await;
     for (line, expected, cause) in [
         ("ha disable", 2, "add --yes"),
-        ("pool set --virtual-ip nowhere", 2, "nowhere"),
+        ("pool set --virtual-ip nowhere", 2, "IPv4 address"),
         ("instance start web", 4, "not found on this host"),
         ("host show no/such", 4, "not found in this pool"),
         ("pool plans cancel", 4, "no plan is unfinished"),
