@@ -73,6 +73,7 @@ impl<const N: usize> Desktop<N> {
             .env("HOME", ssh_dir.parent().expect("SSH directory has a parent"))
             .env("MILLPOND_HOST", ssh(&self.hosts[0]))
             .env("HOST_RUNNER_SOCKET", ssh_dir.join("no-agent.sock"))
+            .env("HOST_RUNNER_DETAILED_EXIT_STATUS", "1")
             .env_remove("SSH_AUTH_SOCK");
         command
     }

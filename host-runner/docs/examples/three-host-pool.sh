@@ -29,7 +29,7 @@ host-runner ha enable --timeout "$TIMEOUT"
 
 # Only status 4 means that the instance does not exist. An unreachable host gives another one.
 status=0
-host-runner instance show "$INSTANCE" > /dev/null 2>&1 || status=$?
+host-runner instance show "$INSTANCE" --detailed-exit-status > /dev/null 2>&1 || status=$?
 if [ "$status" -eq 4 ]; then
   host-runner instance create "$INSTANCE" --image "$IMAGE" --on "$first" --timeout "$TIMEOUT"
 fi

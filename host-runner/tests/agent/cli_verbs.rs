@@ -16,6 +16,7 @@ const REFUSED: i32 = 5;
 async fn run(agent: &TestAgent, line: &str) -> (i32, String, String) {
     let words: Vec<&str> = line.split(' ').collect();
     let mut command = tokio::process::Command::from(agent.command(&words));
+    command.env("HOST_RUNNER_DETAILED_EXIT_STATUS", "1");
     let output = command.output().await.expect("cannot run host-runner");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let status = output.status.code().expect("host-runner was killed");

@@ -11,7 +11,10 @@ use crate::support::{AgentOptions, TestAgent};
 
 /// Runs a command line, and returns its exit status and its output: stdout on success, otherwise stderr.
 fn run(agent: &TestAgent, line: &str) -> (i32, String) {
-    let output = agent.command(&line.split(' ').collect::<Vec<_>>()).output();
+    let output = agent
+        .command(&line.split(' ').collect::<Vec<_>>())
+        .env("HOST_RUNNER_DETAILED_EXIT_STATUS", "1")
+        .output();
     let output = output.expect("cannot run host-runner");
     let text = if output.status.success() {
         output.stdout
@@ -82,6 +85,8 @@ async fn exit_status_tells_the_class_of_error() {
     }
     agent.sigkill();
     assert_eq!(run(&agent, "host list").0, 6);
+    let by_default = agent.command(&["instance", "list"]).output().unwrap();
+    assert_eq!(by_default.status.code(), Some(1));
 }
 
 #[tokio::test(flavor = "multi_thread")]

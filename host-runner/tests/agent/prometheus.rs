@@ -50,6 +50,7 @@ fn fetch(address: SocketAddr, path: &str, secret: Option<&str>) -> (u16, String)
 fn cli(agent: &TestAgent, arguments: &[&str]) -> (i32, String) {
     let output = agent
         .command(&[&["prometheus"], arguments].concat())
+        .env("HOST_RUNNER_DETAILED_EXIT_STATUS", "1")
         .output()
         .unwrap();
     (

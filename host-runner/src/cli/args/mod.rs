@@ -184,6 +184,19 @@ pub struct CommonArgs {
         help_heading = GLOBAL_HEADING
     )]
     pub log_format: LogFormat,
+
+    /// On failure, exit with a status that names the class of the error instead of 1
+    ///
+    /// 2: invalid usage or value, 3: no capacity, 4: not found, 5: refused in the current state, 6: unreachable,
+    /// 7: not permitted, 8: timed out.
+    #[arg(
+        long,
+        global = true,
+        env = "HOST_RUNNER_DETAILED_EXIT_STATUS",
+        value_parser = clap::builder::FalseyValueParser::new(),
+        help_heading = GLOBAL_HEADING
+    )]
+    pub detailed_exit_status: bool,
 }
 
 impl CommonArgs {

@@ -180,7 +180,12 @@ pub async fn run(cli: Cli) -> ExitCode {
         Ok(code) => code,
         Err(error) => {
             print_notice(&error_chain(&error));
-            exit::ExitStatus::from_error(&error).into()
+            // Opt-in, because existing scripts expect 1 for every failure.
+            if cli.common.detailed_exit_status {
+                exit::ExitStatus::from_error(&error).into()
+            } else {
+                ExitCode::FAILURE
+            }
         }
     }
 }
