@@ -39,7 +39,7 @@ from ansible.utils.unsafe_proxy import wrap_var
 
 from ..module_utils.client import Client, Json, Settings, unreachable_hosts
 from ..module_utils.errors import MillpondError
-from ..module_utils.guest_access import connection_variables
+from ..module_utils.guest_access import connection_variables, inventory_name
 
 
 class InventoryModule(BaseInventoryPlugin, Constructable):
@@ -65,14 +65,13 @@ class InventoryModule(BaseInventoryPlugin, Constructable):
 
     def _add_instances(self, instances: list[Json], settings: Settings, is_single_host: bool) -> None:
         self.inventory.add_group("millpond")
-        names = set()
+        taken = {*self.inventory.hosts, *self.inventory.groups}
         for instance in instances:
             if instance["state"] == "deleting":
                 continue
             # The list is oldest first, and the oldest instance keeps a shared name, as in the pool's DNS.
-            name = instance["spec"]["name"]
-            name = f"{name}-{instance['id']}" if name in names else name
-            names.add(name)
+            name = inventory_name(instance, taken)
+            taken.add(name)
             self._add_instance(name, _describe(instance) | connection_variables(instance, settings, is_single_host))
 
     def _add_instance(self, name: str, variables: Json) -> None:

@@ -1,13 +1,23 @@
-"""Chooses the route by which Ansible's SSH connection reaches a guest. Performs no I/O."""
+"""Chooses the name and the route by which Ansible's SSH connection reaches a guest. Performs no I/O."""
 
 from __future__ import annotations
 
 import shlex
+from collections.abc import Container
 
 from . import ssh
 from .client import Json, Settings
 
 SSH_PORT = 22
+
+
+def inventory_name(instance: Json, taken: Container[str]) -> str:
+    """Returns the instance's name, with its ID appended if the name already means something else to Ansible.
+
+    An instance's owner chooses the name, and must not receive the tasks of `localhost` or of another host.
+    """
+    name: str = instance["spec"]["name"]
+    return f"{name}-{instance['id']}" if name == "localhost" or name in taken else name
 
 
 def connection_variables(instance: Json, settings: Settings, is_on_connected_host: bool) -> Json:

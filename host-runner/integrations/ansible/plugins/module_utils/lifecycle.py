@@ -97,7 +97,7 @@ class Lifecycle:
             return
 
         if needs_stop:
-            self._replace_spec_while_stopped(current, spec, restore_power=was_running and should_run)
+            self._replace_spec_while_stopped(current, restore_power=was_running and should_run)
         elif spec != current["spec"]:
             self._replace_spec(current, spec)
         is_running = was_running and not needs_stop
@@ -119,14 +119,15 @@ class Lifecycle:
         body = {"generation": current["generation"] + 1, "spec": spec, "start": False}
         self._change("PUT", current, "", body, {"If-Match": "*"})
 
-    def _replace_spec_while_stopped(self, current: Json, spec: Json, restore_power: bool) -> None:
+    def _replace_spec_while_stopped(self, current: Json, restore_power: bool) -> None:
         if current["wanted_running"]:
             self._change("POST", current, "/stop", self._stop_request())
-        self._wait(current, "stop", _is_stopped)
         try:
-            self._replace_spec(current, spec)
-        except ApiError:
-            # A refused change must not leave the guest down.
+            # A stop applies pending hardware, which changes the spec and its generation.
+            stopped = self._wait(current, "stop", _is_stopped)
+            self._replace_spec(stopped, specs.merge(stopped["spec"], self._options))
+        except MillpondError:
+            # A failed change must not leave the guest down.
             if restore_power:
                 self._change("POST", current, "/start")
             raise
@@ -167,12 +168,13 @@ class Lifecycle:
                 raise
         self._instance = None
 
-    def _wait(self, instance: Json, goal: str, is_done: Callable[[Json], bool]) -> None:
+    def _wait(self, instance: Json, goal: str, is_done: Callable[[Json], bool]) -> Json:
         while True:
             try:
-                self._instance = latest = self._client.request("GET", f"/v1/instances/{instance['id']}")
+                latest: Json = self._client.request("GET", f"/v1/instances/{instance['id']}")
+                self._instance = latest
                 if is_done(latest):
-                    return
+                    return latest
                 status = f"it is {latest['state']}" + (f": {latest['failure']['message']}" if latest.get("failure") else "")
             except ApiError as error:
                 if error.code != "unreachable":

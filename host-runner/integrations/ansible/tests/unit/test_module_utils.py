@@ -11,7 +11,7 @@ from unittest import mock
 from plugins.module_utils import lifecycle, spec, ssh
 from plugins.module_utils.client import Client, Json, Settings, unreachable_hosts
 from plugins.module_utils.errors import ApiError, MillpondError
-from plugins.module_utils.guest_access import connection_variables
+from plugins.module_utils.guest_access import connection_variables, inventory_name
 
 
 def options(**given: Any) -> Json:
@@ -53,6 +53,10 @@ class GuestAccessTest(unittest.TestCase):
         jump_host = last_option.split()[-1] if last_option.startswith("ProxyCommand=") else None
         return variables["ansible_host"], variables["ansible_port"], jump_host
 
+    def test_instance_cannot_take_the_name_of_another_host(self) -> None:
+        names = [inventory_name(instance(spec={"name": name}), {"nas"}) for name in ["web", "nas", "localhost"]]
+        self.assertEqual(names, ["web", "nas-7", "localhost-7"])
+
     def test_each_kind_of_address_has_its_route(self) -> None:
         forward = {"ports": [{"guest": 80, "host": 20080}, {"guest": 22, "host": 20022}]}
         on_lan = forward | {"lan_address": "192.0.2.7"}
@@ -91,7 +95,7 @@ class SpecTest(unittest.TestCase):
 
 class LifecycleTest(unittest.TestCase):
     def run_module(self, responses: list[Any], hosts: list[Json], **given: Any) -> Json:
-        client = mock.create_autospec(Client, instance=True)
+        self.client = client = mock.create_autospec(Client, instance=True)
         client.request.side_effect, client.hosts.return_value = responses, hosts
         run = lifecycle.Lifecycle(client, options(**given), is_check_mode=False)
         with mock.patch("time.sleep"):
@@ -114,6 +118,18 @@ class LifecycleTest(unittest.TestCase):
         waking = ApiError("insufficient_memory", "", {"why": "waking"})
         result = self.run_module([[deleting], deleting, gone, waking, instance(id="8")], [], image="a")
         self.assertEqual((result["changed"], result["instance"]["id"]), (True, "8"))
+
+    def test_resize_builds_on_the_spec_that_the_stop_left(self) -> None:
+        stopped = instance(state="stopped", generation=2, spec={"image": "a", "hardware": {}})
+        self.run_module([[instance(generation=1)], stopped, stopped, stopped, stopped], [], vcpus=2, allow_restart=True, stop_timeout=1)
+        body = self.client.request.call_args_list[3].args[2]
+        self.assertEqual((body["generation"], body["spec"]), (3, {"image": "a", "hardware": {}, "vcpus": 2}))
+
+    def test_resize_that_times_out_starts_the_instance_again(self) -> None:
+        responses = [[instance()], *[instance(state="stopping")] * 3]
+        with self.assertRaisesRegex(MillpondError, "timed out"):
+            self.run_module(responses, [], vcpus=2, allow_restart=True, stop_timeout=1, wait_timeout=0)
+        self.assertEqual(self.client.request.call_args.args[:2], ("POST", "/v1/instances/7/start"))
 
     def test_wait_survives_an_outage_but_not_a_failure_or_its_deadline(self) -> None:
         failed = instance(state="failed", failure={"message": "no kernel"})
