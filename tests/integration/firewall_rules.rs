@@ -49,6 +49,12 @@ mod long {
         let id = id.await;
         let instance = host.wait_until_ready(id).await;
         let mut guest = host.shell(id).await;
+        // The login prompt does not wait for DHCP.
+        run_in_guest(
+            &mut guest,
+            "until grep -qs nameserver /etc/resolv.conf; do sleep 1; done",
+        )
+        .await;
         let resolved = run_in_guest(
             &mut guest,
             &format!("ip address add {LAN_ADDRESS}/24 dev eth1; nslookup web-1"),

@@ -73,7 +73,7 @@ it('does not overwrite rules that someone else has changed', async () => {
   await platform.call('firewall_set', { machine, instance: id, request: { firewall: NO_FIREWALL } });
   await user.click(form.getByRole('button', { name: 'Add rule' }));
   expect(await screen.findAllByText(/Someone else has changed these firewall rules/)).not.toHaveLength(0);
-  expect((await platform.call('firewall_get', { machine, instance: id })).firewall.rules).toEqual([]);
+  expect((await session.platform.call('firewall_get', { machine, instance: id })).firewall.rules).toEqual([]);
 });
 
 it('shows the policy that an instance inherits from its group', async () => {
