@@ -140,12 +140,11 @@ mod long {
         drop(nut);
 
         let _nut = NutServer::start(&host.netns, "127.0.0.1");
+        // The driver reports `OL` before it has read its file.
         let is_online = async || {
-            host.client
-                .ups(&host.context)
-                .await
-                .ok()
-                .filter(|ups| ups.state == Some(UpsState::Online))
+            host.client.ups(&host.context).await.ok().filter(|ups| {
+                ups.state == Some(UpsState::Online) && ups.charge_percent.is_some() && ups.runtime_s.is_some()
+            })
         };
         let online = wait_until_async("contact is restored", SETTLE_TIMEOUT, is_online)
             .await
