@@ -39,7 +39,7 @@ mod long {
             .computed("Debian 12", || debian_release_of(SUITE))
     }
 
-    /// Returns a Debian system with cloud-init and all the packages that PostgreSQL and Spark need.
+    /// Returns a Debian system with cloud-init and all the packages that Postgres and Spark need.
     fn recipe() -> DebianRecipe {
         let changes = include_str!("stack_guests/image.sh");
         DebianRecipe {

@@ -58,7 +58,7 @@ async fn check_plan(desktop: &TestDesktop, plan: Uuid) -> PlanValidity {
 
 #[tokio::test]
 async fn drain_plan_is_valid_until_its_instance_changes() {
-    let pool = two_host_pool().await;
+    let pool = Box::pin(two_host_pool()).await;
     let desktop = &pool.fixture.desktop;
     let created: Instance = desktop
         .call(create_command(Some(pool.local)))
@@ -127,7 +127,7 @@ async fn drain_plan_is_valid_until_its_instance_changes() {
 
 #[tokio::test]
 async fn drain_onto_busy_host_requires_cpu_overcommit() {
-    let pool = two_host_pool().await;
+    let pool = Box::pin(two_host_pool()).await;
     let desktop = &pool.fixture.desktop;
     let created: Instance = desktop
         .call(create_command(Some(pool.local)))
@@ -216,7 +216,7 @@ async fn single_host_is_unrecoverable_but_raises_no_reserve_warning() {
 
 #[tokio::test]
 async fn two_hosts_with_spare_capacity_tolerate_one_failure() {
-    let pool = two_host_pool().await;
+    let pool = Box::pin(two_host_pool()).await;
     let desktop = &pool.fixture.desktop;
     desktop
         .call::<Instance>(create_command(Some(pool.boreas)))
@@ -244,7 +244,7 @@ async fn two_hosts_with_spare_capacity_tolerate_one_failure() {
 
 #[tokio::test]
 async fn instance_that_consumes_failover_reserve_is_flagged() {
-    let pool = two_host_pool().await;
+    let pool = Box::pin(two_host_pool()).await;
     let desktop = &pool.fixture.desktop;
     // Each host reports 4 GiB free. With another 3 GiB allocated on boreas, the local instance could not fail
     // over to it.
