@@ -80,7 +80,8 @@ fn is_allowed(role: UserRole, (method, route): &Route) -> bool {
         "/screen",
         "/snapshots/",
     ]) && !has_any(&["/clone"]);
-    let is_managing = route == "/v1/instances/{id}" || has_any(&["/reset", "hardware", "/clone"]);
+    let is_managing =
+        route == "/v1/instances/{id}" || has_any(&["/reset", "hardware", "/clone", "/firewall"]);
     match role {
         UserRole::Viewer => is_reading,
         UserRole::Operator => is_reading || is_operating || has_any(&["/snapshot-schedule"]),
