@@ -69,7 +69,7 @@ describe.each(LANGUAGES)('in $name', ({ tag }) => {
       ['迁移 shop', i18next.t('palette.migrate', shop)],
       ['snapshot shop', i18next.t('palette.instance.snapshots', shop)],
       ['快照 shop', i18next.t('palette.instance.snapshots', shop)],
-      ['firewall shop', i18next.t('palette.instance.network', shop)],
+      ['firewall shop', i18next.t('palette.instance.firewall', shop)],
       ['restore shop', i18next.t('palette.instance.backups', shop)],
       ['load balancer shop', i18next.t('palette.service', shop)],
       ['shutdown shop', i18next.t('palette.act', { ...shop, action: i18next.t('action.stop') })],

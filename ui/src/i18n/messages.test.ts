@@ -48,7 +48,7 @@ describe('message catalogues', () => {
   });
 
   it('leave only proper names and units untranslated', () => {
-    const allowed = ['Millpond', 'NFS', 'SMB', 'Ceph', 'RBD', 'Tiny', 'Linux', 'QEMU', 'microVM', 'CPU', 'vCPU', 'GiB', 'W', 'Docker', 'Windows', 'UEFI', 'TPM', 'VirtIO', 'SCSI', 'SATA', 'IDE', 'USB', 'PCI', 'TCP', 'UDP', 'ICMP'];
+    const allowed = ['Millpond', 'NFS', 'SMB', 'Ceph', 'RBD', 'Tiny', 'Linux', 'QEMU', 'microVM', 'CPU', 'vCPU', 'GiB', 'W', 'Docker', 'Windows', 'UEFI', 'TPM', 'VirtIO', 'SCSI', 'SATA', 'IDE', 'USB', 'PCI', 'TCP', 'UDP', 'ICMP', 'Prometheus'];
     for (const [key, text] of Object.entries(zhCN)) {
       if (/\p{Script=Han}/u.test(text)) continue;
       const latinWords = text.replace(/\{\{.*?\}\}/g, '').match(/\p{Letter}+/gu) ?? [];
