@@ -60,3 +60,15 @@ test('the Install button of the “Add host” dialog is visible without scrolli
   await page.locator('dialog').evaluate((dialog) => dialog.scrollTo(0, 0));
   await expect(page.getByRole('button', { name: 'Install', exact: true })).toBeInViewport({ ratio: 1 });
 });
+
+test('fixed columns leave room for the names of instances at every width', async ({ page, context }) => {
+  await serveTestPage(context);
+  // Its instances have groups, replicas and backups.
+  await openScene(page, 'firewall');
+  await page.getByRole('navigation', { name: 'Main navigation' }).getByRole('link', { name: /^Instances/ }).click();
+  for (let width = 800; width <= 1400; width += 40) {
+    await page.setViewportSize({ width, height: 800 });
+    const box = await page.getByRole('columnheader', { name: 'Name' }).boundingBox();
+    expect(box?.width, `at ${String(width)} px`).toBeGreaterThan(120);
+  }
+});

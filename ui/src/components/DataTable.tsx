@@ -1,6 +1,6 @@
 // The table used by every page: sortable, virtualized, and optionally with multi-selection.
 
-import { memo, useId, useMemo, useState, type KeyboardEvent, type MouseEvent, type ReactNode } from 'react';
+import { memo, useId, useMemo, useState, type CSSProperties, type KeyboardEvent, type MouseEvent, type ReactNode } from 'react';
 
 import { rowIndexAfterKey, selectAllRows, selectionModeFor, selectRow, type RowSelection } from '../domain/selection';
 import { nextSortOrder, sortRows, type SortableColumn, type SortOrder } from '../domain/table';
@@ -104,13 +104,14 @@ export function DataTable<Row>({ label, rows: unsorted, rowId, columns, empty, i
 
   const isAllSelected = rows.length > 0 && selection?.value.ids.size === rows.length;
   const activeId = selection?.value.focused;
-  const minWidth = columns.filter(({ optional }) => !optional).reduce((sum, { width }) => sum + (width ?? FLEXIBLE_COLUMN_MIN_PX), selection ? CHECKBOX_COLUMN_PX : 0);
+  const minWidthOf = (shown: readonly Column<Row>[]) => `${String(shown.reduce((sum, { width }) => sum + (width ?? FLEXIBLE_COLUMN_MIN_PX), selection ? CHECKBOX_COLUMN_PX : 0))}px`;
+  const minWidths = { '--min-width': minWidthOf(columns), '--narrow-min-width': minWidthOf(columns.filter(({ optional }) => !optional)) } as CSSProperties;
   return (
     <div ref={scrollerRef} className={styles.scroller}>
       {/* eslint-disable-next-line jsx-a11y/no-noninteractive-element-interactions */}
       <table
         className={styles.table}
-        style={{ minWidth }}
+        style={minWidths}
         aria-label={label}
         aria-rowcount={rows.length + 1}
         // Keyboard users need a focus stop to scroll the table, even if it contains no control.

@@ -66,7 +66,8 @@ export function useInstanceColumns(rows: readonly InstanceRowData[], showsHost: 
       hasGroups && { id: 'group', label: t('list.column.group'), width: 88, sortKey: ({ group }) => group, cell: ({ group }) => <span data-tip={group}>{group}</span> },
       { id: 'cpu', label: t('list.column.cpu'), width: 110, sortKey: ({ cpuShare }) => cpuShare, descendingFirst: true, cell: (row) => <CpuCell row={row} /> },
       size('memory', ({ instance }) => instance.spec.memory_mib),
-      size('disk', ({ instance }) => totalDiskMib(instance.spec)),
+      // With all of these, the table would not fit a window of the default size.
+      !(hasGroups && hasReplicas && hasBackups) && size('disk', ({ instance }) => totalDiskMib(instance.spec)),
       hasReplicas && {
         id: 'ha',
         label: t('list.column.ha'),
