@@ -119,7 +119,6 @@ mod long {
         wait_for_series(&atlas, "millpond_peer_up{", r#"name="machine-2"} 1"#).await;
 
         borea.agent.kill();
-        wait_for_series(&atlas, "millpond_peer_up{", r#"name="machine-2"} 0"#).await;
         let refused = run_ansible(&atlas, &token, &format!("{MODULE} 'name=web image=tiny-linux'"));
         let message = String::from_utf8_lossy(&refused.stdout);
         assert!(

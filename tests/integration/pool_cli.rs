@@ -270,6 +270,7 @@ mod long {
         desktop.fail("host show borea", 6, "not on the cluster network");
         desktop.add(borea, "borea");
         wait_for_peers(borea, 1).await;
+        wait_for_peers(atlas, 1).await;
         desktop.succeed(&format!("host remove borea --yes --host {}", ssh(borea)));
         assert_eq!(member_count(borea).await, 1);
         wait_for_peers(atlas, 0).await;
