@@ -134,6 +134,8 @@ missing_packages() {
   has guestfish || echo guestfish
   compgen -G '/usr/lib*/*/guestfs/supermin.d/packages-xfs' >/dev/null || echo libguestfs-xfs
   compgen -G '/boot/vmlinuz-*' >/dev/null || { grep -q '^ID=ubuntu' /etc/os-release && echo linux-image-generic || echo linux-image-amd64; }
+  # Finds use of freed memory in QEMU.
+  has valgrind || echo valgrind
   # A NUT server with a simulated UPS.
   [ -x /lib/nut/dummy-ups ] || echo nut-server
   # The real clients of the integrations.

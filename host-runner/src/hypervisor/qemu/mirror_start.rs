@@ -62,19 +62,31 @@ impl Qmp {
         if !can_miss_writes(self.version().await?) {
             return self.execute(OPERATION, "blockdev-mirror", arguments).await;
         }
-        write_private(&marker.0, b"")?;
-        let started = self.with_timeout(PAUSE_TIMEOUT, async |qmp| {
-            qmp.pause_and_start_mirror(arguments).await
-        });
-        let started = started.await;
-        self.cont().await?;
-        marker.clear()?;
-        started
+        let start = async |qmp: &mut Self| qmp.start_mirror_and_scan(arguments).await;
+        self.with_guest_paused(marker, PAUSE_TIMEOUT, start).await
     }
 
-    async fn pause_and_start_mirror(&mut self, arguments: Value) -> Result<(), HypervisorError> {
-        // `stop` returns only after all requests in flight have completed.
-        self.execute(OPERATION, "stop", json!({})).await?;
+    /// Runs `commands` while the guest is paused and has no disk request in flight, and then resumes it.
+    /// `timeout` applies to each command.
+    pub(super) async fn with_guest_paused(
+        &mut self,
+        marker: &PauseMarker,
+        timeout: Duration,
+        commands: impl AsyncFnOnce(&mut Self) -> Result<(), HypervisorError>,
+    ) -> Result<(), HypervisorError> {
+        write_private(&marker.0, b"")?;
+        let outcome = self.with_timeout(timeout, async |qmp| {
+            // `stop` returns only after all requests in flight have completed.
+            qmp.execute("pause the guest", "stop", json!({})).await?;
+            commands(qmp).await
+        });
+        let outcome = outcome.await;
+        self.cont().await?;
+        marker.clear()?;
+        outcome
+    }
+
+    async fn start_mirror_and_scan(&mut self, arguments: Value) -> Result<(), HypervisorError> {
         self.execute(OPERATION, "blockdev-mirror", arguments).await?;
         let deadline = Instant::now() + PAUSE_TIMEOUT;
         while self.is_any_mirror_scanning().await? {

@@ -26,6 +26,7 @@ mod hotplug;
 mod links;
 mod machine_type;
 mod migration;
+mod mirror_cancel;
 mod mirror_start;
 mod nbd_export;
 mod nic_placement;

@@ -18,6 +18,7 @@ use uuid::Uuid;
 
 use super::block_nodes::{FILTER_DRIVER, active_layer, filter_name, root_node};
 use super::migration::{PhaseProgress, command_error, connect, percent};
+use super::mirror_cancel::{BlockJob, ON_ERROR};
 use super::mirror_start::PauseMarker;
 use super::qmp::{DISK_COMMAND_TIMEOUT, QemuRunState, Qmp};
 use crate::hypervisor::instance_dir::InstanceFiles;
@@ -37,21 +38,6 @@ const RECONNECT_FOREVER_S: i32 = i32::MAX;
 const COPY_BUFFER_BYTES: u32 = 4 << 20;
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
 const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// An entry of `query-block-jobs`.
-#[derive(Debug, Deserialize)]
-struct BlockJob {
-    #[serde(rename = "device")]
-    id: String,
-    status: String,
-    ready: bool,
-    offset: u64,
-    len: u64,
-    /// Reported since QEMU 8.2. Before that, a ready write-blocking job always is.
-    #[serde(rename = "actively-synced")]
-    is_synchronous: Option<bool>,
-    error: Option<String>,
-}
 
 /// An entry of `query-block`.
 #[derive(Debug, Deserialize)]
@@ -155,7 +141,7 @@ impl MirrorJobs {
         });
         let mirror = json!({
             "job-id": job, "device": node, "target": target, "sync": "top", "copy-mode": "write-blocking",
-            "buf-size": COPY_BUFFER_BYTES, "on-source-error": "report", "on-target-error": "report",
+            "buf-size": COPY_BUFFER_BYTES, "on-source-error": ON_ERROR, "on-target-error": ON_ERROR,
             "auto-dismiss": false,
         });
         let marker = &self.pause_marker;
@@ -181,7 +167,10 @@ impl MirrorJobs {
     /// `CommandFailed` unless all of the `expected` jobs are running.
     pub async fn progress(&mut self, expected: usize) -> Result<PhaseProgress, HypervisorError> {
         let mut jobs = self.jobs().await?;
-        let error = jobs.iter().find_map(|job| job.error.clone());
+        let error = jobs.iter().find_map(|job| {
+            let stopped = || format!("job {} has stopped on an I/O error; check the disk", job.id);
+            (job.error.clone()).or_else(|| job.has_stopped_on_error().then(stopped))
+        });
         jobs.retain(|job| !matches!(job.status.as_str(), "aborting" | "concluded"));
         if error.is_some() || jobs.len() != expected {
             let reason = error.unwrap_or_else(|| "a mirror job has ended".to_owned());
@@ -195,8 +184,8 @@ impl MirrorJobs {
         })
     }
 
-    /// Cancels the jobs, which completes any held writes, and removes what [`start`](Self::start) added.
-    /// Idempotent.
+    /// Cancels the jobs, and removes what [`start`](Self::start) added. The NBD servers must be completing
+    /// writes. Idempotent.
     pub async fn remove(&mut self, disk_count: usize) -> Result<(), HypervisorError> {
         const OPERATION: &str = "stop synchronous replication";
         let is_migrating = self.qmp.status().await? == QemuRunState::Healthy(GuestStatus::Migrating);
@@ -214,12 +203,8 @@ impl MirrorJobs {
                 return Err(command_error(OPERATION, "timed out"));
             }
             for job in jobs {
-                let (command, arguments) = match job.status.as_str() {
-                    "concluded" => ("job-dismiss", json!({ "id": job.id })),
-                    _ => ("block-job-cancel", json!({ "device": job.id, "force": true })),
-                };
                 // The job may have moved on since the query.
-                match self.qmp.execute(OPERATION, command, arguments).await {
+                match (self.qmp.cancel_write_blocking_mirror(&job, &self.pause_marker)).await {
                     Ok(()) | Err(HypervisorError::CommandFailed { .. }) => {}
                     Err(error) => return Err(error),
                 }

@@ -1,9 +1,12 @@
 //! The gate relays NBD between a guest's mirror job and its replica, and never passes on a failure by itself.
 //!
 //! QEMU acknowledges a write to the guest even if the mirror's target has failed it. So when the replica fails,
-//! hangs or fills, the gate holds the writes by not replying. It fails them only when it is released, after the
-//! cluster store has recorded the replica as stale. That takes no QMP command, so it also works while QEMU's
-//! main loop is waiting for the held writes.
+//! hangs or fills, the gate holds the writes by not replying. It is released only after the cluster store has
+//! recorded the replica as stale. That takes no QMP command, so it also works while QEMU's main loop is waiting
+//! for the held writes.
+//!
+//! A released gate confirms writes and discards them. The job then stays healthy, which lets the agent cancel it
+//! without pausing the guest.
 
 use std::convert::Infallible;
 use std::io;
@@ -131,7 +134,7 @@ pub async fn run(
         .into_inner()
         .unwrap_or_else(PoisonError::into_inner)
         .requests;
-    if let Err(error) = fail_requests(from_guest, to_guest, unsent.to_vec(), requests).await {
+    if let Err(error) = discard_requests(from_guest, to_guest, unsent.to_vec(), requests).await {
         tracing::debug!(%error, "mirror connection closed with an error");
     }
 }
@@ -142,7 +145,7 @@ pub async fn run_released(mut guest: impl AsyncRead + AsyncWrite + Unpin) -> io:
     let _client_flags = guest.read_u32().await?;
     read_go_option(&mut guest).await?;
     let (from_guest, to_guest) = split(guest);
-    fail_requests(
+    discard_requests(
         from_guest,
         to_guest,
         nbd::accept_any_export(),
@@ -275,8 +278,8 @@ async fn detect_stall(traffic: &Mutex<Traffic>) {
     }
 }
 
-/// Sends the valid `replies` that remain, and then fails every request.
-async fn fail_requests(
+/// Sends the valid `replies` that remain, and then discards every request.
+async fn discard_requests(
     mut from_guest: impl AsyncRead + Unpin,
     mut to_guest: impl AsyncWrite + Unpin,
     mut replies: Vec<u8>,
@@ -284,7 +287,7 @@ async fn fail_requests(
 ) -> io::Result<()> {
     let mut buffer = Vec::with_capacity(BUFFER_BYTES);
     loop {
-        requests.fail_all(&mut replies);
+        requests.discard_all(&mut replies);
         to_guest.write_all(&replies).await?;
         replies.clear();
         buffer.clear();
@@ -371,10 +374,10 @@ mod tests {
             assert_eq!(receive(&mut other_guest, 16).await, None, "{case}");
 
             control.release();
-            assert_eq!(receive(&mut guest, 16).await, Some(reply(2, EIO)));
-            assert_eq!(receive(&mut other_guest, 16).await, Some(reply(3, EIO)));
+            assert_eq!(receive(&mut guest, 16).await, Some(reply(2, 0)));
+            assert_eq!(receive(&mut other_guest, 16).await, Some(reply(3, 0)));
             guest.write_all(&write_request(4, 512)).await.unwrap();
-            assert_eq!(receive(&mut guest, 16).await, Some(reply(4, EIO)));
+            assert_eq!(receive(&mut guest, 16).await, Some(reply(4, 0)));
         }
     }
 
@@ -390,11 +393,11 @@ mod tests {
             assert_eq!(control.fault().await, GateFault::Stalled);
             control.release();
         };
-        assert_eq!(tokio::join!(write, release).0, Some(reply(1, EIO)));
+        assert_eq!(tokio::join!(write, release).0, Some(reply(1, 0)));
     }
 
     #[tokio::test]
-    async fn released_gate_completes_qemus_handshake_and_fails_its_writes() {
+    async fn released_gate_completes_qemus_handshake_and_confirms_its_writes() {
         let dir = tempfile::tempdir().unwrap();
         let listener = tokio::net::UnixListener::bind(dir.path().join("gate")).unwrap();
         let address = format!("nbd+unix:///?socket={}", dir.path().join("gate").display());
@@ -405,7 +408,7 @@ mod tests {
             output
         );
         let message = String::from_utf8(output.unwrap().stdout).unwrap();
-        assert_eq!(message.trim(), "write failed: Input/output error");
+        assert!(message.starts_with("wrote 1048576/1048576 bytes"), "{message}");
     }
 
     #[tokio::test(start_paused = true)]

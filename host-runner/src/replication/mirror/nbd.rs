@@ -196,14 +196,15 @@ impl Requests {
         self.in_flight.remove(&reply.cookie);
     }
 
-    /// Appends an error reply for each request that has been received in full.
-    pub fn fail_all(&mut self, replies: &mut Vec<u8>) {
+    /// Appends a reply for each request that has been received in full, as an export that discards its data
+    /// would: only reads fail.
+    pub fn discard_all(&mut self, replies: &mut Vec<u8>) {
         let receiving = self.receiving.map(|(cookie, _)| cookie);
-        self.in_flight.retain(|cookie, _| {
+        self.in_flight.retain(|cookie, read_bytes| {
             let is_incomplete = Some(*cookie) == receiving;
             if !is_incomplete && *cookie != PROBE_COOKIE {
                 replies.put_u32(REPLY_MAGIC);
-                replies.put_u32(EIO);
+                replies.put_u32(if *read_bytes == 0 { 0 } else { EIO });
                 replies.put_u64(*cookie);
             }
             is_incomplete
@@ -236,7 +237,7 @@ pub mod tests {
     }
 
     #[test]
-    fn each_write_fails_once_wherever_the_stream_is_cut() {
+    fn each_write_is_discarded_once_wherever_the_stream_is_cut() {
         let (first, second) = (write_request(1, 40), write_request(2, 3));
         let stream = [first.as_slice(), &second].concat();
         for cut in 0..stream.len() {
@@ -246,20 +247,30 @@ pub mod tests {
                 cut == 0 || requests.probe().is_none(),
                 "a probe must not split a request"
             );
-            requests.fail_all(&mut early);
+            requests.discard_all(&mut early);
             assert_eq!(
                 early,
                 if cut < first.len() {
                     Vec::new()
                 } else {
-                    reply(1, EIO)
+                    reply(1, 0)
                 }
             );
             requests.feed(&stream[cut..]).unwrap();
-            requests.fail_all(&mut late);
+            requests.discard_all(&mut late);
             assert_eq!(early.len() + late.len(), 2 * REPLY_BYTES, "cut at {cut}");
             assert!(requests.is_idle());
         }
+    }
+
+    #[test]
+    fn read_of_discarded_data_fails() {
+        let mut read = write_request(1, 512)[..REQUEST_BYTES].to_vec();
+        read[6..8].copy_from_slice(&CMD_READ.to_be_bytes());
+        let (mut requests, mut replies) = (Requests::default(), Vec::new());
+        requests.feed(&read).unwrap();
+        requests.discard_all(&mut replies);
+        assert_eq!(replies, reply(1, EIO));
     }
 
     #[test]

@@ -378,10 +378,8 @@ impl MirrorSession<'_> {
         }
     }
 
-    /// Puts a released gate in the place of one that exited with an earlier agent.
-    ///
-    /// Cancelling a job releases only its own disk. Newer QEMU releases then wait for the requests of all disks
-    /// before they accept the next command.
+    /// Puts a released gate in the place of one that exited with an earlier agent. A job cannot end safely
+    /// before QEMU has reconnected and completed its held writes.
     async fn replace_gate(
         &self,
         jobs: &mut MirrorJobs,

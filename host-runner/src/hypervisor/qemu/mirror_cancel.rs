@@ -1,0 +1,163 @@
+//! Ends a write-blocking mirror job without corrupting QEMU's heap.
+//!
+//! A job that fails or is cancelled by force frees its `in_flight_bitmap` without waiting for the guest's
+//! writes, and each write still in flight then modifies the freed memory (`mirror_run` and
+//! `active_write_settle` in `block/mirror.c` of QEMU 7.2 and 10.0). Such a job must therefore stop on errors
+//! instead of failing, and end only while its disk is drained.
+
+use serde::Deserialize;
+use serde_json::json;
+
+use super::mirror_start::PauseMarker;
+use super::qmp::{DISK_COMMAND_TIMEOUT, QemuRunState, Qmp};
+use crate::hypervisor::{GuestStatus, HypervisorError};
+
+const OPERATION: &str = "stop synchronous replication";
+/// The value of `on-source-error` and `on-target-error` with which a job never ends by itself.
+pub const ON_ERROR: &str = "stop";
+
+/// An entry of `query-block-jobs`.
+#[derive(Debug, Deserialize)]
+pub struct BlockJob {
+    #[serde(rename = "device")]
+    pub id: String,
+    pub status: String,
+    pub ready: bool,
+    pub offset: u64,
+    pub len: u64,
+    /// Reported since QEMU 8.2. Before that, a ready write-blocking job always is.
+    #[serde(rename = "actively-synced")]
+    pub is_synchronous: Option<bool>,
+    #[serde(rename = "io-status")]
+    io_status: String,
+    pub error: Option<String>,
+}
+
+impl BlockJob {
+    pub fn has_stopped_on_error(&self) -> bool {
+        self.io_status != "ok"
+    }
+}
+
+impl Qmp {
+    /// Takes the next step towards removing `job`. Its target must be completing requests.
+    pub(super) async fn cancel_write_blocking_mirror(
+        &mut self,
+        job: &BlockJob,
+        marker: &PauseMarker,
+    ) -> Result<(), HypervisorError> {
+        let cancel = |force: bool| json!({ "device": job.id, "force": force });
+        match job.status.as_str() {
+            "concluded" => {
+                return self
+                    .execute(OPERATION, "job-dismiss", json!({ "id": job.id }))
+                    .await;
+            }
+            "waiting" | "pending" | "aborting" => return Ok(()),
+            _ => {}
+        }
+        if job.ready && !job.has_stopped_on_error() {
+            // The job drains the disk before it exits.
+            return self.execute(OPERATION, "block-job-cancel", cancel(false)).await;
+        }
+        // Any other job can only be cancelled by force. From then on, new writes bypass it.
+        let force = async |qmp: &mut Self| qmp.execute(OPERATION, "block-job-cancel", cancel(true)).await;
+        if self.status().await? == QemuRunState::Healthy(GuestStatus::Running) {
+            self.with_guest_paused(marker, DISK_COMMAND_TIMEOUT, force).await
+        } else {
+            force(self).await
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    mod long {
+        use std::process::Stdio;
+        use std::time::Duration;
+
+        use tokio::process::Command;
+
+        use super::super::*;
+
+        /// QEMU is slow under Valgrind.
+        const TIMEOUT: Duration = Duration::from_secs(120);
+        const DISK_BYTES: u64 = 1 << 20;
+
+        async fn jobs(qmp: &mut Qmp) -> Vec<BlockJob> {
+            qmp.query(OPERATION, "query-block-jobs").await.unwrap()
+        }
+
+        /// Starts a write, and returns while it is in flight.
+        async fn start_write(qmp: &mut Qmp, offset: u64) {
+            let arguments = json!({ "command-line": format!("qemu-io disk \"aio_write -q {offset} 64k\"") });
+            let command = json!({ "execute": "human-monitor-command", "arguments": arguments });
+            let _output: String = qmp.call(OPERATION, &command, None).await.unwrap();
+        }
+
+        /// Cancels a job while a write waits for its slow target, and returns Valgrind's report.
+        async fn cancel_during_write(
+            sync: &str,
+            has_target_error: bool,
+            is_prepared: fn(&BlockJob) -> bool,
+        ) -> String {
+            let dir = tempfile::tempdir().unwrap();
+            let report = dir.path().join("report");
+            let slow = json!({ "driver": "null-co", "size": DISK_BYTES, "latency-ns": 2_000_000_000 });
+            let mut target = json!({ "driver": "blkdebug", "node-name": "target", "image": slow });
+            if has_target_error {
+                target["inject-error"] = json!([{ "event": "none", "iotype": "write", "once": true }]);
+            }
+            let mut qemu = Command::new("valgrind");
+            qemu.args([
+                "--undef-value-errors=no",
+                &format!("--log-file={}", report.display()),
+            ])
+            .args("qemu-system-x86_64 -M none -nodefaults -display none -qmp stdio".split(' '))
+            .args([
+                "-drive",
+                &format!("if=none,id=disk,driver=null-co,size={DISK_BYTES}"),
+            ])
+            .args(["-blockdev", &target.to_string()]);
+            let qemu = qemu.stdin(Stdio::piped()).stdout(Stdio::piped());
+            let mut qemu = qemu.kill_on_drop(true).spawn().unwrap();
+            let (read, write) = (qemu.stdout.take().unwrap(), qemu.stdin.take().unwrap());
+            let mut qmp = Qmp::negotiate(read, write, TIMEOUT).await.unwrap();
+            // At one byte per second, a full copy never becomes ready.
+            let mirror = json!({
+                "job-id": "job", "device": "disk", "target": "target", "sync": sync, "speed": 1, "buf-size": 65536,
+                "copy-mode": "write-blocking", "on-source-error": ON_ERROR, "on-target-error": ON_ERROR,
+                "auto-dismiss": false,
+            });
+            qmp.execute(OPERATION, "blockdev-mirror", mirror).await.unwrap();
+            while !jobs(&mut qmp).await.iter().all(is_prepared) {}
+
+            start_write(&mut qmp, DISK_BYTES / 2).await;
+            let marker = PauseMarker::new(dir.path());
+            while let [job] = &jobs(&mut qmp).await[..] {
+                // QEMU refuses if the job has moved on since the query.
+                let _refused = qmp.cancel_write_blocking_mirror(job, &marker).await;
+            }
+            assert_eq!(
+                qmp.status().await.unwrap(),
+                QemuRunState::Healthy(GuestStatus::Running)
+            );
+            assert!(!marker.is_set());
+            qmp.quit().await.unwrap();
+            qemu.wait().await.unwrap();
+            std::fs::read_to_string(report).unwrap()
+        }
+
+        #[tokio::test]
+        async fn no_write_touches_freed_memory_in_any_state_of_the_job() {
+            for report in [
+                cancel_during_write("none", false, |job| job.ready).await,
+                cancel_during_write("full", false, |job| job.offset > 0).await,
+                cancel_during_write("full", true, |job| job.offset > 0).await,
+            ] {
+                assert!(report.contains("ERROR SUMMARY"), "{report}");
+                assert!(!report.contains("bitmap_"), "{report}");
+            }
+        }
+    }
+}
