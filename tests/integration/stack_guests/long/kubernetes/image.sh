@@ -4,7 +4,7 @@ rm -f etc/resolv.conf
 cp /etc/hosts /etc/resolv.conf etc/
 printf '#!/bin/sh\nexit 101\n' | install /dev/stdin usr/sbin/policy-rc.d
 chroot . apt-get -q update
-DEBIAN_FRONTEND=noninteractive chroot . apt-get -qy --no-install-recommends install cloud-init netplan.io procps \
+DEBIAN_FRONTEND=noninteractive chroot . apt-get -qy --no-install-recommends install cloud-init e2fsprogs netplan.io procps \
   ca-certificates containerd containernetworking-plugins curl etcd-client etcd-server iptables nftables openssl
 rm usr/sbin/policy-rc.d
 chroot . systemctl -q disable etcd e2scrub_reap.service
