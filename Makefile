@@ -56,6 +56,28 @@ rm -rf $(BUILT)/packages/programs/man
 $(BUILT)/packages/programs/host-runner man $(BUILT)/packages/programs/man
 endef
 
+# Lints and builds all targets together, so that the agent and the app that the tests start come from the same build as the tests.
+# The wrapper stays exported, because later cargo commands would otherwise build everything again.
+BUILD_TESTED = export RUSTC_WORKSPACE_WRAPPER='$(CURDIR)/tests/rustc-with-clippy' && $(CARGO) build $(TESTED) --all-targets
+
+# Checks formatting, lints and types. The argument is the command that lints the Rust code. It handles the workspace's crates mostly
+# one after the other, which leaves a core for the UI's checks.
+define CHECK_WITH
+echo '== formatting'
+$(CARGO) fmt --all --check
+$(CARGO) fmt --manifest-path $(PROVIDER_DIR)/Cargo.toml --check
+echo '== lints, and types of the UI'
+{
+	npm --prefix ui run --silent typecheck
+	npm --prefix ui run --silent lint
+	npm --prefix tests/e2e run --silent typecheck
+} &
+status=0
+$(1) || status=$$?
+wait $$!
+[ $$status = 0 ]
+endef
+
 # Lints and unit-tests the OpenTofu provider, and builds it for the integration tests.
 define CHECK_PROVIDER
 $(CARGO) clippy $(PROVIDER) --all-targets -- -D warnings
@@ -132,11 +154,9 @@ gallery: ## Screenshot every UI view in both sizes, languages and themes: target
 
 test: ## Run all checks and tests as CI does; slow tests run only if their inputs changed, or with LAB=all: make test [LAB=all]
 	tests/setup.sh test
-	# Before the lints, because the app's build script builds the UI again whenever the module changes.
+	# First, because the app's build script builds the UI again whenever the module changes.
 	$(MAKE) --no-print-directory practice
-	$(MAKE) --no-print-directory check
-	# Build all targets together, so that the agent and the app that the tests start come from the same build as the tests.
-	$(CARGO) build $(TESTED) --all-targets
+	$(call CHECK_WITH,$(BUILD_TESTED))
 	echo '== UI: unit tests'
 	npm --prefix ui run --silent test
 	echo '== UI: browser tests against the real backend'
@@ -155,28 +175,15 @@ test-long: practice ## Run the tests that `make test` omits (about an hour): lar
 test-opentofu: ## Run only the tests of the OpenTofu provider, which are part of `make test-long`
 	tests/setup.sh test-long
 	$(CHECK_PROVIDER)
-	$(CARGO) build $(TESTED) --all-targets
+	$(BUILD_TESTED)
 	$(RUN_TESTS) $(NEXTEST) $(TESTED) --profile long -E 'test(/^opentofu::/)'
 
 check: ## Check formatting, lints and types without running tests
-	echo '== formatting'
-	$(CARGO) fmt --all --check
-	$(CARGO) fmt --manifest-path $(PROVIDER_DIR)/Cargo.toml --check
-	echo '== lints, and types of the UI'
-	# Clippy checks the workspace's crates mostly one after the other, which leaves a core for the UI's checks.
-	{
-		npm --prefix ui run --silent typecheck
-		npm --prefix ui run --silent lint
-		npm --prefix tests/e2e run --silent typecheck
-	} &
-	status=0
-	$(CARGO) clippy $(TESTED) --all-targets -- -D warnings || status=$$?
-	wait $$!
-	exit $$status
+	$(call CHECK_WITH,$(CARGO) clippy $(TESTED) --all-targets -- -D warnings)
 
 chaos: ## Fail the hosts of a real pool in turn and check that an instance never runs twice or loses a write: make chaos [SEEDS=10] [FROM=1] [JOBS=3]
 	tests/setup.sh test-long
-	$(CARGO) build $(TESTED) --all-targets
+	$(BUILD_TESTED)
 	SEEDS='$(or $(SEEDS),10)' FROM='$(or $(FROM),1)' $(CARGO) test $(TESTED) -p tests --test integration -- --exact --nocapture \
 		chaos::protected_instance_never_runs_twice_and_always_recovers
 	SEEDS='$(or $(SEEDS),10)' FROM='$(or $(FROM),1)' $(CARGO) test $(TESTED) -p tests --test integration -- --nocapture --test-threads 1 \
@@ -184,7 +191,7 @@ chaos: ## Fail the hosts of a real pool in turn and check that an instance never
 
 sequences: ## Run random sequences of migrations, failures and restores on real agents, checked against a model: make sequences [SEEDS=200] [FROM=1]
 	tests/setup.sh test
-	$(CARGO) build $(TESTED) --all-targets
+	$(BUILD_TESTED)
 	SEEDS='$(or $(SEEDS),200)' FROM='$(or $(FROM),1)' JOBS=$$((4 * $$(nproc))) $(CARGO) test $(TESTED) --test integration -- --exact --nocapture \
 		data_safety::sequences::random_sequences_preserve_the_invariants
 
