@@ -169,8 +169,8 @@ pub enum AppError {
         reason: String,
     },
     /// A guest's keys and ids could not be removed for a snapshot, or restored after it.
-    #[error("cannot exclude the instance's keys and identity from the snapshot: {reason}")]
-    GeneralizeFailed { reason: String },
+    #[error(transparent)]
+    GeneralizeFailed(#[from] api::generalize::GeneralizeError),
     #[error("cannot find SSH keys: this user has no home directory")]
     NoHomeDir,
     /// The user has no SSH key, and generating one failed.
@@ -279,7 +279,7 @@ impl AppError {
             Self::UserNotSaved => self.with_code(ErrorCode::ProtocolViolation),
             Self::WakeOnLan(_) => self.with_code(ErrorCode::Unreachable).with("why", "wake"),
             Self::UploadFailed { .. } => self.with_code(ErrorCode::Unreachable).with("why", "file"),
-            Self::GeneralizeFailed { .. } => self.with_code(ErrorCode::Unreachable).with("why", "identity"),
+            Self::GeneralizeFailed(_) => self.with_code(ErrorCode::Unreachable).with("why", "identity"),
             Self::KeyInstallFailed { .. } => self
                 .with_code(ErrorCode::AuthenticationFailed)
                 .with("why", "key_not_kept"),

@@ -7,6 +7,7 @@
 //! - [`schedule`]: when recurring jobs run.
 //! - [`planner_input`]: conversion of wire types to the planner's inventory.
 //! - [`admission`], [`failover_rules`]: decisions that the agent makes and clients predict.
+//! - [`guest_ssh`], [`generalize`]: scripts that clients run in a guest.
 //!
 //! The whole crate compiles on every desktop platform.
 
@@ -18,6 +19,8 @@ pub mod contract_1;
 mod deprecated;
 pub mod error;
 pub mod failover_rules;
+pub mod generalize;
+pub mod guest_ssh;
 pub mod ingress;
 pub mod magic_packet;
 pub mod membership;

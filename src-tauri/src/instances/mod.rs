@@ -3,7 +3,6 @@
 
 pub(crate) mod batch;
 pub(crate) mod export;
-pub(crate) mod generalize;
 pub(crate) mod hardware;
 pub(crate) mod migration;
 pub(crate) mod pending_creates;

@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::client::{Client, ClientError, RequestContext};
+use api::generalize::IdentityStash;
 use api::{CloneInstance, Instance, TakeSnapshot};
 use uuid::Uuid;
 
 use crate::app::App;
 use crate::contract::SnapshotAction;
 use crate::error::AppError;
-use crate::instances::generalize::IdentityStash;
+use crate::ssh::guest_ssh::GuestSsh;
 
 /// Maximum time to wait for a snapshot to complete.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -68,7 +69,8 @@ pub(crate) async fn perform(
             memory,
         } => take(name, false, memory).await.map_err(agent_error),
         SnapshotAction::Take { name, .. } => {
-            let stash = IdentityStash::create(app, instance).await?;
+            let ssh = GuestSsh::for_instance(app, instance).await?;
+            let stash = IdentityStash::create(ssh.command()).await?;
             let result = match take(name, true, false).await {
                 Ok(pending) => wait_for_snapshot(&client, context, pending).await,
                 Err(error) => Err(error),

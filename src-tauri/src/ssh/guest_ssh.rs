@@ -2,10 +2,11 @@
 //! and smart cards work.
 
 use std::path::PathBuf;
-use std::process::{Output, Stdio};
+use std::process::Stdio;
 use std::sync::Arc;
 
 use api::client::ssh::SshOptions;
+use api::guest_ssh::UNATTENDED_OPTIONS;
 use tokio::process::{Child, Command};
 use uuid::Uuid;
 
@@ -43,34 +44,32 @@ impl GuestSsh {
         })
     }
 
+    /// Returns the `ssh` command line, up to the command to run in the guest.
+    pub(crate) fn command(&self) -> Command {
+        let mut ssh = Command::new(ssh_program());
+        for option in UNATTENDED_OPTIONS {
+            ssh.args(["-o", option]);
+        }
+        // Store the host key under the instance id, because port numbers are reused.
+        ssh.args(["-o", &format!("HostKeyAlias={}", self.instance)]);
+        ssh.args(["-T", "-p", &self.port, &self.destination]);
+        ssh
+    }
+
     /// Starts `script` in the guest's shell with stdin, stdout and stderr piped. Dropping the returned child
     /// kills `ssh`.
     ///
     /// # Errors
     /// Returns `File` if `ssh` cannot be started.
     pub(crate) fn spawn(&self, script: &str) -> Result<Child, AppError> {
-        let program = ssh_program();
-        let mut ssh = Command::new(&program);
-        // Store the host key under the instance id, because port numbers are reused.
-        let host_key_alias = format!("HostKeyAlias={}", self.instance);
-        for option in [
-            "BatchMode=yes",
-            "StrictHostKeyChecking=accept-new",
-            "ConnectTimeout=15",
-            "ServerAliveInterval=10",
-            "ServerAliveCountMax=3",
-            "ClearAllForwardings=yes",
-            &host_key_alias,
-        ] {
-            ssh.args(["-o", option]);
-        }
-        ssh.args(["-T", "-p", &self.port, &self.destination, script]);
+        let mut ssh = self.command();
+        ssh.arg(script);
         ssh.stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
         ssh.kill_on_drop(true)
             .spawn()
-            .map_err(|err| AppError::file("read", &program, err))
+            .map_err(|err| AppError::file("read", ssh_program(), err))
     }
 }
 
@@ -78,11 +77,4 @@ impl GuestSsh {
 pub(crate) fn ssh_program() -> PathBuf {
     let options = SshOptions::from_environment();
     options.ssh_program.unwrap_or_else(|| "ssh".into())
-}
-
-/// Returns the last non-empty line of a process's stderr.
-pub(crate) fn last_error_line(output: &Output) -> String {
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    let last = stderr.lines().rfind(|line| !line.trim().is_empty());
-    last.unwrap_or("no error output").trim().to_owned()
 }

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use api::guest_ssh::last_error_line;
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::ChildStdin;
@@ -17,7 +18,7 @@ use uuid::Uuid;
 use crate::app::App;
 use crate::contract::{FileUpload, UiEvent, UploadOutcome};
 use crate::error::AppError;
-use crate::ssh::guest_ssh::{self, GuestSsh, last_error_line};
+use crate::ssh::guest_ssh::{self, GuestSsh};
 use crate::user_path::expand_tilde;
 
 const CONCURRENT_UPLOADS_MAX: usize = 16;

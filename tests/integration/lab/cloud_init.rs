@@ -376,7 +376,6 @@ fn test_inputs() -> TestInputs {
             file!(),
             "src-tauri/src/instances/update.rs",
             "src-tauri/src/ssh/guest_ssh.rs",
-            "src-tauri/src/instances/generalize.rs",
             "src-tauri/src/instances/mod.rs",
             "src-tauri/src/ssh/default_login.rs",
             "src-tauri/src/instances/snapshots.rs",

@@ -4,18 +4,16 @@
 //! The guest holds the files in memory meanwhile, and restores them even if the connection drops. If it loses
 //! power during that time, it regenerates them on its next boot, as on its first.
 
-use std::sync::Arc;
+use std::process::Stdio;
 use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::process::Child;
+use tokio::process::{Child, Command};
 use tokio::time::timeout;
-use uuid::Uuid;
 
-use crate::app::App;
-use crate::error::AppError;
-use crate::ssh::guest_ssh::{self, GuestSsh, last_error_line};
+use crate::guest_ssh::last_error_line;
 
+const NO_RESPONSE: &str = "the guest did not respond in time";
 /// Line that the script prints once the files are removed.
 const READY_MARKER: &str = "put aside";
 /// Timeout for removing the files, and again for restoring them.
@@ -31,7 +29,8 @@ fn stash_script(root: &str) -> String {
         "cd {root} && kept=$(mktemp ./run/millpond-XXXXXX) && \
          aside=$(ls -d etc/machine-id var/lib/dbus/machine-id etc/ssh/ssh_host_* root/.ssh/authorized_keys home/*/.ssh/authorized_keys \
          root/.bash_history home/*/.bash_history var/lib/cloud 2> /dev/null); \
-         tar -cpf $kept $aside && trap 'tar -xpf $kept && rm -f $kept; sync' EXIT && trap : HUP TERM PIPE && \
+         tar -cpf $kept $aside && trap 'tar -xpf $kept && rm -f $kept || {{ sync; exit 1; }}; sync' EXIT && \
+         trap : HUP TERM PIPE && \
          rm -rf $aside && case $aside in *etc/machine-id*) : > etc/machine-id; esac && sync && echo {READY_MARKER} && cat > /dev/null"
     )
 }
@@ -44,67 +43,75 @@ fn as_root(script: &str) -> String {
     format!("sh -c '{ELEVATE}' sh '{}'", script.replace('\'', r"'\''"))
 }
 
+/// Errors of an [`IdentityStash`], with the cause as `ssh` or the guest reports it.
+#[derive(Debug, thiserror::Error)]
+pub enum GeneralizeError {
+    /// The login or the script failed.
+    #[error("cannot exclude the instance's keys and identity from the snapshot: {0}")]
+    Stash(String),
+    /// The guest may lack its files, or may have restored them too early for the snapshot.
+    #[error("cannot confirm that the instance has its keys and identity back: {0}")]
+    Restore(String),
+}
+
 /// Keeps a guest's identity files stashed until it is restored or dropped.
 #[derive(Debug)]
-pub(crate) struct IdentityStash {
+pub struct IdentityStash {
     session: Child,
 }
 
 impl IdentityStash {
-    /// Stashes the guest's identity files.
-    ///
-    /// # Errors
-    /// Returns `PortNotForwarded` if the guest cannot be reached over SSH, or `GeneralizeFailed` if the
-    /// script fails.
-    pub(crate) async fn create(app: &Arc<App>, instance: Uuid) -> Result<Self, AppError> {
-        let ssh = GuestSsh::for_instance(app, instance).await?;
-        let mut session = ssh.spawn(&as_root(&stash_script("/")))?;
-        let stdout = session.stdout.take().map(BufReader::new);
-        let wait_for_marker = async {
-            let mut line = String::new();
-            match stdout {
-                Some(mut stdout) => stdout
-                    .read_line(&mut line)
-                    .await
-                    .map(|_| line.trim() == READY_MARKER),
-                None => Ok(false),
-            }
-        };
-        if matches!(timeout(SCRIPT_TIMEOUT, wait_for_marker).await, Ok(Ok(true))) {
-            return Ok(Self { session });
+    /// Stashes the guest's identity files. `ssh` logs in to the guest, and lacks only the command to run.
+    pub async fn create(mut ssh: Command) -> Result<Self, GeneralizeError> {
+        ssh.arg(as_root(&stash_script("/")));
+        ssh.stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
+        let spawned = ssh.kill_on_drop(true).spawn();
+        let session = spawned.map_err(|err| GeneralizeError::Stash(format!("cannot run ssh: {err}")))?;
+        let mut stash = Self { session };
+        if timeout(SCRIPT_TIMEOUT, stash.wait_for_marker()).await == Ok(true) {
+            return Ok(stash);
         }
-        Err(Self { session }
-            .restore()
-            .await
-            .err()
-            .unwrap_or(AppError::GeneralizeFailed {
-                reason: "the guest did not respond in time".to_owned(),
-            }))
+        let reason = stash.close().await.err();
+        Err(GeneralizeError::Stash(
+            reason.unwrap_or_else(|| NO_RESPONSE.to_owned()),
+        ))
     }
 
     /// Restores the files and waits for the script to exit.
-    ///
-    /// # Errors
-    /// Returns `GeneralizeFailed` with the guest's error output.
-    pub(crate) async fn restore(mut self) -> Result<(), AppError> {
+    pub async fn restore(self) -> Result<(), GeneralizeError> {
+        self.close().await.map_err(GeneralizeError::Restore)
+    }
+
+    /// Returns whether the marker appears before the output ends. The user's login scripts may print first.
+    async fn wait_for_marker(&mut self) -> bool {
+        let Some(stdout) = self.session.stdout.take() else {
+            return false;
+        };
+        let mut lines = BufReader::new(stdout).lines();
+        while let Ok(Some(line)) = lines.next_line().await {
+            if line.trim_end().ends_with(READY_MARKER) {
+                return true;
+            }
+        }
+        false
+    }
+
+    async fn close(mut self) -> Result<(), String> {
         // Closing stdin makes the script restore the files.
         drop(self.session.stdin.take());
-        let Ok(output) = timeout(SCRIPT_TIMEOUT, self.session.wait_with_output()).await else {
-            return Err(AppError::GeneralizeFailed {
-                reason: "the guest did not respond in time".to_owned(),
-            });
-        };
-        let output = output.map_err(|err| AppError::file("read", guest_ssh::ssh_program(), err))?;
-        if output.status.success() {
-            return Ok(());
+        match timeout(SCRIPT_TIMEOUT, self.session.wait_with_output()).await {
+            Ok(Ok(output)) if output.status.success() => Ok(()),
+            Ok(Ok(output)) => Err(last_error_line(&output)),
+            Ok(Err(err)) => Err(format!("cannot read the output of ssh: {err}")),
+            Err(_) => Err(NO_RESPONSE.to_owned()),
         }
-        Err(AppError::GeneralizeFailed {
-            reason: last_error_line(&output),
-        })
     }
 }
 
-#[cfg(all(test, unix))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use std::io::{BufRead as _, BufReader};
     use std::path::Path;
@@ -163,6 +170,36 @@ mod tests {
                 1
             );
         }
+    }
+
+    /// Returns a stand-in for `ssh` that ignores its command, runs `prelude`, and stashes the files under `root`.
+    fn shell_in(root: &Path, prelude: &str) -> tokio::process::Command {
+        for dir in ["run", "etc"] {
+            std::fs::create_dir(root.join(dir)).expect("a directory");
+        }
+        std::fs::write(root.join("etc/machine-id"), "42").expect("a file");
+        let script = stash_script(&root.display().to_string());
+        let mut shell = tokio::process::Command::new("sh");
+        shell.args(["-c", &format!("{prelude}; {script}")]);
+        shell
+    }
+
+    #[tokio::test]
+    async fn output_of_login_scripts_is_skipped() {
+        let root = tempfile::tempdir().expect("a temporary directory");
+        let stash = IdentityStash::create(shell_in(root.path(), "echo Welcome")).await;
+        assert_eq!(count_identity_files(root.path()), 0);
+        stash.expect("a stash").restore().await.expect("a restore");
+        assert_eq!(count_identity_files(root.path()), 1);
+    }
+
+    #[tokio::test]
+    async fn failed_restore_is_reported() {
+        let root = tempfile::tempdir().expect("a temporary directory");
+        let stash = IdentityStash::create(shell_in(root.path(), "true")).await;
+        std::fs::remove_dir_all(root.path().join("run")).expect("the archive is removed");
+        let error = stash.expect("a stash").restore().await.expect_err("a failure");
+        assert!(matches!(error, GeneralizeError::Restore(_)), "{error}");
     }
 
     #[test]
