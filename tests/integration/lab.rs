@@ -3,7 +3,7 @@
 //!
 //! Most tests run a script from `tests/lab` in the lab and then check the files that it wrote to `$OUT`.
 
-mod cloud_image;
+pub mod cloud_image;
 mod cloud_init;
 mod guest_status;
 mod guests;

@@ -8,9 +8,9 @@ use serde::de::DeserializeOwned;
 
 use crate::support::{AgentOptions, BOOT_TIMEOUT, TestAgent, eventually};
 
-const USAGE: i32 = 2;
-const NOT_FOUND: i32 = 4;
-const REFUSED: i32 = 5;
+pub const USAGE: i32 = 2;
+pub const NOT_FOUND: i32 = 4;
+pub const REFUSED: i32 = 5;
 
 /// Runs a command line, whose words are separated by spaces. Returns its exit status, stdout and stderr.
 async fn run(agent: &TestAgent, line: &str) -> (i32, String, String) {
@@ -23,17 +23,17 @@ async fn run(agent: &TestAgent, line: &str) -> (i32, String, String) {
     (status, text(&output.stdout), text(&output.stderr))
 }
 
-async fn succeed(agent: &TestAgent, line: &str) -> String {
+pub async fn succeed(agent: &TestAgent, line: &str) -> String {
     let (status, stdout, stderr) = run(agent, line).await;
     assert_eq!(status, 0, "{line}: {stderr}\n{}", agent.log());
     stdout
 }
 
-async fn json<T: DeserializeOwned>(agent: &TestAgent, line: &str) -> T {
+pub async fn json<T: DeserializeOwned>(agent: &TestAgent, line: &str) -> T {
     serde_json::from_str(&succeed(agent, &format!("{line} --json")).await).expect(line)
 }
 
-async fn fail(agent: &TestAgent, line: &str, expected_status: i32, expected_text: &str) {
+pub async fn fail(agent: &TestAgent, line: &str, expected_status: i32, expected_text: &str) {
     let (status, _, stderr) = run(agent, line).await;
     assert_eq!(status, expected_status, "{line}: {stderr}");
     assert!(stderr.contains(expected_text), "{line}: {stderr}");

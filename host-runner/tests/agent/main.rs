@@ -18,6 +18,7 @@ mod boot_loader;
 mod ceph_storage;
 mod cgroups;
 mod cli;
+mod cli_creation;
 mod cli_verbs;
 mod console;
 mod contract;

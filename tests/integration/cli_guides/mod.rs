@@ -1,6 +1,7 @@
 //! Runs the command-line tutorials and the example script, as they are in the documentation, against real
 //! agents.
 
+mod creation;
 mod lan;
 mod long;
 mod tutorial;

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use api::Mib;
+use catalogue::Digest;
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::{ConfirmArgs, JsonArgs, TargetArgs, WaitArgs, parse_mib};
@@ -36,7 +37,7 @@ pub enum ImageCommand {
         url: Option<String>,
         /// SHA-256 or SHA-512 of the file, in hex
         #[arg(long, value_name = "HEX", requires = "url")]
-        digest: Option<String>,
+        digest: Option<Digest>,
     },
     /// Send a local disk or CD image to a host; an image of the same name is replaced
     Upload {
@@ -47,21 +48,13 @@ pub enum ImageCommand {
         file: PathBuf,
         /// SHA-256 or SHA-512 of the file, in hex
         #[arg(long, value_name = "HEX")]
-        digest: Option<String>,
+        digest: Option<Digest>,
     },
     /// Save an instance's disk as an image on its host
     ///
-    /// The image contains the guest's SSH host keys and other secrets.
-    Save {
-        #[command(flatten)]
-        image: NewImageArgs,
-        /// Instance name or ID; it must be stopped unless --snapshot is given
-        #[arg(long, value_name = "NAME")]
-        instance: String,
-        /// Snapshot to save, by name or ID
-        #[arg(long, value_name = "NAME")]
-        snapshot: Option<String>,
-    },
+    /// A running instance is saved from a temporary snapshot, and the command then always waits. Anyone with the
+    /// image can read everything on the disk.
+    Save(ImageSaveArgs),
     /// Cancel a download or an upload, or clear a failed one
     Cancel(ImageNameArgs),
     /// Delete an image from a host; the disks of its instances are not affected
@@ -94,8 +87,16 @@ pub struct ImageNameArgs {
     pub target: TargetArgs,
 
     /// Image name
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NAME", value_parser = parse_image_name)]
     pub name: String,
+}
+
+/// The name becomes part of a URL, in which the host would take `base?2` for `base`.
+fn parse_image_name(name: &str) -> Result<String, String> {
+    let checked = crate::images::check_name(name);
+    checked
+        .map(|()| name.to_owned())
+        .map_err(|error| error.to_string())
 }
 
 /// Options of the commands that have a host create an image.
@@ -113,6 +114,41 @@ pub struct NewImageArgs {
 
     #[command(flatten)]
     pub output: JsonArgs,
+}
+
+/// Options of `image save`.
+#[derive(Debug, Args)]
+pub struct ImageSaveArgs {
+    #[command(flatten)]
+    pub image: NewImageArgs,
+
+    /// Instance name or ID
+    #[arg(long, value_name = "NAME")]
+    pub instance: String,
+
+    /// Snapshot to save, by name or ID [default: the current contents of the disk]
+    #[arg(long, value_name = "NAME")]
+    pub snapshot: Option<String>,
+
+    /// Omit the SSH host keys, authorized keys, machine ID, shell history and cloud-init state
+    ///
+    /// The instance must be running and accept your SSH key for a user with `sudo` or `doas`. It gets the files
+    /// back as soon as the snapshot is taken.
+    #[arg(long, conflicts_with = "snapshot")]
+    pub remove_identity: bool,
+
+    /// User to log in as [default: the instance's cloud-init user]
+    #[arg(long, short = 'l', value_name = "NAME", requires = "remove_identity")]
+    pub user: Option<String>,
+
+    /// Option for `ssh`, such as ConnectTimeout=60; repeat for more
+    #[arg(
+        long = "option",
+        short = 'o',
+        value_name = "OPTION",
+        requires = "remove_identity"
+    )]
+    pub options: Vec<String>,
 }
 
 /// Options of `image import`.

@@ -1,5 +1,6 @@
 //! Arguments of `host-runner instance`.
 
+use std::ffi::OsString;
 use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -25,10 +26,12 @@ pub enum InstanceCommand {
         #[command(flatten)]
         output: JsonArgs,
     },
-    /// Create an instance and wait until it is running
+    /// Create instances and wait until they are running
     ///
     /// The instance is created on the host that the command connects to, unless --on or --place is given. A
     /// catalogue image is downloaded first if the host does not have it. Your SSH keys are authorized to log in.
+    ///
+    /// With several names or --count, either all instances are created or none, and --json prints a list.
     Create(Box<InstanceCreateArgs>),
     /// Start instances
     Start {
@@ -67,6 +70,10 @@ pub enum InstanceCommand {
     ///
     /// The exit status is that of `ssh`.
     Ssh(InstanceSshArgs),
+    /// Copy files to or from an instance with `scp`, through the host given with --host
+    ///
+    /// Existing files are overwritten. The exit status is that of `scp`.
+    Scp(InstanceScpArgs),
     /// Change an instance's size, disks, group, note, SSH keys or start order
     Edit(Box<InstanceEditArgs>),
     /// Rename an instance
@@ -222,6 +229,29 @@ pub struct InstanceSshArgs {
     pub command: Vec<String>,
 }
 
+/// Options of `instance scp`.
+#[derive(Debug, Args)]
+pub struct InstanceScpArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    /// Copy directories with their contents
+    #[arg(long, short = 'r')]
+    pub recursive: bool,
+
+    /// Option for `ssh`, such as StrictHostKeyChecking=accept-new; repeat for more
+    #[arg(long = "option", short = 'o', value_name = "OPTION")]
+    pub options: Vec<String>,
+
+    /// Local path, or [USER@]INSTANCE:PATH; the user defaults to the instance's cloud-init user
+    #[arg(value_name = "SOURCE", required = true)]
+    pub sources: Vec<OsString>,
+
+    /// Local path, or [USER@]INSTANCE:PATH; an empty PATH is the user's home directory
+    #[arg(value_name = "DESTINATION")]
+    pub destination: OsString,
+}
+
 /// Options of `instance migrate`.
 #[derive(Debug, Args)]
 pub struct InstanceMigrateArgs {
@@ -312,9 +342,13 @@ pub struct InstanceCreateArgs {
     #[command(flatten)]
     pub target: TargetArgs,
 
-    /// Instance name: 1 to 63 lowercase letters, digits and hyphens
-    #[arg(value_name = "NAME")]
-    pub name: String,
+    /// Instance names: 1 to 63 lowercase letters, digits and hyphens
+    #[arg(value_name = "NAME", required = true)]
+    pub names: Vec<String>,
+
+    /// Create up to 100 instances, named NAME-1 to NAME-N
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub count: Option<u32>,
 
     /// Image on the host or in the catalogue, such as debian-13
     #[arg(long, value_name = "NAME")]
@@ -367,6 +401,10 @@ pub struct InstanceCreateArgs {
     /// Let the planner choose the host, with this policy
     #[arg(long, value_enum, value_name = "POLICY", conflicts_with = "on")]
     pub place: Option<PolicyChoice>,
+
+    /// Never share a host with another instance of the group
+    #[arg(long, requires_all = ["group", "place"], conflicts_with = "on")]
+    pub anti_affinity: bool,
 
     #[command(flatten)]
     pub windows: WindowsArgs,

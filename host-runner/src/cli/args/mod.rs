@@ -71,14 +71,16 @@ pub use firewall::{FirewallCommand, FirewallEdit, FirewallSubjectArgs};
 pub use ha::HaCommand;
 pub use hardware::{HardwareCommand, HardwareInstanceArgs, HardwareSetting};
 pub use host::{HostAddArgs, HostCommand, HostDrainArgs, HostNameArgs, HostPowerArgs, OptionalHostArgs};
-pub use image::{DiskFormat, ImageCommand, ImageImportArgs, ImageListArgs, ImageNameArgs, NewImageArgs};
+pub use image::{
+    DiskFormat, ImageCommand, ImageImportArgs, ImageListArgs, ImageNameArgs, ImageSaveArgs, NewImageArgs,
+};
 pub use import::{
     ImportCommand, ImportListArgs, ImportNetwork, ImportSourceArgs, ImportStartArgs, SourceAddress,
 };
 pub use instance::{
     AwaitedState, EscapeKey, InstanceArgs, InstanceCloneArgs, InstanceCommand, InstanceConsoleArgs,
     InstanceCreateArgs, InstanceExportArgs, InstanceListArgs, InstanceMigrateArgs, InstanceNamesArgs,
-    InstanceSshArgs, InstanceStopArgs, PortForwardArg,
+    InstanceScpArgs, InstanceSshArgs, InstanceStopArgs, PortForwardArg,
 };
 pub use instance_settings::{
     InstanceEditArgs, InstanceRenameArgs, InstanceSettings, PortCommand, RestartArgs,

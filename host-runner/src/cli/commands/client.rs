@@ -59,6 +59,8 @@ pub enum RequestError {
     /// The user has no usable SSH key to authorize in the guest.
     #[error("cannot set up SSH login")]
     Login(#[from] ssh::UserKeyError),
+    #[error(transparent)]
+    Generalize(#[from] api::generalize::GeneralizeError),
     /// The instance entered the failed state while the command was waiting for it.
     #[error("instance {name} failed: {message}")]
     InstanceFailed { name: String, message: String },

@@ -3,21 +3,31 @@
 use std::io;
 use std::path::Path;
 use std::process::ExitCode;
+use std::time::Duration;
 
-use api::{CatalogueImage, DownloadImage, ErrorCode, Image, ImageDownload, Task, TaskKind, UploadChunk};
+use api::generalize::IdentityStash;
+use api::{
+    CatalogueImage, DownloadImage, DownloadStep, ErrorCode, Image, ImageDownload, RunState, TakeSnapshot,
+    Task, TaskKind, TaskState, UploadChunk,
+};
 use tokio::io::AsyncReadExt as _;
+use uuid::Uuid;
 
-use super::client::AgentClient;
+use super::client::{AgentClient, RequestError};
+use super::instance::GuestRoute;
+use super::instances::Located;
 use super::output::{OnHost, confirm, print_json};
 use super::progress::Progress;
 use super::table::{Align, Table};
 use super::wait::{KnownTasks, Waiter};
-use super::{CommandError, image_store, print, print_notice, refusal, snapshot};
-use crate::cli::args::{CommonArgs, ImageCommand, ImageListArgs, NewImageArgs};
+use super::{CommandError, error_chain, image_store, print, print_notice, refusal, snapshot};
+use crate::cli::args::{CommonArgs, ImageCommand, ImageListArgs, ImageSaveArgs, NewImageArgs};
 use crate::sys::fs::file_error;
 
 /// Large enough for throughput on a fast connection, and small enough not to time out on a slow one.
 const CHUNK_BYTES: u64 = 2 << 20;
+/// Time that a host gets to stop a cancelled job.
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs an `image` subcommand.
 pub async fn run(common: &CommonArgs, command: ImageCommand) -> Result<ExitCode, CommandError> {
@@ -37,40 +47,43 @@ pub async fn run(common: &CommonArgs, command: ImageCommand) -> Result<ExitCode,
         }
         ImageCommand::Download { image, url, digest } => {
             let agent = AgentClient::connect(common, &image.image.target).await?;
+            // The host would continue the other download, and the image would not be the file at the URL.
+            if url.is_some() {
+                check_not_in_progress(&agent, &image.image.name, |_| true).await?;
+            }
             let request = DownloadImage {
                 address: url,
-                digest,
+                digest: digest.as_ref().map(ToString::to_string),
                 ..DownloadImage::default()
             };
-            Box::pin(download(&agent, &image, request)).await?;
+            Box::pin(download(
+                &agent,
+                &image,
+                request,
+                Waiter::if_requested(image.wait),
+            ))
+            .await?;
         }
-        ImageCommand::Save {
-            image,
-            instance,
-            snapshot: name,
-        } => {
-            let agent = AgentClient::connect(common, &image.image.target).await?;
-            let located = agent.find_instance(&instance).await?;
-            let snapshot = name
-                .map(|name| snapshot::find(&located.instance, &name))
-                .transpose()?;
-            let request = DownloadImage {
-                instance: Some(located.instance.id),
-                snapshot: snapshot.map(|snapshot| snapshot.id),
-                ..DownloadImage::default()
-            };
-            Box::pin(download(&located.agent, &image, request)).await?;
-        }
+        ImageCommand::Save(args) => Box::pin(save(common, &args)).await?,
         ImageCommand::Upload { image, file, digest } => {
             let agent = AgentClient::connect(common, &image.image.target).await?;
+            // An upload takes over from a download or an interrupted upload, but only until that has its file.
+            let has_file = |step| matches!(step, DownloadStep::Checking | DownloadStep::Importing);
+            check_not_in_progress(&agent, &image.image.name, has_file).await?;
             let before = KnownTasks::fetch(&agent).await?;
+            let digest = digest.as_ref().map(ToString::to_string);
             let state = Box::pin(upload(&agent, &image, &file, digest)).await?;
-            Box::pin(finish(&agent, &image, &before, state)).await?;
+            let (kind, waiter) = (TaskKind::ImageUpload, Waiter::if_requested(image.wait));
+            Box::pin(finish(&agent, &image, kind, &before, state, waiter)).await?;
         }
         ImageCommand::Cancel(image) => {
             let agent = AgentClient::connect(common, &image.target).await?;
             let cancelled = agent.client.cancel_download(&agent.context, &image.name).await;
             cancelled.map_err(|err| agent.wrap_error(err))?;
+            // Until the job has ended, a new request for the image would join it and be cancelled too.
+            let poll = async || Ok(active_step(&agent, &image.name).await?.is_none().then_some(()));
+            let waiter = Waiter::new(Some(CANCEL_TIMEOUT));
+            Box::pin(waiter.until("the cancellation", poll)).await?;
             print_notice(&format!(
                 "{} is not receiving image {}",
                 agent.host_name(),
@@ -128,16 +141,117 @@ async fn find(agent: &AgentClient, name: &str) -> Result<Image, CommandError> {
     })
 }
 
+/// Returns the step at which the host is in creating the image, or `None` if it is not creating it.
+async fn active_step(agent: &AgentClient, name: &str) -> Result<Option<DownloadStep>, RequestError> {
+    let snapshot = agent.client.snapshot(&agent.context).await;
+    let downloads = snapshot.map_err(|err| agent.wrap_error(err))?.downloads;
+    let download = downloads.iter().find(|download| download.image == name);
+    Ok(download
+        .map(|download| download.step)
+        .filter(|step| *step != DownloadStep::Failed))
+}
+
+/// Refuses if the host is already creating the image, and is at a step for which `conflicts` holds.
+async fn check_not_in_progress(
+    agent: &AgentClient,
+    name: &str,
+    conflicts: fn(DownloadStep) -> bool,
+) -> Result<(), RequestError> {
+    if !active_step(agent, name).await?.is_some_and(conflicts) {
+        return Ok(());
+    }
+    let message = format!(
+        "{} is already creating image {name}; wait for it, or run `host-runner image cancel {name}`",
+        agent.host_name()
+    );
+    Err(refusal(ErrorCode::NameTaken, message))
+}
+
+async fn save(common: &CommonArgs, args: &ImageSaveArgs) -> Result<(), CommandError> {
+    let agent = AgentClient::connect(common, &args.image.image.target).await?;
+    let located = agent.find_instance(&args.instance).await?;
+    let (agent, image) = (&located.agent, &args.image);
+    let request = |snapshot| DownloadImage {
+        instance: Some(located.instance.id),
+        snapshot,
+        ..DownloadImage::default()
+    };
+    let is_running = located.instance.state == RunState::Running;
+    if args.snapshot.is_some() || !(is_running || args.remove_identity) {
+        let snapshot = (args.snapshot.as_ref()).map(|name| snapshot::find(&located.instance, name));
+        let request = request(snapshot.transpose()?.map(|snapshot| snapshot.id));
+        return Box::pin(download(agent, image, request, Waiter::if_requested(image.wait))).await;
+    }
+    let name = &image.image.name;
+    check_not_in_progress(agent, name, |_| true).await?;
+    let (id, waiter) = (Uuid::now_v7(), Waiter::new(image.wait.timeout));
+    let temporary = TakeSnapshot {
+        name: format!("for-image-{name}"),
+        without_identity: args.remove_identity,
+        memory: false,
+    };
+    let saved = match Box::pin(take_snapshot(&located, id, &temporary, args, &waiter)).await {
+        Ok(()) => {
+            let saved = Box::pin(download(agent, image, request(Some(id)), Some(waiter))).await;
+            // After a timeout, the host still reads the snapshot.
+            if saved.is_err() && !matches!(active_step(agent, name).await, Ok(None)) {
+                print_notice(&format!(
+                    "delete snapshot {} when the image is ready",
+                    temporary.name
+                ));
+                return saved;
+            }
+            saved
+        }
+        // The snapshot must not stay: one that completes after the guest has its identity back contains it.
+        Err(error) => Err(error.into()),
+    };
+    if let Err(error) = snapshot::delete(&located, id).await {
+        print_notice(&format!(
+            "cannot delete snapshot {}: {}",
+            temporary.name,
+            error_chain(&error)
+        ));
+    }
+    saved
+}
+
+/// Takes a snapshot, with the guest's identity stashed meanwhile if the request says so.
+async fn take_snapshot(
+    located: &Located,
+    id: Uuid,
+    request: &TakeSnapshot,
+    args: &ImageSaveArgs,
+    waiter: &Waiter,
+) -> Result<(), RequestError> {
+    if !request.without_identity {
+        return snapshot::take_with_id(located, id, request, waiter)
+            .await
+            .map(drop);
+    }
+    let route = GuestRoute::new(located, args.user.as_deref(), &args.options)?;
+    let stash = IdentityStash::create(route.unattended_ssh()).await?;
+    let taken = snapshot::take_with_id(located, id, request, waiter).await;
+    stash.restore().await?;
+    taken.map(drop)
+}
+
 async fn download(
     agent: &AgentClient,
     args: &NewImageArgs,
     mut request: DownloadImage,
+    waiter: Option<Waiter>,
 ) -> Result<(), CommandError> {
     request.title.clone_from(&args.title);
+    let kind = if request.instance.is_some() {
+        TaskKind::ImageSave
+    } else {
+        TaskKind::ImageDownload
+    };
     let before = KnownTasks::fetch(agent).await?;
     let started = (agent.client).download_image(&agent.context, &args.image.name, &request);
     let state = started.await.map_err(|err| agent.wrap_error(err))?;
-    finish(agent, args, &before, state).await
+    finish(agent, args, kind, &before, state, waiter).await
 }
 
 /// Sends a file in chunks, and returns the state of the import after the last one.
@@ -185,11 +299,13 @@ async fn upload(
 async fn finish(
     agent: &AgentClient,
     args: &NewImageArgs,
+    kind: TaskKind,
     before: &KnownTasks,
     state: ImageDownload,
+    waiter: Option<Waiter>,
 ) -> Result<(), CommandError> {
     let (name, host) = (&args.image.name, agent.host_name());
-    let Some(waiter) = Waiter::if_requested(args.wait) else {
+    let Some(waiter) = waiter else {
         print_notice(&format!(
             "creating image {name} on {host}; `host-runner task list` shows the progress"
         ));
@@ -204,7 +320,10 @@ async fn finish(
         TaskKind::ImageUpload,
         TaskKind::ImageSave,
     ];
-    let creates_image = |task: &Task| kinds.contains(&task.kind) && task.target.name == *name;
+    // The request may have joined a task of another kind. But if such a task had failed, the host has now
+    // cancelled it, which makes it look new.
+    let is_joined = |task: &Task| kinds.contains(&task.kind) && task.state != TaskState::Cancelled;
+    let creates_image = |task: &Task| task.target.name == *name && (task.kind == kind || is_joined(task));
     waiter.new_task(agent, before, creates_image).await?;
     print_notice(&format!("image {name} is ready on {host}"));
     if args.output.json {

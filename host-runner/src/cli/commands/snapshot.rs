@@ -90,19 +90,28 @@ pub(super) async fn take(
     memory: bool,
     waiter: &Waiter,
 ) -> Result<DiskSnapshot, RequestError> {
-    let Located { agent, instance } = located;
-    // The host accepts a second snapshot of the same name, but then neither could be addressed by it.
-    if instance.snapshots.iter().any(|other| other.name == name) {
-        let message = format!("{} already has a snapshot named {name}", located.name());
-        return Err(refusal(ErrorCode::NameTaken, message));
-    }
-    let id = Uuid::now_v7();
     let request = TakeSnapshot {
         name: name.to_owned(),
         without_identity: false,
         memory,
     };
-    let requested = (agent.client).take_snapshot(&agent.context, instance.id, id, &request);
+    take_with_id(located, Uuid::now_v7(), &request, waiter).await
+}
+
+/// Like [`take`], for a caller that deletes the snapshot even if it does not complete.
+pub(super) async fn take_with_id(
+    located: &Located,
+    id: Uuid,
+    request: &TakeSnapshot,
+    waiter: &Waiter,
+) -> Result<DiskSnapshot, RequestError> {
+    let (Located { agent, instance }, name) = (located, request.name.as_str());
+    // The host accepts a second snapshot of the same name, but then neither could be addressed by it.
+    if instance.snapshots.iter().any(|other| other.name == name) {
+        let message = format!("{} already has a snapshot named {name}", located.name());
+        return Err(refusal(ErrorCode::NameTaken, message));
+    }
+    let requested = (agent.client).take_snapshot(&agent.context, instance.id, id, request);
     requested.await.map_err(|err| agent.wrap_error(err))?;
     let poll = async || {
         let snapshots = located.fetch().await?.snapshots;
@@ -137,6 +146,13 @@ async fn roll_back(
 ) -> Result<(), CommandError> {
     let (located, snapshot) = locate(common, args).await?;
     let (agent, name) = (&located.agent, located.name());
+    if snapshot.without_identity {
+        let message = format!(
+            "cannot roll {name} back to snapshot {}: it was taken for an image and lacks the instance's keys",
+            snapshot.name
+        );
+        return Err(refusal(ErrorCode::WrongState, message).into());
+    }
     if let Some(save_as) = save_as {
         take(&located, &save_as, false, waiter).await?;
     } else {

@@ -3,8 +3,9 @@
 use api::client::ClientError;
 use api::client::ssh::{SshOptions, default_login};
 use api::{
-    CatalogueImage, CloudInitSettings, CreateInstance, DiskSpec, DownloadImage, ErrorCode, HostSnapshot,
-    Image, Instance, InstanceSpec, Mib, VIRTIO_WIN_IMAGE, WindowsSetup,
+    Affinity, AffinityKind, AffinityTarget, CatalogueImage, CloudInitSettings, CreateInstance, DiskSpec,
+    DownloadImage, ErrorCode, HostSnapshot, Image, Instance, InstanceSpec, Mib, VIRTIO_WIN_IMAGE,
+    WindowsSetup,
 };
 use planner::placement::{Policy, PolicyName};
 use uuid::Uuid;
@@ -53,31 +54,49 @@ pub(super) async fn run(common: &CommonArgs, args: InstanceCreateArgs) -> Result
     Ok(())
 }
 
+/// Returns the hosts that new instances may go to: all if the planner chooses, and otherwise only `agent`.
+pub(super) async fn candidate_hosts(
+    agent: &AgentClient,
+    is_planned: bool,
+) -> Result<Vec<(AgentClient, HostSnapshot)>, RequestError> {
+    let fetch = async |host: &AgentClient| host.client.snapshot(&host.context).await;
+    if is_planned {
+        let remedy = "it may have an instance of this name, so choose a host with --on";
+        return agent.on_all_hosts(fetch, remedy).await;
+    }
+    let snapshot = agent.client.snapshot(&agent.context).await;
+    Ok(vec![(
+        agent.clone(),
+        snapshot.map_err(|err| agent.wrap_error(err))?,
+    )])
+}
+
+/// Refuses a name that one of `hosts` uses. Otherwise a repeated command would create a second instance on
+/// another host.
+pub(super) fn check_name_is_unused(
+    hosts: &[(AgentClient, HostSnapshot)],
+    name: &str,
+) -> Result<(), RequestError> {
+    let has_name = |snapshot: &HostSnapshot| snapshot.instances.iter().any(|other| other.spec.name == name);
+    match hosts.iter().find(|(_, snapshot)| has_name(snapshot)) {
+        Some((host, _)) => Err(super::name_taken(name, host)),
+        None => Ok(()),
+    }
+}
+
 async fn place_and_create(agent: &AgentClient, args: InstanceCreateArgs) -> Result<Located, RequestError> {
     let policy = args.place.map(|choice| Policy::from(PolicyName::from(choice)));
-    let fetch = async |host: &AgentClient| host.client.snapshot(&host.context).await;
-    let mut hosts = if policy.is_some() {
-        let remedy = "it may have an instance of this name, so choose a host with --on";
-        agent.on_all_hosts(fetch, remedy).await?
-    } else {
-        let snapshot = agent.client.snapshot(&agent.context).await;
-        vec![(agent.clone(), snapshot.map_err(|err| agent.wrap_error(err))?)]
-    };
+    let mut hosts = candidate_hosts(agent, policy.is_some()).await?;
+    // A single host has nothing to compete with, and explains a refusal best itself.
+    let policy = policy.filter(|_| hosts.len() > 1 || args.anti_affinity);
     let request = CreateInstance {
         generation: 1,
         start: !args.stopped,
         spec: Box::pin(build_spec(args, &hosts)).await?,
     };
     let id = Uuid::now_v7();
-    // A single host has nothing to compete with, and explains a refusal best itself.
-    if let Some(policy) = policy.filter(|_| hosts.len() > 1) {
-        // Otherwise a repeated command would create a second instance on another host.
-        let name = &request.spec.name;
-        let has_name =
-            |snapshot: &HostSnapshot| snapshot.instances.iter().any(|other| other.spec.name == *name);
-        if let Some((host, _)) = hosts.iter().find(|(_, snapshot)| has_name(snapshot)) {
-            return Err(super::name_taken(name, host));
-        }
+    if let Some(policy) = policy {
+        check_name_is_unused(&hosts, &request.spec.name)?;
         let ranking = rank_hosts(&hosts, id, &request.spec, &policy).map_err(RequestError::Failed)?;
         let rank = |host: &AgentClient| ranking.iter().position(|id| *id == host.host_id());
         hosts.retain(|(host, _)| rank(host).is_some());
@@ -100,7 +119,7 @@ fn is_out_of_room(err: &ClientError) -> bool {
         if matches!(error.code, ErrorCode::InsufficientMemory | ErrorCode::InsufficientDisk))
 }
 
-async fn create_on(
+pub(super) async fn create_on(
     agent: &AgentClient,
     snapshot: &HostSnapshot,
     id: Uuid,
@@ -119,8 +138,8 @@ async fn create_on(
     client.create(context, id, request).await
 }
 
-/// Builds the instance spec from the arguments, with the image's defaults for omitted options.
-async fn build_spec(
+/// Builds the first instance's spec from the arguments, with the image's defaults for omitted options.
+pub(super) async fn build_spec(
     args: InstanceCreateArgs,
     hosts: &[(AgentClient, HostSnapshot)],
 ) -> Result<InstanceSpec, RequestError> {
@@ -128,6 +147,7 @@ async fn build_spec(
     let image = images.find(|image| image.name == args.image);
     let mut catalogue = hosts.iter().flat_map(|(_, snapshot)| &snapshot.catalogue);
     let catalogue_image = catalogue.find(|image| image.name == args.image);
+    let name = args.names.into_iter().next().unwrap_or_default();
     let mut spec = if args.windows.is_enabled {
         let options = args.windows;
         let setup = options.unattended.map(|user| WindowsSetup {
@@ -136,9 +156,9 @@ async fn build_spec(
             edition: options.edition,
         });
         let drivers = (!options.no_drivers).then_some(VIRTIO_WIN_IMAGE);
-        api::windows_spec(&args.name, &args.image, drivers, setup)
+        api::windows_spec(&name, &args.image, drivers, setup)
     } else {
-        let mut spec = InstanceSpec::new(args.name, args.image, 1, default_memory(image, catalogue_image));
+        let mut spec = InstanceSpec::new(name, args.image, 1, default_memory(image, catalogue_image));
         spec.disks = vec![DiskSpec::new(default_disk_size(image, catalogue_image))];
         spec
     };
@@ -156,6 +176,13 @@ async fn build_spec(
         port.forwards_in(&mut spec).push(port.to_spec(args.open));
     }
     spec.engine = args.hypervisor.into();
+    if let Some(name) = args.group.clone().filter(|_| args.anti_affinity) {
+        spec.placement.affinities.push(Affinity {
+            kind: AffinityKind::Apart,
+            target: AffinityTarget::Group { name },
+            hard: true,
+        });
+    }
     spec.placement.group = args.group;
     let user_data = match &args.user_data {
         Some(path) => Some(text_file::read(path, USER_DATA_BYTES_MAX)?),

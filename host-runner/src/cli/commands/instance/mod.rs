@@ -1,5 +1,6 @@
 //! `instance`: dispatches its subcommands, and implements listing and the lifecycle verbs.
 
+mod batch;
 mod clone;
 mod console;
 mod create;
@@ -17,6 +18,7 @@ use std::process::ExitCode;
 use api::{BootProgress, ConsoleLogin, ErrorCode, Instance, RunState, StopInstance};
 use uuid::Uuid;
 
+pub(super) use self::ssh::GuestRoute;
 use super::client::{AgentClient, RequestError};
 use super::formatting::{sanitize, wire_name};
 use super::instances::Located;
@@ -43,6 +45,9 @@ pub async fn run(common: &CommonArgs, command: InstanceCommand) -> Result<ExitCo
                 print(&show::format_details(&located))?;
             }
         }
+        InstanceCommand::Create(args) if args.count.is_some() || args.names.len() > 1 => {
+            Box::pin(batch::run(common, *args)).await?;
+        }
         InstanceCommand::Create(args) => Box::pin(create::run(common, *args)).await?,
         InstanceCommand::Start { instances, limit } => {
             Box::pin(start(common, &instances, &Waiter::new(limit.timeout))).await?;
@@ -62,6 +67,7 @@ pub async fn run(common: &CommonArgs, command: InstanceCommand) -> Result<ExitCo
             Box::pin(print_login(&locate(common, &instance).await?, output.json)).await?;
         }
         InstanceCommand::Ssh(args) => Box::pin(ssh::run(common, args)).await?,
+        InstanceCommand::Scp(args) => Box::pin(ssh::copy(common, args)).await?,
         InstanceCommand::Edit(args) => Box::pin(settings::edit(common, *args)).await?,
         InstanceCommand::Rename(args) => Box::pin(settings::rename(common, args)).await?,
         InstanceCommand::Port { command } => Box::pin(ports::run(common, command)).await?,
