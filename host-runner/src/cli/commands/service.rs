@@ -1,8 +1,10 @@
 //! `service`: lists, creates, changes and deletes the pool's services.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use api::{ErrorCode, Service, ServiceSpec, ServiceState};
+use tokio::time::Instant;
 
 use super::client::{AgentClient, RequestError};
 use super::lookup::find_by_name_or_id;
@@ -14,6 +16,9 @@ use crate::cli::args::{CommonArgs, ServiceApplyArgs, ServiceCommand, ServiceList
 
 /// Size limit for a service or stack file. It leaves space for embedded user-data.
 pub(super) const FILE_BYTES_MAX: u64 = 1 << 20;
+/// How long a query waits for the host's status to reflect a change to the services.
+const STATUS_LAG_MAX: Duration = Duration::from_secs(10);
+const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs a `service` subcommand.
 pub async fn run(common: &CommonArgs, command: ServiceCommand) -> Result<ExitCode, CommandError> {
@@ -78,7 +83,8 @@ async fn locate(common: &CommonArgs, args: &ServiceNameArgs) -> Result<(AgentCli
 
 async fn show(common: &CommonArgs, args: &ServiceNameArgs, is_json: bool) -> Result<(), CommandError> {
     let (agent, service) = locate(common, args).await?;
-    let Some(state) = agent.service_state(&service).await? else {
+    let mut states = agent.current_service_states().await?.into_iter();
+    let Some(state) = states.find(|state| state.id == service.id) else {
         let message = format!(
             "the host has no status of service {} yet; try again",
             service.spec.name
@@ -105,8 +111,7 @@ async fn show(common: &CommonArgs, args: &ServiceNameArgs, is_json: bool) -> Res
 
 async fn list(common: &CommonArgs, args: ServiceListArgs) -> Result<ExitCode, CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
-    let host = agent.client.host(&agent.context).await;
-    let services = host.map_err(|err| agent.wrap_error(err))?.services;
+    let services = agent.current_service_states().await?;
     if args.json {
         super::print(&serde_json::to_string_pretty(&services)?)?;
     } else if services.is_empty() {
@@ -151,9 +156,19 @@ async fn apply(common: &CommonArgs, args: ServiceApplyArgs) -> Result<(), Comman
     let text = text_file::read(&args.file, FILE_BYTES_MAX).map_err(RequestError::File)?;
     let spec: ServiceSpec =
         input::json::from_str(&text).map_err(|error| RequestError::InvalidService(Box::new(error)))?;
+    // A misspelled setting falls back to its default. Refusing it would break files that earlier releases accept.
+    if let Err(error) = api::strict::from_slice::<ServiceSpec>(text.as_bytes()) {
+        print_notice(&format!("warning: ignoring part of the definition: {error}"));
+    }
     let agent = AgentClient::connect(common, &args.target).await?;
     let services = agent.services().await?;
     let existing = services.iter().find(|existing| existing.spec.name == spec.name);
+    if spec.certificate.is_none() && existing.is_some_and(|existing| existing.spec.certificate.is_some()) {
+        print_notice(&format!(
+            "warning: the definition has no certificate, so it disables TLS for {}",
+            spec.name
+        ));
+    }
     service_change::set(&agent, existing, spec, Waiter::if_requested(args.wait)).await?;
     Ok(())
 }
@@ -173,6 +188,26 @@ impl AgentClient {
     pub(super) async fn services(&self) -> Result<Vec<Service>, RequestError> {
         let services = self.client.services(&self.context).await;
         services.map_err(|err| self.wrap_error(err))
+    }
+
+    /// Returns the host's status of all services. The status lags behind their definitions, so this gives it time
+    /// to show what the previous command has created, scaled or deleted.
+    pub(super) async fn current_service_states(&self) -> Result<Vec<ServiceState>, RequestError> {
+        let deadline = Instant::now() + STATUS_LAG_MAX;
+        loop {
+            // An agent of contract 1.0 has no services.
+            let services = self.services().await.ok();
+            let states = self.fetch_info().await?.services;
+            let has_state = |service: &Service| {
+                (states.iter()).any(|state| state.id == service.id && state.scale == service.spec.scale)
+            };
+            let is_current = services
+                .is_none_or(|services| services.len() == states.len() && services.iter().all(has_state));
+            if is_current || Instant::now() >= deadline {
+                return Ok(states);
+            }
+            tokio::time::sleep(STATUS_POLL_INTERVAL).await;
+        }
     }
 
     /// Returns the host's status of a service, which appears shortly after the service is created.

@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
 use super::formatting::pluralize;
+use super::hosts::partition;
 use super::output::print_json;
 use super::wait::Waiter;
 use super::{CommandError, print_notice, refusal};
@@ -67,6 +68,9 @@ pub(super) async fn set(
         let service = service.map_err(|err| agent.wrap_error(err))?;
         let verb = if existing.is_some() { "updated" } else { "created" };
         print_notice(&format!("{verb} service {name}"));
+        if service.spec.keeps_data && existing.is_some_and(|existing| existing.revision != service.revision) {
+            print_notice("its members are stateful, so the existing ones keep their image and size");
+        }
         service
     };
     if let Some(waiter) = waiter {
@@ -108,6 +112,12 @@ fn changed_scale(current: ServiceScale, args: &ScaleArgs) -> ServiceScale {
     }
 }
 
+/// Returns whether a service may have `count` members. A schedule can take a fixed-size service beyond its maximum.
+fn is_permitted_size(spec: &ServiceSpec, count: usize) -> bool {
+    (spec.scale.members_min as usize..=spec.scale.members_max as usize).contains(&count)
+        || (spec.hours.iter()).any(|schedule| schedule.members_min as usize == count)
+}
+
 /// Waits until the service has a permitted number of members, all healthy and of its revision. Fails if it is
 /// rolled back or deleted meanwhile.
 pub(super) async fn wait_until_healthy(
@@ -139,17 +149,16 @@ pub(super) async fn wait_until_healthy(
             print_notice(&problem.message);
             reported = Some(problem);
         }
-        let (scale, count) = (current.spec.scale, state.members.len());
-        let permitted = scale.members_min as usize..=scale.members_max as usize;
-        if !permitted.contains(&count) || state.members.iter().any(|member| !member.answers) {
+        let count = state.members.len();
+        if !is_permitted_size(&current.spec, count) || state.members.iter().any(|member| !member.answers) {
             return Ok(None);
         }
+        // The members run on any host, whichever one `--on` names.
+        let entry = agent.entry_host();
+        let lists = entry.try_each_host(async |host| host.client.instances(&host.context).await);
+        let (lists, _) = partition(lists.await?);
+        let instances = lists.into_iter().flat_map(|(_, instances)| instances);
         // The status lags behind an update, so the members' own revisions decide. Stateful members keep theirs.
-        let instances = agent
-            .all_instances()
-            .await?
-            .into_iter()
-            .map(|located| located.instance);
         let instances = instances.filter(|instance| {
             let is_current = current.spec.keeps_data || instance.spec.placement.revision == current.revision;
             is_current && instance.state == RunState::Running
@@ -171,7 +180,24 @@ pub(super) async fn wait_until_healthy(
 
 #[cfg(test)]
 mod tests {
+    use api::{InstanceSpec, Mib, ScalingSchedule};
+
     use super::*;
+
+    #[test]
+    fn scheduled_size_of_a_fixed_size_service_is_permitted() {
+        let member = InstanceSpec::new("web", "tiny-linux", 1, Mib(128));
+        let mut spec = ServiceSpec::new("web", member, 80, ServiceScale::of(2, 2));
+        spec.hours.push(ScalingSchedule {
+            days: Vec::new(),
+            from: "08:00".to_owned(),
+            until: "18:00".to_owned(),
+            time_zone: None,
+            members_min: 5,
+        });
+        let permitted: Vec<usize> = (0..8).filter(|count| is_permitted_size(&spec, *count)).collect();
+        assert_eq!(permitted, [2, 5]);
+    }
 
     #[test]
     fn omitted_limit_yields_to_the_given_one() {

@@ -101,7 +101,7 @@ fn format_table(plan: &StackPlan, host: Option<&HostInfo>, pool: Option<&Cluster
 
 async fn list(common: &CommonArgs, args: &PoolQueryArgs) -> Result<(), CommandError> {
     let agent = AgentClient::connect(common, &args.target).await?;
-    let mut services = agent.fetch_info().await?.services;
+    let mut services = agent.current_service_states().await?;
     services.retain(|service| service.role.is_some());
     services.sort_by_key(|service| service.role.as_ref().map(|role| role.stack.clone()));
     if args.output.json {
