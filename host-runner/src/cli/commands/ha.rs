@@ -9,7 +9,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
-use super::hosts::partition;
+use super::hosts::{partition, warn_skipped};
 use super::output::{OnHost, confirm, print_json};
 use super::progress::Progress;
 use super::table::{Align, Table};
@@ -118,7 +118,7 @@ async fn enable(agent: &AgentClient, voters: &[Uuid]) -> Result<(), RequestError
     enabled.map(drop).map_err(|err| agent.wrap_error(err))
 }
 
-/// Waits until `is_done` holds on every host that responds.
+/// Waits until `is_done` holds on every host that responds, and warns about the others.
 async fn wait_for_hosts(
     waiter: Waiter,
     agent: &AgentClient,
@@ -128,16 +128,19 @@ async fn wait_for_hosts(
     let mut progress = Progress::new();
     let poll = async || {
         let results = agent.try_each_host(async |host| host.client.host(&host.context).await);
-        let (hosts, _) = partition(results.await?);
+        let (hosts, failures) = partition(results.await?);
         let Some((host, info)) = hosts.iter().find(|(_, info)| !is_done(info)) else {
-            return Ok(Some(()));
+            return Ok(Some(failures));
         };
         let trouble = info.failover.as_ref().and_then(|ha| ha.trouble.as_ref());
         let trouble = trouble.map(|trouble| format!(": {trouble}")).unwrap_or_default();
         progress.show(&format!("waiting for {}{trouble}", host.host_name()), None);
         Ok(None)
     };
-    waiter.until(what, poll).await
+    let failures = waiter.until(what, poll).await?;
+    drop(progress);
+    failures.iter().for_each(warn_skipped);
+    Ok(())
 }
 
 /// A host's item in `ha status --json`.

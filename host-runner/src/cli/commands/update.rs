@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
 use super::formatting::wire_name;
+use super::hosts::{partition, warn_skipped};
 use super::output::{confirm, print_json};
 use super::progress::Progress;
 use super::table::{Align, Table};
@@ -41,17 +42,18 @@ pub async fn run(common: &CommonArgs, command: UpdateCommand) -> Result<ExitCode
         }
         UpdateCommand::Start(args) => start(common, args).await?,
         UpdateCommand::Status(args) => {
-            let (agent, update) = find_latest(common, &args.target).await?;
+            let reports_outcome = Waiter::if_requested(args.wait).is_some();
+            let (agent, update) = Box::pin(find_latest(common, &args.target, reports_outcome)).await?;
             show(common, agent, update, &args).await?;
         }
         UpdateCommand::Cancel(target) => {
-            let (agent, update) = find_latest(common, &target).await?;
+            let (agent, update) = Box::pin(find_latest(common, &target, true)).await?;
             let task = task_in_state(&update, TaskState::Running, "cancel")?;
             let cancelled = agent.client.delete_task(&agent.context, task).await;
             cancelled.map_err(|err| agent.wrap_error(err))?;
         }
         UpdateCommand::Retry(args) => {
-            let (agent, update) = find_latest(common, &args.target).await?;
+            let (agent, update) = Box::pin(find_latest(common, &args.target, true)).await?;
             let task = task_in_state(&update, TaskState::Failed, "retry")?;
             let retried = agent.client.retry_task(&agent.context, task).await;
             retried.map_err(|err| agent.wrap_error(err))?;
@@ -141,15 +143,35 @@ async fn start(common: &CommonArgs, args: UpdateStartArgs) -> Result<(), Command
 }
 
 /// Returns the pool's running update, or else its newest one, with its coordinator.
+///
+/// Only the coordinator knows an update, and it reboots during that update. If `must_be_latest` is set, an update
+/// that has ended is therefore not accepted while a host does not respond.
 async fn find_latest(
     common: &CommonArgs,
     target: &TargetArgs,
+    must_be_latest: bool,
 ) -> Result<(AgentClient, RollingUpdate), CommandError> {
     let agent = AgentClient::connect(common, target).await?;
     let fetch = async |host: &AgentClient| host.client.rolling_updates(&host.context).await;
-    let lists = agent.on_each_host(fetch).await?.into_iter();
-    let updates = lists.filter_map(|(host, mut updates)| Some((host, updates.pop()?)));
+    let (results, pool) = (agent.try_each_host(fetch).await?, agent.fetch_pool().await?);
+    let unreachable = results.iter().find_map(|(host, result)| {
+        let member = pool.member(host.host_id())?;
+        (member.asleep.is_none() && result.as_ref().is_err_and(RequestError::is_outage))
+            .then_some(&member.name)
+    });
+    let (lists, failures) = partition(results);
+    failures.iter().for_each(warn_skipped);
+    let updates = lists
+        .into_iter()
+        .filter_map(|(host, mut updates)| Some((host, updates.pop()?)));
     let latest = updates.max_by_key(|(_, update)| (update.state == TaskState::Running, update.started_at));
+    let is_running = (latest.as_ref()).is_some_and(|(_, update)| update.state == TaskState::Running);
+    if let Some(host) = unreachable.filter(|_| must_be_latest && !is_running) {
+        let message = format!(
+            "host {host} does not respond, and may be coordinating the latest rolling update; try again, or name the coordinator with --on"
+        );
+        return Err(refusal(ErrorCode::Unreachable, &message).into());
+    }
     Ok(latest.ok_or_else(|| {
         refusal(
             ErrorCode::TaskNotFound,
@@ -328,6 +350,12 @@ async fn trust(common: &CommonArgs, args: &UpdateTrustArgs) -> Result<(), Comman
                 "no other selected host is on the cluster network",
             )
             .into());
+        }
+        let is_trusted = |host: &Uuid| trusted.iter().any(|member| member.machine == *host);
+        if let Some(host) = (named.iter()).find(|host| **host != agent.host_id() && !is_trusted(host)) {
+            let host = agent.name_of(*host);
+            let message = format!("cannot trust host {host}: it is not on the cluster network");
+            return Err(refusal(ErrorCode::WrongState, &message).into());
         }
         let names: Vec<&str> = trusted.iter().map(|member| member.name.as_str()).collect();
         confirm(
