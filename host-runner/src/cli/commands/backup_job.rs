@@ -168,12 +168,23 @@ async fn set(common: &CommonArgs, args: BackupJobSetArgs) -> Result<(), CommandE
         recovery_key: Box::pin(recovery_key).await?,
         spec,
     };
+    let previous_jobs = jobs;
     let jobs = save(&agent, id, &request).await?;
     let verb = if exists { "updated" } else { "created" };
     print_notice(&format!(
         "{verb} backup job {name}: {}",
         describe(&request.spec.schedule)
     ));
+    for other in jobs.jobs.iter().filter(|other| other.id != id) {
+        let has_moved =
+            |previous: &BackupJob| previous.id == other.id && previous.spec.target != other.spec.target;
+        if previous_jobs.jobs.iter().any(has_moved) {
+            print_notice(&format!(
+                "job {} also has the new target, because the jobs of a host share one",
+                other.spec.name
+            ));
+        }
+    }
     if let Some(host) = request.spec.target.machine {
         let host = agent.name_of(host);
         print_notice(&format!(
@@ -256,6 +267,10 @@ async fn run_now(
     print(&format_runs(&runs))?;
     let results = runs.iter().flat_map(|(_, run)| &run.results);
     let message = match (results.filter(|result| !result.has_succeeded()).count(), missed) {
+        // The selected instances were deleted, or a group's name is misspelled.
+        (0, 0) if runs.is_empty() && job.spec.selection.is_some() => {
+            format!("backup job {name} selects no instance that it can back up")
+        }
         (0, 0) => return Ok(()),
         (0, _) => format!("backup job {name} did not run on {}", pluralize(missed, "host")),
         (failed, _) => format!("{} of job {name} failed", pluralize(failed, "backup")),

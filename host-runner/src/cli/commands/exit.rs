@@ -76,8 +76,9 @@ impl ExitStatus {
             | ErrorCode::HostKeyChanged
             | ErrorCode::AgentMissing => Self::Unreachable,
             ErrorCode::TimedOut => Self::TimedOut,
-            // The object may exist: an older agent lacks the endpoint.
-            ErrorCode::NoSuchEndpoint | ErrorCode::Cancelled => Self::Failed,
+            // Unlike their HTTP statuses suggest: the object may exist although an older agent lacks the
+            // endpoint, and a failed backup was not refused.
+            ErrorCode::NoSuchEndpoint | ErrorCode::Cancelled | ErrorCode::BackupFailed => Self::Failed,
             _ => match code.http_status() {
                 400 | 413 | 422 => Self::Usage,
                 403 => Self::NotPermitted,
@@ -98,6 +99,7 @@ mod tests {
         for (code, status) in [
             (ErrorCode::Internal, 1),
             (ErrorCode::NoSuchEndpoint, 1),
+            (ErrorCode::BackupFailed, 1),
             (ErrorCode::InvalidName, 2),
             (ErrorCode::InsufficientMemory, 3),
             (ErrorCode::SnapshotNotFound, 4),
