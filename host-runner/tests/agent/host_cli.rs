@@ -72,6 +72,10 @@ async fn exit_status_tells_the_class_of_error() {
     for (line, expected, cause) in [
         ("ha disable", 2, "add --yes"),
         ("pool set --virtual-ip nowhere", 2, "IPv4 address"),
+        // The last argument is empty, as from an unset shell variable.
+        ("pool set --virtual-ip ", 2, "a value is required"),
+        ("pool notifications set --email ", 2, "target is empty"),
+        ("pool notifications set --webhook-file -", 2, "target is empty"),
         ("instance start web", 4, "not found on this host"),
         ("host show no/such", 4, "not found in this pool"),
         ("pool plans cancel", 4, "no plan is unfinished"),
@@ -87,6 +91,18 @@ async fn exit_status_tells_the_class_of_error() {
     assert_eq!(run(&agent, "host list").0, 6);
     let by_default = agent.command(&["instance", "list"]).output().unwrap();
     assert_eq!(by_default.status.code(), Some(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn token_is_revoked_if_nobody_reads_its_secret() {
+    let agent = TestAgent::start(AgentOptions::default()).await;
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let mut command = agent.command(&["token", "create", "ci"]);
+    let output = command.stdout(writer).output().unwrap();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && stderr.contains("revoked"), "{stderr}");
+    assert_eq!(query(&agent, "token list"), json!([]));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -68,7 +68,7 @@ pub enum HostCommand {
         #[command(flatten)]
         host: HostNameArgs,
         /// Send the packet from this computer to this MAC address, which `host show` lists
-        #[arg(long, value_name = "MAC")]
+        #[arg(long, value_name = "MAC", value_parser = parse_mac)]
         mac: Vec<String>,
         #[command(flatten)]
         wait: WaitArgs,
@@ -176,4 +176,10 @@ pub struct HostPowerArgs {
 
     #[command(flatten)]
     pub confirm: ConfirmArgs,
+}
+
+fn parse_mac(text: &str) -> Result<String, &'static str> {
+    let is_octet = |part: &str| part.len() == 2 && part.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let is_valid = text.split(':').count() == 6 && text.split(':').all(is_octet);
+    (is_valid.then(|| text.to_owned())).ok_or("expected a MAC address such as 52:54:00:12:34:56")
 }

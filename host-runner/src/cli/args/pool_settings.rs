@@ -3,7 +3,7 @@
 use std::num::NonZeroU16;
 use std::path::PathBuf;
 
-use clap::builder::BoolishValueParser;
+use clap::builder::{BoolishValueParser, NonEmptyStringValueParser};
 use clap::{ArgGroup, Args, Subcommand};
 use uuid::Uuid;
 
@@ -35,7 +35,7 @@ pub struct PoolSetArgs {
     pub power_saving: Option<bool>,
 
     /// IPv4 address on the hosts' network at which services are reachable, or `none`
-    #[arg(long, group = "settings", value_name = "ADDRESS")]
+    #[arg(long, group = "settings", value_name = "ADDRESS", value_parser = NonEmptyStringValueParser::new())]
     pub virtual_ip: Option<String>,
 }
 

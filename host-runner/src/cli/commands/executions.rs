@@ -8,11 +8,12 @@ use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
 use super::formatting::wire_name;
+use super::hosts::{flatten, partition, warn_skipped};
 use super::output::{OnHost, print_json};
 use super::progress::Progress;
 use super::table::{Align, Table};
 use super::wait::Waiter;
-use super::{CommandError, print, print_notice};
+use super::{CommandError, error_chain, print, print_notice, refusal};
 use crate::cli::args::{CommonArgs, PlanIdArgs, PlansCommand, PoolQueryArgs};
 
 /// Runs a `pool plans` subcommand.
@@ -23,6 +24,12 @@ pub(super) async fn run(common: &CommonArgs, command: PlansCommand) -> Result<()
         PlansCommand::Resume(args) => set_paused(common, &args, false).await,
         PlansCommand::Cancel(args) => {
             let (host, plan) = find(common, &args).await?;
+            // The same request deletes a finished plan, and with it the cause of a failure.
+            if plan.progress == PlanExecutionState::Stopped {
+                print_notice(&format!("plan {} has already stopped", plan.id));
+                return Ok(());
+            }
+            require_unfinished(&plan, "cancel")?;
             let cancelled = host.client.cancel_plan(&host.context, plan.id).await;
             cancelled.map_err(|err| host.wrap_error(err))?;
             print_notice(&format!("cancelled plan {}", plan.id));
@@ -45,6 +52,18 @@ pub(super) fn is_unfinished(plan: &PlanExecution) -> bool {
         plan.progress,
         PlanExecutionState::Done | PlanExecutionState::Stopped
     )
+}
+
+fn require_unfinished(plan: &PlanExecution, action: &str) -> Result<(), RequestError> {
+    if is_unfinished(plan) {
+        return Ok(());
+    }
+    let message = format!(
+        "cannot {action} plan {}: it is {}",
+        plan.id,
+        wire_name(plan.progress)
+    );
+    Err(refusal(ErrorCode::WrongState, message))
 }
 
 pub(super) fn migrations(plan: &PlanExecution) -> impl Iterator<Item = &PlannedMigration> {
@@ -126,15 +145,28 @@ async fn set_paused(common: &CommonArgs, args: &PlanIdArgs, paused: bool) -> Res
         .set_plan_paused(&host.context, plan.id, SetPlanPaused { paused })
         .await;
     let plan = changed.map_err(|err| host.wrap_error(err))?;
+    require_unfinished(&plan, if paused { "pause" } else { "resume" })?;
     print_notice(&format!("plan {} is {}", plan.id, wire_name(plan.progress)));
     Ok(())
 }
 
 async fn find(common: &CommonArgs, args: &PlanIdArgs) -> Result<(AgentClient, PlanExecution), CommandError> {
-    let plans = all(&AgentClient::connect(common, &args.target).await?).await?;
+    let agent = AgentClient::connect(common, &args.target).await?;
+    let results = agent.try_each_host(async |host| host.client.plans(&host.context).await);
+    let (lists, failures) = partition(results.await?);
     let is_meant = |plan: &PlanExecution| args.id.map_or_else(|| is_unfinished(plan), |id| id == plan.id);
-    let mut plans = plans.into_iter().filter(|(_, plan)| is_meant(plan));
-    let (code, problem) = match (plans.next(), plans.next(), args.id) {
+    let mut plans = flatten(lists).into_iter().filter(|(_, plan)| is_meant(plan));
+    let found = plans.next();
+    // A script must not conclude that no plan is running.
+    if let Some(failure) = (failures.iter()).find(|failure| found.is_none() && failure.is_outage()) {
+        let message = format!(
+            "the plan is not on any host that responds ({})",
+            error_chain(failure)
+        );
+        return Err(refusal(ErrorCode::Unreachable, message).into());
+    }
+    failures.iter().for_each(warn_skipped);
+    let (code, problem) = match (found, plans.next(), args.id) {
         (Some(only), None, _) => return Ok(only),
         (Some(_), Some(_), _) => (
             ErrorCode::MalformedRequest,

@@ -75,7 +75,8 @@ async fn fetch_group(agent: &AgentClient, name: &str) -> Result<Firewall, Reques
 }
 
 async fn edit_instance(agent: &AgentClient, edit: &FirewallEdit) -> Result<(), RequestError> {
-    let Located { agent, instance } = agent.find_instance(&edit.subject().name).await?;
+    // The wrong instance must not be opened or cut off.
+    let Located { agent, instance } = agent.find_instance_strict(&edit.subject().name).await?;
     let request = build_request(instance.spec.firewall(), edit)?;
     let status = agent
         .client

@@ -63,6 +63,16 @@ async fn enable(common: &CommonArgs, args: ReplicationEnableArgs) -> Result<(), 
     let mut current = enabled.await.map_err(|err| agent.wrap_error(err))?;
     let (name, host) = (located.name(), destination.host_name());
     print_notice(&format!("replicating {name} to {host}"));
+    if let Some(previous) = &located.instance.copy {
+        if previous.failover && !args.failover {
+            print_notice(&format!(
+                "warning: HA no longer protects {name}; add --failover to keep it"
+            ));
+        }
+        if previous.is_synchronous() && !args.sync {
+            print_notice("warning: replication is no longer synchronous; add --sync to keep it");
+        }
+    }
     if let Some(waiter) = Waiter::if_requested(args.wait) {
         current = Box::pin(wait_until_protected(&located, &waiter)).await?;
         let protection = if args.failover { ", and HA protects it" } else { "" };

@@ -69,7 +69,13 @@ async fn create(common: &CommonArgs, args: TokenCreateArgs) -> Result<ExitCode, 
     let created = agent.client.create_token(&agent.context, &request).await;
     let created = created.map_err(|err| agent.wrap_error(err))?;
     print_notice("store this secret now; it cannot be shown again");
-    super::print(&created.secret)?;
+    // Unlike `print`, this fails if nobody reads the output.
+    if let Err(error) = super::write_stdout(&created.secret) {
+        let revoked = agent.client.revoke_token(&agent.context, created.token.id).await;
+        revoked.map_err(|err| agent.wrap_error(err))?;
+        print_notice("revoked the new token, because its secret could not be written");
+        return Err(error.into());
+    }
     Ok(ExitCode::SUCCESS)
 }
 

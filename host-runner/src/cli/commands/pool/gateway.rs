@@ -241,7 +241,7 @@ async fn list(common: &CommonArgs, args: &PoolQueryArgs) -> Result<(), CommandEr
     }
     let services = agent.client.services(&agent.context).await;
     let services = services.map_err(|err| agent.wrap_error(err))?.into_iter();
-    let instances = agent.all_instances().await?.into_iter();
+    let instances = agent.entry_host().all_instances().await?.into_iter();
     let names: std::collections::BTreeMap<Uuid, String> = (services
         .map(|service| (service.id, service.spec.name)))
     .chain(instances.map(|found| (found.instance.id, found.instance.spec.name)))

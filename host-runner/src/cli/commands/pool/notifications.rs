@@ -1,13 +1,13 @@
 //! `pool notifications`. The pool has one target, of which each host stores its own copy.
 
-use api::{NotificationTarget, Notifications};
+use api::{ErrorCode, NotificationTarget, Notifications};
 
 use crate::cli::args::{CommonArgs, NotificationsCommand, PoolQueryArgs};
 use crate::cli::commands::client::{AgentClient, RequestError};
 use crate::cli::commands::hosts::{partition, require_all};
 use crate::cli::commands::output::{OnHost, print_json};
 use crate::cli::commands::table::{Align, Table};
-use crate::cli::commands::{CommandError, print, print_notice, text_file};
+use crate::cli::commands::{CommandError, print, print_notice, refusal, text_file};
 
 /// Limit for reading a file with a URL. The agent enforces a lower one.
 const URL_FILE_BYTES_MAX: u64 = 16 * 1024;
@@ -22,6 +22,11 @@ pub(super) async fn run(common: &CommonArgs, command: NotificationsCommand) -> R
         } => {
             let webhook = webhook_file.map(|path| text_file::read(&path, URL_FILE_BYTES_MAX));
             let address = email.or(webhook.transpose()?);
+            // The agent would disable notifications.
+            if address.as_ref().is_some_and(|address| address.trim().is_empty()) {
+                let message = "the notification target is empty; to remove it, run `host-runner pool notifications disable`";
+                return Err(refusal(ErrorCode::MalformedRequest, message).into());
+            }
             set(&AgentClient::connect(common, &target).await?, address).await?;
             print_notice("set the notification target; try it with `host-runner pool notifications test`");
         }

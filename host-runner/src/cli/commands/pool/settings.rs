@@ -15,7 +15,9 @@ pub(super) async fn status(common: &CommonArgs, args: &PoolQueryArgs) -> Result<
     if args.output.json {
         return print_json(&pool);
     }
-    let hosts = agent
+    // The problems and the virtual IP are those of the pool, whichever host `--on` names.
+    let entry = agent.entry_host();
+    let hosts = entry
         .on_each_host(async |host| host.client.host(&host.context).await)
         .await?;
     let info = agent.fetch_info().await?;
