@@ -16,6 +16,8 @@ use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType
 const IPCTNL_MSG_CT_NEW: u16 = 0x100;
 const IPCTNL_MSG_CT_GET: u16 = 0x101;
 const IPCTNL_MSG_CT_DELETE: u16 = 0x102;
+const NLMSG_ERROR: u16 = 2;
+const NLMSG_DONE: u16 = 3;
 const NLM_F_REQUEST: u16 = 1;
 const NLM_F_DUMP: u16 = 0x300;
 const NLA_F_NESTED: u16 = 0x8000;
@@ -28,6 +30,7 @@ const CTA_PROTO_NUM: u16 = 1;
 const CTA_PROTO_DST_PORT: u16 = 3;
 const IPPROTO_UDP: u8 = 17;
 const AF_INET: u8 = 2;
+const NETLINK_HEADER_LEN: usize = 16;
 /// Length of the netlink header and the netfilter header that precede the attributes.
 const HEADERS_LEN: usize = 20;
 
@@ -41,9 +44,8 @@ pub fn forget_udp_flows(ports: &BTreeSet<u16>) -> io::Result<()> {
         let length = recv(dump.as_raw_fd(), &mut buffer, MsgFlags::empty())?;
         let mut rest = buffer.get(..length).unwrap_or_default();
         while !rest.is_empty() {
-            // Anything but an entry ends the dump.
             let Some((entry, next)) = split_entry(rest) else {
-                return Ok(());
+                return dump_outcome(rest);
             };
             rest = next;
             let Some(tuple) = attribute(entry, CTA_TUPLE_ORIG) else {
@@ -56,6 +58,17 @@ pub fn forget_udp_flows(ports: &BTreeSet<u16>) -> io::Result<()> {
                 request(&deletions, IPCTNL_MSG_CT_DELETE, 0, &nested)?;
             }
         }
+    }
+}
+
+/// Interprets the message that ends a dump. A kernel without `nf_conntrack_netlink` refuses the request.
+fn dump_outcome(message: &[u8]) -> io::Result<()> {
+    let code = message.get(NETLINK_HEADER_LEN..).and_then(<[u8]>::first_chunk);
+    match (read_u16(message, 4), code.map(|code| i32::from_ne_bytes(*code))) {
+        (Some(NLMSG_ERROR | NLMSG_DONE), Some(code)) if code < 0 => {
+            Err(io::Error::from_raw_os_error(code.saturating_neg()))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -119,4 +132,18 @@ fn udp_destination(tuple: &[u8]) -> Option<SocketAddrV4> {
 
 fn is_local(address: Ipv4Addr) -> bool {
     UdpSocket::bind((address, 0)).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refused_dump_is_an_error() {
+        let message =
+            |kind: u16, code: i32| [&[0; 4][..], &kind.to_ne_bytes(), &[0; 10], &code.to_ne_bytes()].concat();
+        dump_outcome(&message(NLMSG_DONE, 0)).unwrap();
+        let error = dump_outcome(&message(NLMSG_ERROR, -libc::EINVAL)).unwrap_err();
+        assert_eq!(error.raw_os_error(), Some(libc::EINVAL));
+    }
 }
