@@ -266,10 +266,11 @@ impl ReplicationManager {
             MigrationPhase::HandingOver => return self.finish_migration(id, migration).await,
             MigrationPhase::Failed | MigrationPhase::Unknown => return Err(MigrationExit::Finished),
         };
-        let offered_snapshots = user_snapshots(record);
+        let (offered_snapshots, offered_generation) = (user_snapshots(record), record.generation);
         let enter_next_phase = |record: &mut InstanceRecord| {
-            let is_offer_outdated =
-                user_snapshots(record) != offered_snapshots || has_pending_snapshot(record);
+            let is_offer_outdated = record.generation != offered_generation
+                || user_snapshots(record) != offered_snapshots
+                || has_pending_snapshot(record);
             if next == MigrationPhase::Carrying && is_offer_outdated {
                 // The destination would not learn of the change, because it need not affect any layer file.
                 return;
