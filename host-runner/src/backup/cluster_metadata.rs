@@ -208,7 +208,7 @@ impl BackupManager {
     /// owners. Returns
     /// the pool's name, or `None` if this host cannot join, as when it already shares a pool with other
     /// hosts.
-    fn adopt_pool(&self, recovered: &ClusterMetadata) -> Option<String> {
+    async fn adopt_pool(&self, recovered: &ClusterMetadata) -> Option<String> {
         let host = self.host_info.current();
         let local = self.host_info.cluster_config().ok()?;
         let joining = JoiningHost {
@@ -228,7 +228,7 @@ impl BackupManager {
             tracing::warn!(%error, "cannot store the recovered users");
         }
         let cluster = self.replication.cluster_network();
-        let merged = (cluster.scope_group_firewalls())
+        let merged = (cluster.scope_group_firewalls().await)
             .and_then(|()| cluster.group_firewalls.merge(recovered.group_firewalls.clone()));
         if let Err(error) = merged {
             tracing::warn!(%error, "cannot store the recovered firewall rules");
@@ -284,7 +284,10 @@ impl BackupManager {
             // because each instance gets its address as it is restored.
             self.enqueue_restores(Vec::new())?;
         }
-        let pool = known.as_ref().and_then(|known| self.adopt_pool(known));
+        let pool = match &known {
+            Some(known) => self.adopt_pool(known).await,
+            None => None,
+        };
         if !restores.is_empty() {
             self.enqueue_restores(restores)?;
         }

@@ -154,6 +154,13 @@ pub enum BackupError {
     TestGuestRemains,
     #[error("the restore test waits for a restore that is in progress")]
     RestoreHasPriority,
+    /// The backup's group had firewall rules, and this pool uses a group of that name without any.
+    #[error(
+        "cannot restore the instance: its group {group} had firewall rules, but in this pool that group has other instances and no rules; set the group's rules first, or confirm that it has none with `host-runner firewall clear group:{group}`"
+    )]
+    GroupWithoutFirewall { group: String },
+    #[error("cannot restore the firewall rules of the instance's group: {}", .0.message)]
+    GroupFirewallNotStored(Box<ApiError>),
     /// The quota of the instance's owner does not admit it.
     #[error("{}", .0.message)]
     Quota(Box<ApiError>),

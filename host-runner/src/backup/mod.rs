@@ -24,6 +24,7 @@ mod ceph_placement;
 mod cluster_metadata;
 mod diagnostics;
 mod error;
+mod group_firewall;
 mod hosted;
 mod integrity;
 mod integrity_state;

@@ -200,6 +200,7 @@ impl BackupManager {
         self.check_quota(restore, &contents.offer).await?;
         let on_ceph = self.choose_ceph_storages(restore, &contents.offer)?;
         let storage = self.choose_storage(restore, &contents.offer)?;
+        self.restore_group_firewall(id, &contents.offer).await?;
         let replica_guard = self.replication.replicas.lock_replica(id).await;
         let (files, marker) = (self.instances.files.clone(), marker_dir.to_owned());
         let disks_dir =

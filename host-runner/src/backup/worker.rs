@@ -263,7 +263,8 @@ impl BackupManager {
                 name: name.to_owned(),
             });
         }
-        let checkpoint = self.take_checkpoint(id, cancel).await?;
+        let mut checkpoint = self.take_checkpoint(id, cancel).await?;
+        self.attach_group_firewall(&mut checkpoint.offer)?;
         let taken_at = checkpoint.offer.taken_at;
         let size = checkpoint.offer.files.iter().map(|file| file.size_mib).sum();
         let staged = spawn_blocking_thread(move || {

@@ -4,6 +4,7 @@
 //! that was offline cannot bring them back.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -63,6 +64,20 @@ impl StoredGroups {
         };
         self.merge(vec![saved.clone()]);
         Ok(saved)
+    }
+
+    fn follow_pool(&mut self, pool: Uuid, is_alone: bool, in_use: &BTreeSet<String>) {
+        if !self.scope.follow(pool, is_alone) || self.groups.is_empty() {
+            return;
+        }
+        tracing::warn!(
+            "discarding the former pool's firewall rules of groups without instances on this host"
+        );
+        (self.groups).retain(|stored| in_use.contains(&stored.group) && stored.firewall.is_active());
+        for stored in &mut self.groups {
+            // Any version that the new pool has is later.
+            stored.changed_at = Timestamp::default();
+        }
     }
 
     fn merge(&mut self, incoming: Vec<GroupFirewall>) {
@@ -144,13 +159,11 @@ impl GroupFirewalls {
     }
 
     /// Records the host's current pool. When it joins another one, it discards the rules of the pool that it has
-    /// left, which would otherwise replace those of groups with the same names.
-    pub fn follow_pool(&self, pool: Uuid, is_alone: bool) -> Result<(), ApiError> {
+    /// left, which would otherwise replace those of groups with the same names. The groups `in_use` by its instances
+    /// keep theirs, unless the new pool has its own version.
+    pub fn follow_pool(&self, pool: Uuid, is_alone: bool, in_use: &BTreeSet<String>) -> Result<(), ApiError> {
         self.update(|stored| {
-            if stored.scope.follow(pool, is_alone) && !stored.groups.is_empty() {
-                tracing::warn!("discarding the group firewall rules of the pool that this host has left");
-                stored.groups.clear();
-            }
+            stored.follow_pool(pool, is_alone, in_use);
             Ok(())
         })
     }
@@ -205,6 +218,25 @@ mod tests {
         stored.set("web", SetFirewall::default(), at(100)).unwrap();
         stored.merge(vec![stale]);
         assert!(stored.find("web").unwrap().firewall.is_default());
+    }
+
+    #[test]
+    fn instances_keep_their_groups_rules_when_their_host_changes_pools() {
+        let mut stored = StoredGroups::default();
+        for group in ["db", "unused", "web"] {
+            stored.set(group, request(FirewallAction::Drop), at(900)).unwrap();
+        }
+        let in_use = ["db", "web"].map(str::to_owned).into();
+        for (pool, is_alone) in [(1, false), (2, true), (3, false)] {
+            stored.follow_pool(Uuid::from_u128(pool), is_alone, &in_use);
+        }
+        let of_new_pool = StoredGroups::default().set("web", request(FirewallAction::Reject), at(100));
+        stored.merge(vec![of_new_pool.unwrap()]);
+        let policies = ["db", "unused", "web"].map(|group| Some(stored.find(group)?.firewall.inbound_policy));
+        assert_eq!(
+            policies,
+            [Some(FirewallAction::Drop), None, Some(FirewallAction::Reject)]
+        );
     }
 
     #[test]

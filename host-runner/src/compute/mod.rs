@@ -8,7 +8,7 @@ pub mod error;
 pub mod export;
 pub(crate) mod fencing;
 mod firewall;
-mod firewall_rules;
+pub(crate) mod firewall_rules;
 mod hardware;
 pub(crate) mod hardware_rules;
 mod imported;

@@ -1,6 +1,6 @@
 //! Which firewall rules apply to an instance, and whether they are in effect.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{MutexGuard, PoisonError};
 
 use api::{ApiError, ErrorCode, FirewallState, FirewallStatus, GroupFirewall, InstanceSpec, NicAttachment};
@@ -31,6 +31,16 @@ impl PoolNetwork {
         self.group_firewalls()
             .get(spec.placement.group.as_ref()?)
             .cloned()
+    }
+
+    /// Returns the groups of this host's instances.
+    pub async fn groups_in_use(&self) -> BTreeSet<String> {
+        let collect = |records: &InstanceRecords| -> BTreeSet<String> {
+            (records.values())
+                .filter_map(|record| record.spec.placement.group.clone())
+                .collect()
+        };
+        self.registry.read(collect).await
     }
 
     /// Returns whether a connected NIC has rules to enforce, so that the guest must not run without tap devices.

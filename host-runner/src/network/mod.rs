@@ -90,6 +90,9 @@ pub const ETCD_CLIENT_PORT: u16 = 7775;
 /// TCP port on which etcd members connect to each other.
 pub const ETCD_PEER_PORT: u16 = 7776;
 
+/// The only guest port that the firewall opens to all hosts. They probe it to learn whether a guest is running.
+pub const GUEST_PROBE_PORT: u16 = 22;
+
 /// UDP ports that the host needs as soon as a guest runs: DHCP, DHCPv6, DNS and VXLAN.
 pub const RESERVED_UDP_PORTS: [u16; 5] = [67, 547, dnsmasq::DHCP_PORT, DNS_PORT, isolated::VXLAN_PORT];
 

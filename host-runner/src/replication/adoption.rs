@@ -13,6 +13,7 @@ use super::replica_store::ReplicaStore;
 use super::shared_storage::CurrentDisks;
 use super::{ReplicationError, release_internal_snapshots};
 use crate::compute::error::InstanceError;
+use crate::compute::firewall_rules::check_enforceable;
 use crate::compute::manager::InstanceManager;
 use crate::compute::start_checks::{
     AdmissionInputs, check_can_start, check_disk_space, check_fits_host, release_conflicting_ports,
@@ -324,8 +325,8 @@ fn prepare_instance_dir(
     InstanceManifest::from_record(record).write(dir)
 }
 
-/// Makes an unpacked backup inherit the ownership epoch and replication settings of the instance that it
-/// replaces.
+/// Makes an unpacked backup inherit the ownership epoch, the replication settings and the firewall rules of the
+/// instance that it replaces.
 ///
 /// That instance's disks are preserved as a stopped instance, so its replicas may be overwritten.
 pub fn inherit_from_replaced(
@@ -339,6 +340,10 @@ pub fn inherit_from_replaced(
     record.intent.epoch = record.intent.epoch.max(replaced.intent.epoch);
     if replaced.intent.superseded_by.is_none() {
         record.intent.replication.clone_from(&replaced.intent.replication);
+        // A backup from before the rules were tightened must not reopen the instance.
+        if replaced.spec.firewall().is_active() {
+            record.spec.firewall.clone_from(&replaced.spec.firewall);
+        }
     }
     let ancestors = &mut record.intent.lineage.ancestors;
     let inherited = replaced.intent.lineage.ancestors.iter().copied();
@@ -435,6 +440,7 @@ pub async fn check_can_run(
                 return Err(ReplicationError::InstanceIsLocal { name });
             }
             instances.check_name_unused(id, &record.spec.name, records)?;
+            check_enforceable(&record.spec, None, instances.admission.facts.current().network)?;
             let check = if will_start {
                 check_can_start
             } else {

@@ -26,7 +26,11 @@ impl ReplicationManager {
         let leaves_pool = record
             .active_migration()
             .is_some_and(|migration| migration.arrival.is_some());
-        if leaves_pool || (group.is_none() && spec.firewall.is_none() && spec.udp_ports.is_none()) {
+        if leaves_pool {
+            // The instance may have changed its group, or the group its rules, since the move began.
+            return self.check_no_obstacle_to_leaving(record);
+        }
+        if group.is_none() && spec.firewall.is_none() && spec.udp_ports.is_none() {
             return Ok(());
         }
         let context = RequestContext::generate();

@@ -27,12 +27,11 @@ use super::ownership::{OwnershipSurvey, find_live_owner, find_newer_replica, sta
 use super::replica_metadata::ReplicaMetadata;
 use super::shared_storage::{CurrentDisks, adopt_current_state, has_owner_stopped_writing};
 use super::{ReplicationError, ReplicationManager};
+use crate::network::GUEST_PROBE_PORT;
 use crate::state::db::{InstanceRecord, Mirror};
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock::now;
 
-/// The only guest port that the firewall opens to all hosts.
-const GUEST_PROBE_PORT: u16 = 22;
 const GUEST_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The HA operations that promotion needs. A trait, because HA itself depends on replication.

@@ -226,8 +226,13 @@ impl ReplicaStore {
             instance["id"] = serde_json::json!(id);
             instance["spec"]["name"] = name.into();
             // Clear what two instances cannot share.
-            for port in instance["spec"]["ports"].as_array_mut().into_iter().flatten() {
-                port["host"] = serde_json::Value::Null;
+            for list in ["ports", "udp_ports"] {
+                let ports = instance["spec"]
+                    .get_mut(list)
+                    .and_then(serde_json::Value::as_array_mut);
+                for port in ports.into_iter().flatten() {
+                    port["host"] = serde_json::Value::Null;
+                }
             }
             instance["macs"] = serde_json::json!([]);
             instance["launch"] = serde_json::Value::Null;

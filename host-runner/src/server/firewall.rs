@@ -71,7 +71,7 @@ async fn read_status(api: &ApiState, id: Uuid) -> Result<Json<FirewallStatus>, E
     responses((status = 200, body = [GroupFirewall]))
 )]
 pub async fn list_groups(State(api): State<ApiState>) -> Result<Json<Vec<GroupFirewall>>, ErrorResponse> {
-    api.cluster_network.scope_group_firewalls()?;
+    api.cluster_network.scope_group_firewalls().await?;
     Ok(Json(api.cluster_network.group_firewalls.list()))
 }
 
@@ -95,7 +95,7 @@ pub async fn set_group(
     JsonBody(request): JsonBody<SetFirewall>,
 ) -> Result<Json<SavedGroupFirewall>, ErrorResponse> {
     let cluster = &api.cluster_network;
-    cluster.scope_group_firewalls()?;
+    cluster.scope_group_firewalls().await?;
     let saved = cluster.group_firewalls.set(&group, request, now())?;
     let (unconfirmed_hosts, ()) = tokio::join!(cluster.announce_group_firewall(&saved), apply_now(&api));
     Ok(Json(SavedGroupFirewall {
@@ -120,7 +120,7 @@ pub async fn merge_group(
     State(api): State<ApiState>,
     JsonBody(group): JsonBody<GroupFirewall>,
 ) -> Result<StatusCode, ErrorResponse> {
-    api.cluster_network.scope_group_firewalls()?;
+    api.cluster_network.scope_group_firewalls().await?;
     api.cluster_network.group_firewalls.merge(vec![group])?;
     apply_now(&api).await;
     Ok(StatusCode::NO_CONTENT)

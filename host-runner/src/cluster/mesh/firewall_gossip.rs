@@ -27,7 +27,7 @@ impl ClusterNetwork {
     pub async fn run_firewall_gossip(self: Arc<Self>, cancel: CancellationToken) {
         let mut schedule = Periodic::fixed_delay(POLL_INTERVAL, &cancel);
         while schedule.next_pass().await {
-            log_failure(self.scope_group_firewalls());
+            log_failure(self.scope_group_firewalls().await);
             let mut peers = self.reachable_peers();
             peers.shuffle(&mut rand::rng());
             peers.truncate(POLL_FANOUT);
@@ -46,12 +46,13 @@ impl ClusterNetwork {
     }
 
     /// Discards the group rules of a pool that this host has left for another. Call it before they are exchanged.
-    pub fn scope_group_firewalls(&self) -> Result<(), ApiError> {
+    pub async fn scope_group_firewalls(&self) -> Result<(), ApiError> {
+        let in_use = self.network().groups_in_use().await;
         let Ok(pool) = self.host_info.cluster_config() else {
             return Ok(());
         };
         let is_alone = pool.is_alone(self.host_info.current().id);
-        self.group_firewalls.follow_pool(pool.id, is_alone)
+        self.group_firewalls.follow_pool(pool.id, is_alone, &in_use)
     }
 
     /// Sends a group's rules to all reachable peers. Returns the names of the pool's other hosts that have not

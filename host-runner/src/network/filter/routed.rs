@@ -11,7 +11,7 @@ use super::policy::{Policy, direction_name};
 use super::table::Table;
 use crate::network::address::{INTERFACE_PREFIX, gateway, mesh_subnet, tap_name};
 use crate::network::dnsmasq::{DHCP_PORT, DNS_PORT};
-use crate::network::{NetworkPlan, Nic};
+use crate::network::{GUEST_PROBE_PORT, MESH_INTERFACE, NetworkPlan, Nic};
 
 /// The mark (`SO_MARK`) of the agent's readiness probes, which the rules do not apply to.
 pub const PROBE_MARK: u32 = 0x706f_6e64;
@@ -44,7 +44,7 @@ pub fn render(plan: &NetworkPlan) -> Table {
         let mut dispatch =
             format!("    {device} != \"{INTERFACE_PREFIX}*\" ct status & dnat != dnat accept\n");
         dispatch += &known_connections(direction);
-        add_denial_chains(&mut table, direction);
+        add_denial_chains(&mut table, plan, direction);
         for (nic, policy) in filtered_nics(plan) {
             let chain = format!("{name}_{}", nic.instance.simple());
             let mut rules = health_check_exemption(nic, direction);
@@ -108,15 +108,28 @@ fn known_connections(direction: FirewallDirection) -> String {
 /// the guest has opened. It passes, since the guest discards it otherwise, but its label keeps it from opening the
 /// way out. An outbound segment that they deny is dropped without a reset: the peer's next one may revive the
 /// connection.
-fn add_denial_chains(table: &mut Table, direction: FirewallDirection) {
+fn add_denial_chains(table: &mut Table, plan: &NetworkPlan, direction: FirewallDirection) {
     let name = direction_name(direction);
     let mid_stream = match direction {
         FirewallDirection::In => format!("    {MID_STREAM} ct label set {UNAPPROVED_LABEL} accept\n"),
         _ => format!("    {MID_STREAM} drop\n"),
     };
-    table.add_chain(&format!("drop_{name}"), &format!("{mid_stream}    drop\n"));
+    let probe = takeover_probe_reply(plan, direction);
+    table.add_chain(&format!("drop_{name}"), &format!("{mid_stream}{probe}    drop\n"));
     let reject = format!("{mid_stream}    meta l4proto tcp reject with tcp reset\n    reject\n");
     table.add_chain(&format!("reject_{name}"), &reject);
+}
+
+/// Answers the probe that another host sends before it takes an instance over. That host takes silence to mean that
+/// the guest is down, and would start a second one while this host's agent is not running.
+fn takeover_probe_reply(plan: &NetworkPlan, direction: FirewallDirection) -> String {
+    let Some(mesh) = plan.topology.mesh.filter(|_| direction == FirewallDirection::In) else {
+        return String::new();
+    };
+    let hosts = mesh_subnet(mesh.address);
+    format!(
+        "    iifname \"{MESH_INTERFACE}\" ip saddr {hosts}/24 tcp dport {GUEST_PROBE_PORT} reject with tcp reset\n"
+    )
 }
 
 fn verdict(action: FirewallAction, direction: FirewallDirection) -> String {

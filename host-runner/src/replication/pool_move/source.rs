@@ -103,6 +103,13 @@ impl ReplicationManager {
 
     fn check_can_leave_pool(&self, record: &InstanceRecord) -> Result<(), ReplicationError> {
         check_transferable(record)?;
+        self.check_no_obstacle_to_leaving(record)
+    }
+
+    pub(in crate::replication) fn check_no_obstacle_to_leaving(
+        &self,
+        record: &InstanceRecord,
+    ) -> Result<(), ReplicationError> {
         (self.obstacle_to_leaving(record)).map_or(Ok(()), |reason| Err(refusal(record, reason)))
     }
 
