@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use crate::agent_host::{AgentHost, BOOT_TIMEOUT, read_marker, write_marker};
 
-async fn wait_for_backup_status(
+pub async fn wait_for_backup_status(
     host: &AgentHost,
     description: &str,
     condition: impl Fn(&BackupStatus) -> bool,
@@ -40,7 +40,11 @@ pub async fn wait_for_backup(host: &AgentHost, id: Uuid, before: Option<Timestam
     taken_at(&backups).expect("backup has a timestamp")
 }
 
-fn restore_request(backup: &BackupInfo, location: &BackupLocation, new_name: Option<&str>) -> RestoreBackup {
+pub fn restore_request(
+    backup: &BackupInfo,
+    location: &BackupLocation,
+    new_name: Option<&str>,
+) -> RestoreBackup {
     RestoreBackup {
         backup: backup.backup.clone(),
         machine: backup.machine,

@@ -6,7 +6,7 @@ mod long {
     use api::client::ssh::{SshTarget, connect};
     use api::{
         ApiError, DiskSpec, ErrorCode, Instance, InstanceSpec, Mib, MigrationPhase, PromoteReplica,
-        RestoreInstance, RunState, StopInstance, Task, TaskKind, TaskState,
+        RestoreInstance, RunState, SetFirewall, StopInstance, Task, TaskKind, TaskState,
     };
     use millpond::commands::dispatch;
     use millpond::contract::{
@@ -21,6 +21,9 @@ mod long {
 
     use crate::agent_host::{AgentHost, BOOT_TIMEOUT, read_marker, write_marker};
     use crate::desktop_user::DesktopUser;
+    use crate::firewall_rules::long::{
+        OWN_RULES_ONLY, accept_only, expect_ports, set_group_rules, start_group_member,
+    };
     use crate::guest_console::run_in_guest;
     use crate::migration::wait_for_instance;
     use crate::tpm::{create_with_secret, take_snapshot, unseal};
@@ -569,5 +572,34 @@ mod long {
         );
         assert_eq!(pools.atlas.wait_until_ready(id).await.started_at, started_at);
         pools.wait_for_cleanup().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn own_firewall_rules_move_along_and_new_group_rules_stop_the_move() {
+        let pools = TwoPools::new();
+        let atlas = &pools.atlas;
+        let id = start_group_member(atlas).await;
+        accept_only(atlas, id, "80,81").await;
+        pools.start_slow_move(id).await;
+        set_group_rules(atlas).await;
+        pools.fast_link();
+        let task = pools
+            .wait_for_task(atlas, TaskKind::PoolMove, TaskState::Failed)
+            .await;
+        let error = task.error.expect("task has an error");
+        assert!(error.message.contains("rules of its group"), "{error}");
+        pools.wait_for_cleanup().await;
+        atlas.wait_until_ready(id).await;
+
+        let cleared = atlas
+            .client
+            .set_group_firewall(&atlas.context, "db", &SetFirewall::default())
+            .await;
+        cleared.expect("group rules are removed");
+        pools
+            .start_move(id, &pools.link_address)
+            .await
+            .expect("move starts");
+        expect_ports(&pools.borea, id, OWN_RULES_ONLY, "in the other pool").await;
     }
 }

@@ -92,7 +92,7 @@ pub async fn take_snapshot(host: &AgentHost, id: Uuid, memory: bool) -> Uuid {
     snapshot
 }
 
-async fn roll_back(host: &AgentHost, id: Uuid, snapshot: Uuid) {
+pub async fn roll_back(host: &AgentHost, id: Uuid, snapshot: Uuid) {
     let before = host.wait_until_ready(id).await.started_at;
     let started = host.client.revert(&host.context, id, snapshot).await;
     started.expect("rollback starts");
