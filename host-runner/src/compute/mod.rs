@@ -21,5 +21,6 @@ pub mod reinstall;
 pub mod shutdown;
 mod snapshot_schedule;
 pub mod snapshots;
+pub(crate) mod spec_copy;
 pub mod start_checks;
 pub mod storage_pools;

@@ -10,6 +10,7 @@ use crate::compute::manager::{
     CreateOutcome, InstanceError, InstanceManager, Precondition, check_not_moving_disk, snapshot_layers,
     wrong_state,
 };
+use crate::compute::spec_copy::spec_of_copy;
 use crate::hypervisor::instance_dir::{CloneSource, NewDiskSource};
 use crate::state::db::{HardwareShape, InstanceStatus, SnapshotRecord, UnixUser};
 use crate::state::validation;
@@ -121,13 +122,7 @@ impl InstanceManager {
         let source = source.ok_or(InstanceError::NotFound { id })?;
         check_not_moving_disk(&source)?;
         let layers = snapshot_layers(&source, snapshot)?.to_vec();
-        let mut spec = source.spec;
-        spec.name = body.name;
-        spec.placement.leave_service();
-        spec.hardware_mut().clear_identity();
-        for port in spec.all_ports_mut() {
-            port.host = None;
-        }
+        let spec = spec_of_copy(source.spec, body.name);
         let create = CreateInstance {
             generation: 1,
             spec,

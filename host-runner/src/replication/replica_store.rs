@@ -23,6 +23,7 @@ use super::replica_metadata::MEMORY_SIDECAR;
 use super::replica_metadata::{ReplicaMetadata, StoredMirror};
 use super::shared_storage::{find_owner_dir, offered_shared_disks, set_offered_shared_disks};
 use super::{LocalFiles, ReplicationError};
+use crate::compute::spec_copy::spec_of_copy;
 use crate::hypervisor::instance_dir::{
     CONSOLE_PASSWORD_FILE, InstanceFiles, SIDECAR_PREFIX, replica_storage_pool,
 };
@@ -223,17 +224,12 @@ impl ReplicaStore {
     ) -> Result<(), ReplicationError> {
         if let Some(name) = new_name {
             let instance = &mut offer.instance;
+            let spec = serde_json::from_value(instance["spec"].take());
+            let spec = spec.map_err(|error| ReplicationError::MalformedOffer {
+                problem: error.to_string(),
+            })?;
             instance["id"] = serde_json::json!(id);
-            instance["spec"]["name"] = name.into();
-            // Clear what two instances cannot share.
-            for list in ["ports", "udp_ports"] {
-                let ports = instance["spec"]
-                    .get_mut(list)
-                    .and_then(serde_json::Value::as_array_mut);
-                for port in ports.into_iter().flatten() {
-                    port["host"] = serde_json::Value::Null;
-                }
-            }
+            instance["spec"] = serde_json::json!(spec_of_copy(spec, name.to_owned()));
             instance["macs"] = serde_json::json!([]);
             instance["launch"] = serde_json::Value::Null;
             instance["created_at"] = serde_json::json!(crate::sys::clock::now());
