@@ -39,10 +39,10 @@ const stage = {
   views: Object.entries(VIEWS).map(([name, view]) => ({ name, scene: view.scene })),
   /** Opens a view of the current scene and resolves once it has rendered. */
   show: async (name: string) => {
-    resetView({ session, platform });
+    resetView({ session, platform, pools });
     // Let the previous view unmount before opening the next.
     await new Promise((resolve) => setTimeout(resolve));
-    await VIEWS[name]?.open?.({ session, platform });
+    await VIEWS[name]?.open?.({ session, platform, pools });
     await new Promise(requestAnimationFrame);
   },
   choose: session.settings.update,

@@ -9,7 +9,8 @@ import { listServices } from '../domain/services';
 import { defaultSchedule } from '../domain/schedule';
 import { SAMPLE_GROUP_FIREWALL } from '../platform/testing/firewall';
 import { SOURCE_FINGERPRINT, SOURCE_PASSWORD } from '../platform/testing/imports';
-import { TEMPLATES, TINY } from '../platform/testing/scenes';
+import type { ScriptedPools } from '../platform/testing/pools';
+import { SCENES, TEMPLATES, TINY } from '../platform/testing/scenes';
 import type { ScriptedPlatform } from '../platform/testing/scripted';
 import { POSTGRESQL, SPARK } from '../platform/testing/stacks';
 import type { Session } from '../session';
@@ -21,6 +22,7 @@ import { enrollSampleClass, SAMPLE_CLASS, SAMPLE_STUDENTS } from './sampleClass'
 export interface Stage {
   readonly session: Session;
   readonly platform: ScriptedPlatform;
+  readonly pools: ScriptedPools<ScriptedPlatform>;
 }
 
 /** A UI state: its scene, and the steps that open it from the pool overview. */
@@ -609,7 +611,39 @@ export const VIEWS: Readonly<Record<string, View>> = {
       await waitForElement('[role="alert"]');
     },
   },
-  // These come last, because they add 30 instances to their scene.
+  'update hosts': {
+    scene: 'infrastructure',
+    open: async ({ session }) => {
+      await showDialog(session, { kind: 'update_hosts' });
+      await waitForElement('dialog [type="submit"]:not([aria-disabled="true"])');
+    },
+  },
+  'UPS settings': { scene: 'infrastructure', open: ({ session }) => showDialog(session, { kind: 'ups', host: session.pool.getState().pool.order[0] ?? '', settings: undefined }) },
+  // The following views come last, because they change their scene.
+  'hosts, during an update': { scene: 'infrastructure', open: showHostUpdate },
+  'pool switcher': {
+    scene: 'snapshots',
+    open: async (stage) => {
+      await addSecondPool(stage);
+      await clickAndWait('nav [aria-haspopup="menu"]', '[role="menu"]');
+    },
+  },
+  'several pools': {
+    scene: 'snapshots',
+    open: async (stage) => {
+      await addSecondPool(stage);
+      await showPageWith(stage.session, { page: 'settings' }, 'main table [role="meter"]');
+    },
+  },
+  'move to another pool': {
+    scene: 'snapshots',
+    open: async (stage) => {
+      await addSecondPool(stage);
+      const [instance] = [...stage.session.pool.getState().pool.instances.values()].flat();
+      await showDialog(stage.session, { kind: 'pool_move', id: instance?.id ?? '' });
+      await waitForElement('dialog option');
+    },
+  },
   'users, with a class': { scene: 'office', open: (stage) => showSampleClass(stage, { page: 'users' }, 'main table') },
   'class': { scene: 'office', open: (stage) => showSampleClass(stage, { page: 'users', id: SAMPLE_CLASS }, 'main [role="tabpanel"] table') },
   'class, screens': { scene: 'office', open: (stage) => showSampleClass(stage, { page: 'users', id: SAMPLE_CLASS, tab: 'screens' }, 'main [data-tile]') },
@@ -621,6 +655,20 @@ export const VIEWS: Readonly<Record<string, View>> = {
     },
   },
 };
+
+async function addSecondPool({ session, pools }: Stage): Promise<void> {
+  await session.pools.reload();
+  const branch = SCENES['office']?.();
+  if (branch && session.pools.store.getState().pools.length < 2) pools.add('Branch office', branch);
+  await session.pools.reload();
+}
+
+async function showHostUpdate({ session, platform }: Stage): Promise<void> {
+  const { order, hosts } = session.pool.getState().pool;
+  const options = { hosts: [...hosts.values()].flatMap(({ host }) => host?.id ?? []), packages: true, reboot: true, allow_downtime: false };
+  await platform.call('rolling_update_start', { machine: order[0] ?? '', id: 'update', options });
+  await showPageWith(session, { page: 'hosts' }, 'main li [role="status"]');
+}
 
 /** Opens the confirmation dialog for an action on the first `count` instances. */
 function openBulkAction({ session }: Stage, action: 'delete' | 'stop', count: number): Promise<unknown> {

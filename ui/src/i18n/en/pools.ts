@@ -18,7 +18,7 @@ export const pools = {
   'pools.free': '{{free, mib}} free',
   'pools.actions': 'Actions for {{pool}}',
   'pools.switch': 'Switch pool, now {{pool}}',
-  'pools.switch.note': '{{connected, number}} of {{hosts, number}} connected · {{free, mib}} of memory free',
+  'pools.switch.note': '{{connected, number}} of {{hosts, number}} hosts · {{free, mib}} RAM free',
   'pools.palette': 'Switch to pool {{pool}}',
   'pools.fallback': 'The pool that was shown before cannot be opened. This is the first pool.',
   'pools.manage': 'Manage pools',
