@@ -22,6 +22,7 @@ mod ceph_hosts;
 mod chaos;
 mod classroom;
 mod cli_guides;
+mod cli_verbs;
 mod cluster_network;
 mod cluster_setup;
 mod data_safety;

@@ -64,6 +64,12 @@ impl<const N: usize> Desktop<N> {
         }
     }
 
+    fn add(&self, host: &AgentHost, name: &str) {
+        self.succeed(&format!("host add {} --name {name} --timeout 90", ssh(host)));
+    }
+}
+
+impl<const N: usize> CommandLine for Desktop<N> {
     /// Builds a command that connects to the first host.
     fn command(&self, line: &str) -> Command {
         let ssh_dir = self.home.ssh_path("");
@@ -77,6 +83,12 @@ impl<const N: usize> Desktop<N> {
             .env_remove("SSH_AUTH_SOCK");
         command
     }
+}
+
+/// A place from which `host-runner` is run. The words of a command line are separated by spaces.
+pub trait CommandLine {
+    /// Builds a command that exits with the detailed status.
+    fn command(&self, line: &str) -> Command;
 
     /// Returns a command's exit status, stdout and stderr.
     fn run(&self, line: &str) -> (i32, String, String) {
@@ -109,10 +121,6 @@ impl<const N: usize> Desktop<N> {
             .iter()
             .map(|item| item.pointer(pointer).cloned().unwrap_or_default())
             .collect()
-    }
-
-    fn add(&self, host: &AgentHost, name: &str) {
-        self.succeed(&format!("host add {} --name {name} --timeout 90", ssh(host)));
     }
 }
 

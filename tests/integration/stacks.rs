@@ -18,7 +18,7 @@ use crate::guest_console::run_in_guest;
 use crate::pool_api::{create_token, pool_request};
 
 /// A two-role stack. The `db` member that serves `/primary` is the primary.
-const TEMPLATE: &str = r#"
+pub const TEMPLATE: &str = r#"
 version = 1
 name = "shop"
 

@@ -1,7 +1,7 @@
 //! Rolling updates and UPS shutdown.
 
 mod long;
-mod stand_ins;
+pub mod stand_ins;
 mod ups;
 
 use std::time::Duration;

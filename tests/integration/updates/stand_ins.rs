@@ -16,7 +16,7 @@ const SEARCH_PATH: &str = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// Leaves each request in a file for [`take_request`]. A restart returns once the test has performed it.
 const SYSTEMCTL: &str = r#"case "$*" in
   is-system-running) if [ -e $DIR/stopping ]; then echo stopping; else echo running; fi ;;
-  *reboot | *poweroff) echo "$2" >$DIR/request.new; mv $DIR/request.new $DIR/request ;;
+  *reboot | *poweroff | *suspend) echo "$2" >$DIR/request.new; mv $DIR/request.new $DIR/request ;;
   'restart host-runner.service')
     : >$DIR/restarting; echo restart >$DIR/request.new; mv $DIR/request.new $DIR/request
     while [ -e $DIR/restarting ]; do sleep 0.1; done ;;
@@ -103,7 +103,7 @@ pub fn upgrades(host: &AgentHost) -> String {
     log.trim().replace('\n', " ")
 }
 
-/// Returns the pending request to `systemctl`: `reboot`, `poweroff` or `restart`.
+/// Returns the pending request to `systemctl`: `reboot`, `poweroff`, `suspend` or `restart`.
 pub fn take_request(host: &AgentHost) -> Option<String> {
     let path = host.netns.dir().join("request");
     let request = fs::read_to_string(&path).ok()?;
