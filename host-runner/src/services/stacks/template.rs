@@ -100,6 +100,8 @@ pub fn service_spec(
         certificate: current.and_then(|current| current.certificate.clone()),
         sites: current.map(|current| current.sites).unwrap_or_default(),
         rent: current.and_then(|current| current.rent.clone()),
+        sticky: current.is_some_and(|current| current.sticky),
+        hours: current.map(|current| current.hours.clone()).unwrap_or_default(),
         role: Some(Role {
             stack: stack.to_owned(),
             name: role.name.clone(),
@@ -202,10 +204,11 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn reapplied_role_preserves_secrets_and_size() {
+    fn reapplied_role_preserves_secrets_size_and_settings() {
         let template = built_in_template("postgresql");
         let mut current = stack_services("shop", &template).remove(1);
         current.spec.scale = ServiceScale::of(3, 3);
+        current.spec.sticky = true;
         let mut role = template.roles[1].clone();
         let reapply =
             |role: &RoleTemplate| service_spec("shop", role, &login(), Some(&current), || "new".to_owned());
@@ -215,6 +218,7 @@ pub(super) mod tests {
         role.members_if_room = Some(5);
         let changed = reapply(&role).unwrap();
         assert_eq!(changed.scale, ServiceScale::of(3, 3));
+        assert!(changed.sticky);
         let secrets = changed.role.unwrap().secrets;
         assert_eq!([&secrets["password"], &secrets["monitoring"]], ["secret", "new"]);
     }
