@@ -171,6 +171,8 @@ pub enum AppError {
     /// A guest's keys and ids could not be removed for a snapshot, or restored after it.
     #[error(transparent)]
     GeneralizeFailed(#[from] api::generalize::GeneralizeError),
+    #[error("the snapshot took too long to exclude the instance's keys and identity")]
+    GeneralizeTimedOut,
     #[error("cannot find SSH keys: this user has no home directory")]
     NoHomeDir,
     /// The user has no SSH key, and generating one failed.
@@ -280,6 +282,9 @@ impl AppError {
             Self::WakeOnLan(_) => self.with_code(ErrorCode::Unreachable).with("why", "wake"),
             Self::UploadFailed { .. } => self.with_code(ErrorCode::Unreachable).with("why", "file"),
             Self::GeneralizeFailed(_) => self.with_code(ErrorCode::Unreachable).with("why", "identity"),
+            Self::GeneralizeTimedOut => self
+                .with_code(ErrorCode::Unreachable)
+                .with("why", "slow_snapshot"),
             Self::KeyInstallFailed { .. } => self
                 .with_code(ErrorCode::AuthenticationFailed)
                 .with("why", "key_not_kept"),

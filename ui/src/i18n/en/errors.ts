@@ -79,6 +79,8 @@ export const errors = {
   'error.unreachable.file.remedy': 'Check that the instance is ready and that the ssh command on its page works with your key.',
   'error.unreachable.identity.remedy':
     'Check that the ssh command on the instance’s page works with your key. Otherwise, clear “Remove instance identity”.',
+  'error.unreachable.slow_snapshot': 'The snapshot took too long to leave out the instance’s identity.',
+  'error.unreachable.slow_snapshot.remedy': 'Try again when the instance is less busy.',
   'error.unreachable.remedy': 'Check that the host is powered on and the address is correct.',
   'error.host_key_unknown': 'The SSH host key of {{address}} has not been verified.',
   'error.host_key_unknown.remedy': 'Add the host again and compare the fingerprint.',

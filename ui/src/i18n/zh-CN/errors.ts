@@ -81,6 +81,8 @@ export const errors: InWords<typeof english> = {
   'error.unreachable.wake.remedy': '请检查本机是否已连接到该主机所在的网络。',
   'error.unreachable.file.remedy': '请确认实例已就绪，且使用您的密钥可通过实例页面中的 ssh 命令登录。',
   'error.unreachable.identity.remedy': '请确认使用您的密钥可通过实例页面中的 ssh 命令登录，否则请取消勾选“清除实例标识”。',
+  'error.unreachable.slow_snapshot': '快照耗时过长，未能清除实例标识。',
+  'error.unreachable.slow_snapshot.remedy': '请在实例负载较低时重试。',
   'error.unreachable.remedy': '请确认主机已开机且地址正确。',
   'error.host_key_unknown': '{{address}} 的 SSH 主机密钥尚未验证。',
   'error.host_key_unknown.remedy': '请重新添加该主机并核对指纹。',
