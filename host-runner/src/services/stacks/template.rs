@@ -87,10 +87,6 @@ pub fn service_spec(
         (name.clone(), existing.unwrap_or_else(&make_secret))
     };
     let name = service_name(stack, &role.name);
-    let members_max = role.members_if_room.unwrap_or(role.members).max(role.members);
-    let count = current.map_or(role.members, |current| {
-        current.scale.members_max.clamp(role.members, members_max)
-    });
     Some(ServiceSpec {
         port: role.port,
         check_path: role.check_path.clone(),
@@ -113,9 +109,25 @@ pub fn service_spec(
             &name,
             role_member_spec(&name, role, login),
             role.member_port,
-            ServiceScale::of(count, count),
+            role_scale(role, current),
         )
     })
+}
+
+/// Returns the size of a role. Templates have only fixed sizes, so a range is the user's own setting and stays.
+fn role_scale(role: &RoleTemplate, current: Option<&ServiceSpec>) -> ServiceScale {
+    let Some(ServiceSpec { scale, .. }) = current else {
+        return ServiceScale::of(role.members, role.members);
+    };
+    if scale.members_min < scale.members_max {
+        return ServiceScale {
+            members_max: scale.members_max.max(role.members),
+            ..*scale
+        };
+    }
+    let members_max = role.members_if_room.unwrap_or(role.members).max(role.members);
+    let count = scale.members_max.clamp(role.members, members_max);
+    ServiceScale::of(count, count)
 }
 
 fn role_member_spec(name: &str, role: &RoleTemplate, login: &CloudInitSettings) -> InstanceSpec {
@@ -221,5 +233,25 @@ pub(super) mod tests {
         assert!(changed.sticky);
         let secrets = changed.role.unwrap().secrets;
         assert_eq!([&secrets["password"], &secrets["monitoring"]], ["secret", "new"]);
+    }
+
+    #[test]
+    fn reapplied_role_preserves_autoscaling() {
+        let template = built_in_template("postgresql");
+        let mut current = stack_services("shop", &template).remove(1);
+        let autoscaling = |members_max| ServiceScale {
+            cpu_percent: Some(60),
+            requests_per_s: Some(200),
+            sleeps_after_s: Some(600),
+            ..ServiceScale::of(0, members_max)
+        };
+        current.spec.scale = autoscaling(6);
+        let mut role = template.roles[1].clone();
+        role.members_if_room = None;
+        for (members, members_max) in [(1, 6), (8, 8)] {
+            role.members = members;
+            let changed = service_spec("shop", &role, &login(), Some(&current), String::new).unwrap();
+            assert_eq!(changed.scale, autoscaling(members_max));
+        }
     }
 }
