@@ -111,7 +111,9 @@ pub async fn create(
     if is_full {
         return Err(invalid_field(
             "name",
-            format!("cannot create the token: a pool can have at most {TOKENS_MAX} tokens"),
+            format!(
+                "cannot create the token: a pool can have at most {TOKENS_MAX} tokens, including revoked ones"
+            ),
         ));
     }
     Ok((StatusCode::CREATED, JsonResponse(CreatedToken { token, secret })))
