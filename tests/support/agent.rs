@@ -1,11 +1,16 @@
 //! Runs the host agent (`host-runner serve`) as a child process of a test.
 
 use std::ffi::OsString;
+use std::io::{Read as _, Write as _};
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use crate::{ExecTarget, Process, TestError, host_runner, kill_guests, run, tiny_image_state};
+
+/// Time that an agent gets to answer its first request.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Options for [`AgentProcess::start`].
 #[derive(Debug, Clone, Default)]
@@ -147,8 +152,15 @@ fn launch(
         }
     };
     let mut process = Process::start("host-runner", &mut command, &temp_dir.join("agent.log"))?;
-    process.wait_ready(Duration::from_secs(30), || {
-        std::os::unix::net::UnixStream::connect(&socket).is_ok()
-    })?;
+    process.wait_ready(START_TIMEOUT, || send_request(&socket).is_ok())?;
     Ok(process)
+}
+
+/// Waits for the answer to any request. The socket accepts connections before the agent has started, which on
+/// a busy computer can take longer than a client waits.
+fn send_request(socket: &Path) -> std::io::Result<()> {
+    let mut stream = UnixStream::connect(socket)?;
+    stream.set_read_timeout(Some(START_TIMEOUT))?;
+    stream.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
+    stream.read_exact(&mut [0])
 }

@@ -56,16 +56,7 @@ pub fn start_agent(netns: TestHost, binary: Option<PathBuf>, with_tiny_image: bo
         environment: vec![("PATH", SEARCH_PATH.into())],
         ..AgentOptions::default()
     };
-    let host = AgentHost::start(netns, options);
-    wait_until_serving(&host);
-    host
-}
-
-/// The socket accepts connections before the agent has started. On a busy computer, a request would time out.
-fn wait_until_serving(host: &AgentHost) {
-    let is_serving = || host.agent.log().contains("listening socket=").then_some(());
-    let wait = wait_until("the agent serves requests", BOOT_TIMEOUT, is_serving);
-    wait.unwrap_or_else(|err| panic!("{err}\n{}", host.agent.log()));
+    AgentHost::start(netns, options)
 }
 
 /// Installs `agent` as the install script would, in an `/opt` of the host's own. Returns the path to run.
@@ -126,7 +117,6 @@ pub fn shut_down(host: &AgentHost) {
 pub fn restart_agent(host: &mut AgentHost) {
     let restarted = host.agent.restart(ExecTarget::TestHost(&host.netns));
     restarted.expect("agent starts again");
-    wait_until_serving(host);
 }
 
 /// Runs the command line against the host's agent.
