@@ -210,119 +210,7 @@ for file in nft dnsmasq; do ln -sf /bin/true /usr/sbin/$file; done
 ln -sf /bin/true /bin/busybox; mkdir -p /usr/share/OVMF";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn agent_installs_on_clean_debian_with_a_sudo_password() {
-    let Some(record) = PassRecord::unless_passed(inputs()) else {
-        return;
-    };
-    for (debian, name) in [(DEBIAN_12, "bookworm"), (DEBIAN_13, "trixie")] {
-        let fixture = setup(debian, DISK_MIB, SUDO).await;
-        let proposal = fixture.expect_install_prompt().await;
-        assert!(proposal.probe.os.contains(name), "{:?}", proposal.probe);
-        let plan = &proposal.plans[0];
-        assert_eq!(
-            (plan.method, plan.privileges),
-            (InstallMethod::Package, InstallPrivileges::SudoPassword)
-        );
-        assert!(plan.packages.contains(&"qemu-system-x86".to_owned()), "{plan:?}");
-        assert_eq!(
-            fixture.installation_traces(),
-            "",
-            "inspecting the host must not change it"
-        );
-
-        let refused = confirm_install(&fixture.user, &proposal, 0, Some("wrong")).await;
-        let Ok(Some(AddHostOutcome::InstallNeeded { proposal })) = refused else {
-            panic!("expected another prompt after a wrong password, got {refused:?}");
-        };
-        assert!(proposal.sudo_error.is_some());
-        let host = fixture.install_agent(&proposal, 0, Some(PASSWORD)).await;
-        assert!(is_connected(&host), "{:?}", host.connection);
-        let info = host.info.expect("host info is available");
-        assert!(
-            info.privileged && !info.engines.is_empty(),
-            "{:?}",
-            info.capabilities
-        );
-        assert_eq!(fixture.exec("dpkg --verify millpond-agent"), "");
-        assert!(fixture.exec("id -nG miller").contains("millpond"));
-        let doctor = fixture.exec("runuser -l miller -c 'host-runner doctor'; true");
-        assert!(doctor.contains("/var/lib/millpond"), "{doctor}");
-        fixture.user.app.shut_down().await;
-    }
-    record.mark_passed();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn failed_upgrade_rolls_back_and_removal_leaves_the_host_clean() {
-    let Some(record) = PassRecord::unless_passed(inputs()) else {
-        return;
-    };
-    let fixture = setup(DEBIAN_13, DISK_MIB, SUDO_AND_STUBS).await;
-    let proposal = fixture.expect_install_prompt().await;
-    let host = fixture.install_agent(&proposal, 0, Some(PASSWORD)).await;
-
-    let broken_dir = tempfile::tempdir().expect("temporary directory is created");
-    for name in AGENT_BINARIES {
-        std::fs::copy("/bin/false", broken_dir.path().join(name)).expect("failing stand-in binary is copied");
-    }
-    let package = AgentBinaries::read(broken_dir.path()).and_then(|binaries| binaries.build_deb("9.9.9"));
-    std::fs::write(
-        broken_dir.path().join("agent.deb"),
-        package.expect("package is built"),
-    )
-    .expect("package file is written");
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../host-runner/packages/agent/install.sh");
-    std::fs::copy(script, broken_dir.path().join("script")).expect("install script is copied");
-    let dir = broken_dir.path().display();
-    let output = fixture.exec(&format!(
-        "sum=$(sha256sum {dir}/agent.deb); sh {dir}/script package {dir}/agent.deb ${{sum%% *}} 9.9.9 miller 0; true"
-    ));
-    assert!(output.contains("millpond failed went_back"), "{output}");
-    let reconnected = fixture
-        .user
-        .wait_for_view("the host is connected again", INSTALL_TIMEOUT, |view| {
-            let current = view.hosts.iter().find(|current| current.id == host.id)?;
-            is_connected(current).then(|| current.clone())
-        });
-    assert_eq!(
-        reconnected.await.info.map(|info| info.id),
-        host.info.map(|info| info.id)
-    );
-
-    let uninstall_command = |password: Option<&str>| Command::AgentUninstall {
-        request: UninstallRequest {
-            host: host.id,
-            keep_instances: false,
-            delete_disks: true,
-            password: password.map(str::to_owned),
-        },
-    };
-    let outcome: UninstallOutcome = fixture
-        .user
-        .invoke("leave-1", uninstall_command(None))
-        .await
-        .expect("removal asks for a password");
-    assert_eq!(outcome, UninstallOutcome::PasswordNeeded { sudo_error: None });
-    let removal: UninstallOutcome = fixture
-        .user
-        .invoke("leave-2", uninstall_command(Some(PASSWORD)))
-        .await
-        .expect("host is removed");
-    assert_eq!(removal, UninstallOutcome::Uninstalled);
-    assert_eq!(
-        fixture.installation_traces(),
-        "",
-        "removal must leave no trace of the agent"
-    );
-    fixture.user.app.shut_down().await;
-    record.mark_passed();
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn user_without_sudo_gets_an_agent_in_their_home_directory() {
-    let Some(record) = PassRecord::unless_passed(inputs()) else {
-        return;
-    };
     let fixture = setup(DEBIAN_13, DISK_MIB, "true").await;
     // Reach the host through a jump host: the inner server listens on loopback only.
     let inner_options = SshServerOptions {
@@ -373,69 +261,6 @@ async fn user_without_sudo_gets_an_agent_in_their_home_directory() {
         ""
     );
     fixture.user.app.shut_down().await;
-    record.mark_passed();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn concurrent_installs_from_two_desktops_start_one_agent() {
-    let Some(record) = PassRecord::unless_passed(inputs()) else {
-        return;
-    };
-    let fixture = setup(DEBIAN_13, DISK_MIB, SUDO_AND_STUBS).await;
-    let address = fixture.host.address().to_string();
-    let other_user = DesktopUser::with_agent_binaries(
-        "/nowhere/api.sock".into(),
-        fixture.desktop.ssh_options(),
-        agent_binaries_dir(),
-    )
-    .await;
-    let proposal = fixture.expect_install_prompt().await;
-    let other_prompt = add_host(&other_user, &address, None, None).await;
-    let Ok(AddHostOutcome::InstallNeeded {
-        proposal: other_proposal,
-    }) = other_prompt
-    else {
-        panic!("expected an installation prompt on both desktops, got {other_prompt:?}");
-    };
-    let (first, second) = tokio::join!(
-        confirm_install(&fixture.user, &proposal, 0, Some(PASSWORD)),
-        confirm_install(&other_user, &other_proposal, 0, Some(PASSWORD))
-    );
-    let is_added = |outcome: &Result<_, _>| matches!(outcome, Ok(Some(AddHostOutcome::Added { .. })));
-    assert!(is_added(&first) || is_added(&second), "{first:?}\n{second:?}");
-    let mut agents = Vec::new();
-    for (user, outcome) in [(&fixture.user, first), (&other_user, second)] {
-        let host = match outcome {
-            Ok(Some(AddHostOutcome::Added { host })) => host,
-            // The desktop that lost the race retries, and finds the agent already installed.
-            _ => match add_host(user, &address, None, None).await {
-                Ok(AddHostOutcome::Added { host }) => host,
-                retry => panic!("expected the agent to be installed already, got {retry:?}"),
-            },
-        };
-        assert!(is_connected(&host), "{:?}", host.connection);
-        agents.push(host.info.expect("host info is available").id);
-    }
-    assert_eq!(agents[0], agents[1], "both desktops must see the same host");
-    // Poll, because a child of the agent looks like a second agent between fork and exec. A desktop
-    // may also be connected through a `host-runner connect` relay, which is not an agent.
-    let mut agents = String::new();
-    let single_agent = wait_until_async("exactly one agent is running", INSTALL_TIMEOUT, async || {
-        agents = fixture.exec(
-            r#"own=$(readlink /proc/self/ns/mnt)
-            for process in /proc/[0-9]*; do
-              case $(readlink "$process/exe") in */host-runner*) ;; *) continue ;; esac
-              [ "$(readlink "$process/ns/mnt")" != "$own" ] || echo "$process $(tr '\0' ' ' <"$process/cmdline")"
-            done"#,
-        );
-        let serving = agents.lines().filter(|process| process.contains(" serve"));
-        (serving.count() == 1).then_some(())
-    });
-    let single_agent = single_agent.await;
-    single_agent.unwrap_or_else(|err| panic!("{err}; agent processes: {agents}"));
-    other_user.app.shut_down().await;
-    fixture.user.app.shut_down().await;
-    record.mark_passed();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -499,49 +324,6 @@ async fn unresponsive_host_does_not_block_adding_other_hosts() {
     user.app.shut_down().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn install_checks_disk_space_first_and_survives_a_disconnect() {
-    let Some(record) = PassRecord::unless_passed(inputs()) else {
-        return;
-    };
-    let prepare = format!("{SUDO_AND_STUBS}\nfallocate -l {}M /fill", DISK_MIB - 100);
-    let fixture = setup(DEBIAN_13, DISK_MIB, &prepare).await;
-    let address = fixture.host.address().to_string();
-    let refused = add_host(&fixture.user, &address, None, None)
-        .await
-        .expect_err("the disk is full");
-    assert_eq!(refused.error.details["why"], "disk".into(), "{refused:?}");
-    fixture.exec("rm /fill");
-
-    let proposal = fixture.expect_install_prompt().await;
-    let install_started = wait_until_async("the agent is being installed", INSTALL_TIMEOUT, async || {
-        fixture
-            .exec("ls /usr/bin/host-runner 2>/dev/null; true")
-            .contains("host-runner")
-            .then_some(())
-    });
-    let (interrupted, ()) = tokio::join!(
-        confirm_install(&fixture.user, &proposal, 0, Some(PASSWORD)),
-        async {
-            install_started.await.expect("installation starts");
-            fixture.host.cut_link().expect("link goes down");
-        }
-    );
-    assert!(interrupted.is_err(), "{interrupted:?}");
-    fixture.host.restore_link().expect("link comes back up");
-    let added = wait_until_async(
-        "the host has finished the installation unattended",
-        INSTALL_TIMEOUT,
-        async || match add_host(&fixture.user, &address, None, None).await {
-            Ok(AddHostOutcome::Added { host }) => Some(host),
-            _ => None,
-        },
-    );
-    assert!(is_connected(&added.await.expect("host is added")));
-    fixture.user.app.shut_down().await;
-    record.mark_passed();
-}
-
 /// Written by the systemd host once its SSH server is listening.
 const READY_MARKER: &str = "up";
 /// Generous, because the host boots on an emulated CPU while other tests run.
@@ -562,85 +344,306 @@ async fn add_host_with_retry(
     .expect("host responds")
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn systemd_host_runs_the_agent_as_a_boot_service() {
-    let inputs = inputs()
-        .files(["tests/integration/systemd_host.rs", "tests/lab/joins"])
-        .packages(["qemu-system-x86"]);
-    let Some(record) = PassRecord::unless_passed(inputs) else {
-        return;
-    };
-    let desktop = SshClientHome::new().expect("desktop home is created");
-    let key =
-        SshKey::generate(&desktop.ssh_path("id_ed25519"), KeyKind::Ed25519, "").expect("key is generated");
-    let host = SystemdHost::new(|files| {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("lab/joins");
-        run(Program::new("cp").arg(script).arg(files.join("run")))?;
-        let hash = run(Program::new("openssl").args(["passwd", "-6", PASSWORD]))?;
-        for (name, text) in [("user", USER), ("hash", hash.trim()), ("key", &key.public)] {
-            std::fs::write(files.join(name), text).map_err(TestError::io("write the host's setup files"))?;
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn agent_installs_on_clean_debian_with_a_sudo_password() {
+        let Some(record) = PassRecord::unless_passed(inputs()) else {
+            return;
+        };
+        for (debian, name) in [(DEBIAN_12, "bookworm"), (DEBIAN_13, "trixie")] {
+            let fixture = setup(debian, DISK_MIB, SUDO).await;
+            let proposal = fixture.expect_install_prompt().await;
+            assert!(proposal.probe.os.contains(name), "{:?}", proposal.probe);
+            let plan = &proposal.plans[0];
+            assert_eq!(
+                (plan.method, plan.privileges),
+                (InstallMethod::Package, InstallPrivileges::SudoPassword)
+            );
+            assert!(plan.packages.contains(&"qemu-system-x86".to_owned()), "{plan:?}");
+            assert_eq!(
+                fixture.installation_traces(),
+                "",
+                "inspecting the host must not change it"
+            );
+
+            let refused = confirm_install(&fixture.user, &proposal, 0, Some("wrong")).await;
+            let Ok(Some(AddHostOutcome::InstallNeeded { proposal })) = refused else {
+                panic!("expected another prompt after a wrong password, got {refused:?}");
+            };
+            assert!(proposal.sudo_error.is_some());
+            let host = fixture.install_agent(&proposal, 0, Some(PASSWORD)).await;
+            assert!(is_connected(&host), "{:?}", host.connection);
+            let info = host.info.expect("host info is available");
+            assert!(
+                info.privileged && !info.engines.is_empty(),
+                "{:?}",
+                info.capabilities
+            );
+            assert_eq!(fixture.exec("dpkg --verify millpond-agent"), "");
+            assert!(fixture.exec("id -nG miller").contains("millpond"));
+            let doctor = fixture.exec("runuser -l miller -c 'host-runner doctor'; true");
+            assert!(doctor.contains("/var/lib/millpond"), "{doctor}");
+            fixture.user.app.shut_down().await;
         }
-        Ok(())
-    })
-    .expect("systemd host is prepared");
-    let port = SshServer::free_port().expect("free port is found");
-    let argv = host.command().expect("QEMU command line is built");
-    let mut qemu = Program::new(&argv[0]);
-    qemu.args(&argv[1..]);
-    // `restrict=on` blocks all outbound traffic.
-    let network = format!("user,restrict=on,model=virtio-net-pci,hostfwd=tcp:127.0.0.1:{port}-:22");
-    qemu.args(["-nic", &network]);
-    let mut process =
-        Process::start("the emulated host", &mut qemu, &desktop.ssh_path("qemu.log")).expect("QEMU starts");
-    let status = host.report_path();
-    let is_up = || std::fs::read_to_string(&status).is_ok_and(|status| status.contains(READY_MARKER));
-    process
-        .wait_ready(EMULATED_BOOT_TIMEOUT, is_up)
-        .expect("sshd starts listening");
+        record.mark_passed();
+    }
 
-    let binaries = stripped_binaries().expect("stripped binaries are built");
-    let user = DesktopUser::with_agent_binaries(
-        "/nowhere/api.sock".into(),
-        desktop.ssh_options(),
-        binaries.path().into(),
-    )
-    .await;
-    let console = || std::fs::read_to_string(host.console_path()).unwrap_or_default();
-    let outcome = add_host_with_retry(&user, port, None).await;
-    let Ok(AddHostOutcome::ConfirmHostKey { host_key: prompt }) = outcome else {
-        panic!("expected a host key confirmation, got {outcome:?}\n{}", console());
-    };
-    let outcome = add_host_with_retry(&user, port, Some(prompt.fingerprint)).await;
-    let Ok(AddHostOutcome::InstallNeeded { proposal: prompt }) = outcome else {
-        panic!(
-            "expected an installation prompt for a host without an agent, got {outcome:?}\n{}",
-            console()
+    #[tokio::test(flavor = "multi_thread")]
+    async fn failed_upgrade_rolls_back_and_removal_leaves_the_host_clean() {
+        let Some(record) = PassRecord::unless_passed(inputs()) else {
+            return;
+        };
+        let fixture = setup(DEBIAN_13, DISK_MIB, SUDO_AND_STUBS).await;
+        let proposal = fixture.expect_install_prompt().await;
+        let host = fixture.install_agent(&proposal, 0, Some(PASSWORD)).await;
+
+        let broken_dir = tempfile::tempdir().expect("temporary directory is created");
+        for name in AGENT_BINARIES {
+            std::fs::copy("/bin/false", broken_dir.path().join(name))
+                .expect("failing stand-in binary is copied");
+        }
+        let package = AgentBinaries::read(broken_dir.path()).and_then(|binaries| binaries.build_deb("9.9.9"));
+        std::fs::write(
+            broken_dir.path().join("agent.deb"),
+            package.expect("package is built"),
+        )
+        .expect("package file is written");
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../host-runner/packages/agent/install.sh");
+        std::fs::copy(script, broken_dir.path().join("script")).expect("install script is copied");
+        let dir = broken_dir.path().display();
+        let output = fixture.exec(&format!(
+            "sum=$(sha256sum {dir}/agent.deb); sh {dir}/script package {dir}/agent.deb ${{sum%% *}} 9.9.9 miller 0; true"
+        ));
+        assert!(output.contains("millpond failed went_back"), "{output}");
+        let reconnected =
+            fixture
+                .user
+                .wait_for_view("the host is connected again", INSTALL_TIMEOUT, |view| {
+                    let current = view.hosts.iter().find(|current| current.id == host.id)?;
+                    is_connected(current).then(|| current.clone())
+                });
+        assert_eq!(
+            reconnected.await.info.map(|info| info.id),
+            host.info.map(|info| info.id)
         );
-    };
-    assert!(
-        prompt.probe.hardware_virtualization && prompt.plans[0].starts_at_boot,
-        "{prompt:?}"
-    );
-    let installed = confirm_install(&user, &prompt, 0, Some(PASSWORD)).await;
-    let Ok(Some(AddHostOutcome::Added { host: atlas })) = installed else {
-        panic!("expected the host to be added, got {installed:?}\n{}", console());
-    };
-    assert!(is_connected(&atlas), "{:?}", atlas.connection);
 
-    let request = UninstallRequest {
-        host: atlas.id,
-        keep_instances: false,
-        delete_disks: true,
-        password: Some(PASSWORD.to_owned()),
-    };
-    let removal: Result<UninstallOutcome, _> =
-        user.invoke("leave", Command::AgentUninstall { request }).await;
-    assert_eq!(removal.expect("host is removed"), UninstallOutcome::Uninstalled);
-    let outcome = add_host_with_retry(&user, port, None).await;
-    let Ok(AddHostOutcome::InstallNeeded { proposal: prompt }) = outcome else {
-        panic!("expected an installation prompt after removing the agent, got {outcome:?}");
-    };
-    assert_eq!(prompt.probe.agent_version, None);
-    user.app.shut_down().await;
-    record.mark_passed();
+        let uninstall_command = |password: Option<&str>| Command::AgentUninstall {
+            request: UninstallRequest {
+                host: host.id,
+                keep_instances: false,
+                delete_disks: true,
+                password: password.map(str::to_owned),
+            },
+        };
+        let outcome: UninstallOutcome = fixture
+            .user
+            .invoke("leave-1", uninstall_command(None))
+            .await
+            .expect("removal asks for a password");
+        assert_eq!(outcome, UninstallOutcome::PasswordNeeded { sudo_error: None });
+        let removal: UninstallOutcome = fixture
+            .user
+            .invoke("leave-2", uninstall_command(Some(PASSWORD)))
+            .await
+            .expect("host is removed");
+        assert_eq!(removal, UninstallOutcome::Uninstalled);
+        assert_eq!(
+            fixture.installation_traces(),
+            "",
+            "removal must leave no trace of the agent"
+        );
+        fixture.user.app.shut_down().await;
+        record.mark_passed();
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn concurrent_installs_from_two_desktops_start_one_agent() {
+        let Some(record) = PassRecord::unless_passed(inputs()) else {
+            return;
+        };
+        let fixture = setup(DEBIAN_13, DISK_MIB, SUDO_AND_STUBS).await;
+        let address = fixture.host.address().to_string();
+        let other_user = DesktopUser::with_agent_binaries(
+            "/nowhere/api.sock".into(),
+            fixture.desktop.ssh_options(),
+            agent_binaries_dir(),
+        )
+        .await;
+        let proposal = fixture.expect_install_prompt().await;
+        let other_prompt = add_host(&other_user, &address, None, None).await;
+        let Ok(AddHostOutcome::InstallNeeded {
+            proposal: other_proposal,
+        }) = other_prompt
+        else {
+            panic!("expected an installation prompt on both desktops, got {other_prompt:?}");
+        };
+        let (first, second) = tokio::join!(
+            confirm_install(&fixture.user, &proposal, 0, Some(PASSWORD)),
+            confirm_install(&other_user, &other_proposal, 0, Some(PASSWORD))
+        );
+        let is_added = |outcome: &Result<_, _>| matches!(outcome, Ok(Some(AddHostOutcome::Added { .. })));
+        assert!(is_added(&first) || is_added(&second), "{first:?}\n{second:?}");
+        let mut agents = Vec::new();
+        for (user, outcome) in [(&fixture.user, first), (&other_user, second)] {
+            let host = match outcome {
+                Ok(Some(AddHostOutcome::Added { host })) => host,
+                // The desktop that lost the race retries, and finds the agent already installed.
+                _ => match add_host(user, &address, None, None).await {
+                    Ok(AddHostOutcome::Added { host }) => host,
+                    retry => panic!("expected the agent to be installed already, got {retry:?}"),
+                },
+            };
+            assert!(is_connected(&host), "{:?}", host.connection);
+            agents.push(host.info.expect("host info is available").id);
+        }
+        assert_eq!(agents[0], agents[1], "both desktops must see the same host");
+        // Poll, because a child of the agent looks like a second agent between fork and exec. A desktop
+        // may also be connected through a `host-runner connect` relay, which is not an agent.
+        let mut agents = String::new();
+        let single_agent = wait_until_async("exactly one agent is running", INSTALL_TIMEOUT, async || {
+            agents = fixture.exec(
+                r#"own=$(readlink /proc/self/ns/mnt)
+            for process in /proc/[0-9]*; do
+              case $(readlink "$process/exe") in */host-runner*) ;; *) continue ;; esac
+              [ "$(readlink "$process/ns/mnt")" != "$own" ] || echo "$process $(tr '\0' ' ' <"$process/cmdline")"
+            done"#,
+            );
+            let serving = agents.lines().filter(|process| process.contains(" serve"));
+            (serving.count() == 1).then_some(())
+        });
+        let single_agent = single_agent.await;
+        single_agent.unwrap_or_else(|err| panic!("{err}; agent processes: {agents}"));
+        other_user.app.shut_down().await;
+        fixture.user.app.shut_down().await;
+        record.mark_passed();
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn install_checks_disk_space_first_and_survives_a_disconnect() {
+        let Some(record) = PassRecord::unless_passed(inputs()) else {
+            return;
+        };
+        let prepare = format!("{SUDO_AND_STUBS}\nfallocate -l {}M /fill", DISK_MIB - 100);
+        let fixture = setup(DEBIAN_13, DISK_MIB, &prepare).await;
+        let address = fixture.host.address().to_string();
+        let refused = add_host(&fixture.user, &address, None, None)
+            .await
+            .expect_err("the disk is full");
+        assert_eq!(refused.error.details["why"], "disk".into(), "{refused:?}");
+        fixture.exec("rm /fill");
+
+        let proposal = fixture.expect_install_prompt().await;
+        let install_started = wait_until_async("the agent is being installed", INSTALL_TIMEOUT, async || {
+            fixture
+                .exec("ls /usr/bin/host-runner 2>/dev/null; true")
+                .contains("host-runner")
+                .then_some(())
+        });
+        let (interrupted, ()) = tokio::join!(
+            confirm_install(&fixture.user, &proposal, 0, Some(PASSWORD)),
+            async {
+                install_started.await.expect("installation starts");
+                fixture.host.cut_link().expect("link goes down");
+            }
+        );
+        assert!(interrupted.is_err(), "{interrupted:?}");
+        fixture.host.restore_link().expect("link comes back up");
+        let added = wait_until_async(
+            "the host has finished the installation unattended",
+            INSTALL_TIMEOUT,
+            async || match add_host(&fixture.user, &address, None, None).await {
+                Ok(AddHostOutcome::Added { host }) => Some(host),
+                _ => None,
+            },
+        );
+        assert!(is_connected(&added.await.expect("host is added")));
+        fixture.user.app.shut_down().await;
+        record.mark_passed();
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn systemd_host_runs_the_agent_as_a_boot_service() {
+        let inputs = inputs()
+            .files(["tests/integration/systemd_host.rs", "tests/lab/joins"])
+            .packages(["qemu-system-x86"]);
+        let Some(record) = PassRecord::unless_passed(inputs) else {
+            return;
+        };
+        let desktop = SshClientHome::new().expect("desktop home is created");
+        let key = SshKey::generate(&desktop.ssh_path("id_ed25519"), KeyKind::Ed25519, "")
+            .expect("key is generated");
+        let host = SystemdHost::new(|files| {
+            let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("lab/joins");
+            run(Program::new("cp").arg(script).arg(files.join("run")))?;
+            let hash = run(Program::new("openssl").args(["passwd", "-6", PASSWORD]))?;
+            for (name, text) in [("user", USER), ("hash", hash.trim()), ("key", &key.public)] {
+                std::fs::write(files.join(name), text)
+                    .map_err(TestError::io("write the host's setup files"))?;
+            }
+            Ok(())
+        })
+        .expect("systemd host is prepared");
+        let port = SshServer::free_port().expect("free port is found");
+        let argv = host.command().expect("QEMU command line is built");
+        let mut qemu = Program::new(&argv[0]);
+        qemu.args(&argv[1..]);
+        // `restrict=on` blocks all outbound traffic.
+        let network = format!("user,restrict=on,model=virtio-net-pci,hostfwd=tcp:127.0.0.1:{port}-:22");
+        qemu.args(["-nic", &network]);
+        let mut process = Process::start("the emulated host", &mut qemu, &desktop.ssh_path("qemu.log"))
+            .expect("QEMU starts");
+        let status = host.report_path();
+        let is_up = || std::fs::read_to_string(&status).is_ok_and(|status| status.contains(READY_MARKER));
+        process
+            .wait_ready(EMULATED_BOOT_TIMEOUT, is_up)
+            .expect("sshd starts listening");
+
+        let binaries = stripped_binaries().expect("stripped binaries are built");
+        let user = DesktopUser::with_agent_binaries(
+            "/nowhere/api.sock".into(),
+            desktop.ssh_options(),
+            binaries.path().into(),
+        )
+        .await;
+        let console = || std::fs::read_to_string(host.console_path()).unwrap_or_default();
+        let outcome = add_host_with_retry(&user, port, None).await;
+        let Ok(AddHostOutcome::ConfirmHostKey { host_key: prompt }) = outcome else {
+            panic!("expected a host key confirmation, got {outcome:?}\n{}", console());
+        };
+        let outcome = add_host_with_retry(&user, port, Some(prompt.fingerprint)).await;
+        let Ok(AddHostOutcome::InstallNeeded { proposal: prompt }) = outcome else {
+            panic!(
+                "expected an installation prompt for a host without an agent, got {outcome:?}\n{}",
+                console()
+            );
+        };
+        assert!(
+            prompt.probe.hardware_virtualization && prompt.plans[0].starts_at_boot,
+            "{prompt:?}"
+        );
+        let installed = confirm_install(&user, &prompt, 0, Some(PASSWORD)).await;
+        let Ok(Some(AddHostOutcome::Added { host: atlas })) = installed else {
+            panic!("expected the host to be added, got {installed:?}\n{}", console());
+        };
+        assert!(is_connected(&atlas), "{:?}", atlas.connection);
+
+        let request = UninstallRequest {
+            host: atlas.id,
+            keep_instances: false,
+            delete_disks: true,
+            password: Some(PASSWORD.to_owned()),
+        };
+        let removal: Result<UninstallOutcome, _> =
+            user.invoke("leave", Command::AgentUninstall { request }).await;
+        assert_eq!(removal.expect("host is removed"), UninstallOutcome::Uninstalled);
+        let outcome = add_host_with_retry(&user, port, None).await;
+        let Ok(AddHostOutcome::InstallNeeded { proposal: prompt }) = outcome else {
+            panic!("expected an installation prompt after removing the agent, got {outcome:?}");
+        };
+        assert_eq!(prompt.probe.agent_version, None);
+        user.app.shut_down().await;
+        record.mark_passed();
+    }
 }

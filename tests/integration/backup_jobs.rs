@@ -59,35 +59,6 @@ async fn wait_for_job_count(host: &AgentHost, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn job_follows_a_migration_and_its_deletion_reaches_a_host_that_was_offline() {
-    let (mut atlas, borea, id, _) = start_two_hosts_with_instance().await;
-    let dir = tempfile::tempdir().expect("temporary directory is created");
-    let key = (borea.client.recovery_key(&borea.context).await).expect("recovery key is generated");
-    let jobs = with_missed_run(daily_job(dir.path()), key.public);
-    let job_id = jobs.jobs[0].id;
-    let merged = borea.client.merge_backup_jobs(&borea.context, &jobs).await;
-    assert_eq!(
-        merged.expect("job is stored").target,
-        None,
-        "borea has nothing to back up"
-    );
-    wait_for_backup(&atlas, id, None).await;
-
-    migrate(&atlas, &borea, id).await;
-    wait_for_backup(&borea, id, None).await;
-
-    atlas.agent.kill();
-    let deleted = borea.client.delete_backup_job(&borea.context, job_id).await;
-    deleted.expect("job is deleted");
-    atlas
-        .agent
-        .restart(ExecTarget::TestHost(&atlas.netns))
-        .expect("agent restarts");
-    wait_for_job_count(&atlas, 0).await;
-    wait_for_job_count(&borea, 0).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn remote_target_reaches_a_peer_with_its_secret_and_the_peer_deletes_it_for_both() {
     let (atlas, borea) = start_two_hosts().await;
     let bucket = S3Bucket {
@@ -129,122 +100,155 @@ async fn remote_target_reaches_a_peer_with_its_secret_and_the_peer_deletes_it_fo
     wait_for_target_count(&atlas, 0).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn job_follows_a_failover() {
-    let (atlas, borea, id, _) = start_two_hosts_with_instance().await;
-    let dir = tempfile::tempdir().expect("temporary directory is created");
-    replicate(&atlas, &borea, id).await;
-    let key = (atlas.client.recovery_key(&atlas.context).await).expect("recovery key is generated");
-    let jobs = with_missed_run(daily_job(dir.path()), key.public);
-    let merged = atlas.client.merge_backup_jobs(&atlas.context, &jobs).await;
-    merged.expect("job is stored");
-    wait_for_backup(&atlas, id, None).await;
-    wait_for_job_count(&borea, 1).await;
+mod long {
+    use super::*;
 
-    disconnect(&atlas);
-    let request = PromoteReplica::for_failover(true);
-    let promoted = borea.client.promote_replica(&borea.context, id, request).await;
-    promoted.unwrap_or_else(|err| panic!("{err:?}\n{}", borea.agent.log()));
-    wait_for_backup(&borea, id, None).await;
-}
+    #[tokio::test(flavor = "multi_thread")]
+    async fn job_follows_a_migration_and_its_deletion_reaches_a_host_that_was_offline() {
+        let (mut atlas, borea, id, _) = start_two_hosts_with_instance().await;
+        let dir = tempfile::tempdir().expect("temporary directory is created");
+        let key = (borea.client.recovery_key(&borea.context).await).expect("recovery key is generated");
+        let jobs = with_missed_run(daily_job(dir.path()), key.public);
+        let job_id = jobs.jobs[0].id;
+        let merged = borea.client.merge_backup_jobs(&borea.context, &jobs).await;
+        assert_eq!(
+            merged.expect("job is stored").target,
+            None,
+            "borea has nothing to back up"
+        );
+        wait_for_backup(&atlas, id, None).await;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn target_host_of_a_job_restores_with_the_recovery_key_and_reports_the_instance_as_left_out() {
-    let (atlas, borea, id, _) = start_two_hosts_with_instance().await;
-    write_marker(&atlas, id, "saved").await;
-    let target_host = Some(borea.info().await.id);
-    let mut spec = daily_job(Path::new(""));
-    spec.target.machine = target_host;
-    let key = (atlas.client.recovery_key(&atlas.context).await).expect("recovery key is generated");
-    let jobs = with_missed_run(spec, key.public);
-    let merged = atlas.client.merge_backup_jobs(&atlas.context, &jobs).await;
-    merged.expect("job is stored");
-    wait_for_backup(&atlas, id, None).await;
-    wait_for_job_count(&borea, 1).await;
+        migrate(&atlas, &borea, id).await;
+        wait_for_backup(&borea, id, None).await;
 
-    disconnect(&atlas);
-    let location = BackupLocation {
-        folder: None,
-        machine: target_host,
-        key: Some(key.private),
-    };
-    let found = borea.client.find_backups(&borea.context, &location).await;
-    let found = found.expect("backups are listed");
-    let restored = restore_and_wait(&borea, &found[0], &location, Some("web-2")).await;
-    restored.expect("backup is restored");
-    let restored_id = find_instance_id(&borea, "web-2").await;
-    borea.wait_until_ready(restored_id).await;
-    assert!(read_marker(&borea, restored_id).await.contains("saved"));
+        atlas.agent.kill();
+        let deleted = borea.client.delete_backup_job(&borea.context, job_id).await;
+        deleted.expect("job is deleted");
+        atlas
+            .agent
+            .restart(ExecTarget::TestHost(&atlas.netns))
+            .expect("agent restarts");
+        wait_for_job_count(&atlas, 0).await;
+        wait_for_job_count(&borea, 0).await;
+    }
 
-    let status = (borea.client.backups(&borea.context).await).expect("status is returned");
-    assert!(
-        matches!(status.instances.as_slice(), [entry] if entry.is_left_out),
-        "{status:#?}"
-    );
-}
+    #[tokio::test(flavor = "multi_thread")]
+    async fn job_follows_a_failover() {
+        let (atlas, borea, id, _) = start_two_hosts_with_instance().await;
+        let dir = tempfile::tempdir().expect("temporary directory is created");
+        replicate(&atlas, &borea, id).await;
+        let key = (atlas.client.recovery_key(&atlas.context).await).expect("recovery key is generated");
+        let jobs = with_missed_run(daily_job(dir.path()), key.public);
+        let merged = atlas.client.merge_backup_jobs(&atlas.context, &jobs).await;
+        merged.expect("job is stored");
+        wait_for_backup(&atlas, id, None).await;
+        wait_for_job_count(&borea, 1).await;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn first_job_yields_a_recovery_key_and_a_replaced_key_opens_its_backups() {
-    let dir = tempfile::tempdir().expect("temporary directory is created");
-    let (_agent, user, host) = start_workstation().await;
-    let request = InstanceRequest {
-        name_prefix: "shop".to_owned(),
-        spec: InstanceSpec {
-            disks: vec![DiskSpec::new(Mib(64))],
-            ..InstanceSpec::new("shop", "tiny-linux", 1, Mib(128))
-        },
-    };
-    let create = Command::InstanceCreate {
-        id: Uuid::now_v7(),
-        host: Some(host.id),
-        request,
-    };
-    let created: Result<api::Instance, _> = user.invoke("create", create).await;
-    created.expect("instance is created");
+        disconnect(&atlas);
+        let request = PromoteReplica::for_failover(true);
+        let promoted = borea.client.promote_replica(&borea.context, id, request).await;
+        promoted.unwrap_or_else(|err| panic!("{err:?}\n{}", borea.agent.log()));
+        wait_for_backup(&borea, id, None).await;
+    }
 
-    let id = Uuid::now_v7();
-    // Paused, so that only the manual run backs up.
-    let save = BackupAction::SaveJob {
-        id,
-        spec: BackupJobSpec {
-            is_paused: true,
-            ..daily_job(dir.path())
-        },
-    };
-    let first_key = run_backup_action(&user, &host, save.clone()).await.new_key;
-    assert!(first_key.is_some());
-    assert_eq!(run_backup_action(&user, &host, save).await.new_key, None);
-    run_backup_action(&user, &host, BackupAction::RunJob { id }).await;
-    wait_for_backup_status(&user, &host, "the instance is backed up", |status| {
-        status.instances.iter().any(|entry| entry.taken_at.is_some())
-    })
-    .await;
-    let runs = run_backup_action(&user, &host, BackupAction::ListRuns { id })
-        .await
-        .runs;
-    assert!(
-        matches!(runs.as_deref(), Some([run]) if run.is_manual && run.results[0].has_succeeded()),
-        "{runs:?}"
-    );
+    #[tokio::test(flavor = "multi_thread")]
+    async fn target_host_of_a_job_restores_with_the_recovery_key_and_reports_the_instance_as_left_out() {
+        let (atlas, borea, id, _) = start_two_hosts_with_instance().await;
+        write_marker(&atlas, id, "saved").await;
+        let target_host = Some(borea.info().await.id);
+        let mut spec = daily_job(Path::new(""));
+        spec.target.machine = target_host;
+        let key = (atlas.client.recovery_key(&atlas.context).await).expect("recovery key is generated");
+        let jobs = with_missed_run(spec, key.public);
+        let merged = atlas.client.merge_backup_jobs(&atlas.context, &jobs).await;
+        merged.expect("job is stored");
+        wait_for_backup(&atlas, id, None).await;
+        wait_for_job_count(&borea, 1).await;
 
-    let new_key = run_backup_action(&user, &host, BackupAction::RotateKey)
-        .await
-        .new_key;
-    for (key, opens) in [(first_key, false), (new_key, true)] {
+        disconnect(&atlas);
         let location = BackupLocation {
-            folder: Some(dir.path().display().to_string()),
-            machine: None,
-            key,
+            folder: None,
+            machine: target_host,
+            key: Some(key.private),
         };
-        let found: Result<Vec<api::BackupInfo>, _> = user
-            .invoke(
-                "find",
-                Command::BackupsFind {
-                    host: host.id,
-                    location,
-                },
-            )
-            .await;
-        assert_eq!(found.is_ok_and(|backups| backups.len() == 1), opens);
+        let found = borea.client.find_backups(&borea.context, &location).await;
+        let found = found.expect("backups are listed");
+        let restored = restore_and_wait(&borea, &found[0], &location, Some("web-2")).await;
+        restored.expect("backup is restored");
+        let restored_id = find_instance_id(&borea, "web-2").await;
+        borea.wait_until_ready(restored_id).await;
+        assert!(read_marker(&borea, restored_id).await.contains("saved"));
+
+        let status = (borea.client.backups(&borea.context).await).expect("status is returned");
+        assert!(
+            matches!(status.instances.as_slice(), [entry] if entry.is_left_out),
+            "{status:#?}"
+        );
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn first_job_yields_a_recovery_key_and_a_replaced_key_opens_its_backups() {
+        let dir = tempfile::tempdir().expect("temporary directory is created");
+        let (_agent, user, host) = start_workstation().await;
+        let request = InstanceRequest {
+            name_prefix: "shop".to_owned(),
+            spec: InstanceSpec {
+                disks: vec![DiskSpec::new(Mib(64))],
+                ..InstanceSpec::new("shop", "tiny-linux", 1, Mib(128))
+            },
+        };
+        let create = Command::InstanceCreate {
+            id: Uuid::now_v7(),
+            host: Some(host.id),
+            request,
+        };
+        let created: Result<api::Instance, _> = user.invoke("create", create).await;
+        created.expect("instance is created");
+
+        let id = Uuid::now_v7();
+        // Paused, so that only the manual run backs up.
+        let save = BackupAction::SaveJob {
+            id,
+            spec: BackupJobSpec {
+                is_paused: true,
+                ..daily_job(dir.path())
+            },
+        };
+        let first_key = run_backup_action(&user, &host, save.clone()).await.new_key;
+        assert!(first_key.is_some());
+        assert_eq!(run_backup_action(&user, &host, save).await.new_key, None);
+        run_backup_action(&user, &host, BackupAction::RunJob { id }).await;
+        wait_for_backup_status(&user, &host, "the instance is backed up", |status| {
+            status.instances.iter().any(|entry| entry.taken_at.is_some())
+        })
+        .await;
+        let runs = run_backup_action(&user, &host, BackupAction::ListRuns { id })
+            .await
+            .runs;
+        assert!(
+            matches!(runs.as_deref(), Some([run]) if run.is_manual && run.results[0].has_succeeded()),
+            "{runs:?}"
+        );
+
+        let new_key = run_backup_action(&user, &host, BackupAction::RotateKey)
+            .await
+            .new_key;
+        for (key, opens) in [(first_key, false), (new_key, true)] {
+            let location = BackupLocation {
+                folder: Some(dir.path().display().to_string()),
+                machine: None,
+                key,
+            };
+            let found: Result<Vec<api::BackupInfo>, _> = user
+                .invoke(
+                    "find",
+                    Command::BackupsFind {
+                        host: host.id,
+                        location,
+                    },
+                )
+                .await;
+            assert_eq!(found.is_ok_and(|backups| backups.len() == 1), opens);
+        }
     }
 }

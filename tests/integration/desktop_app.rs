@@ -150,55 +150,6 @@ async fn add_and_accept(user: &DesktopUser, remote: &RemoteHost) -> PoolHost {
 }
 
 #[tokio::test]
-async fn instance_on_an_ssh_host_survives_a_network_outage() {
-    let desktop = SshClientHome::new().expect("desktop home is created");
-    let key =
-        SshKey::generate(&desktop.ssh_path("id_ed25519"), KeyKind::Ed25519, "").expect("key is generated");
-    let remote = start_remote_host(key);
-    let user = DesktopUser::start("/nowhere/api.sock".into(), desktop.ssh_options()).await;
-    let atlas = add_and_accept(&user, &remote).await.id;
-
-    let id = create_instance(&user, "create-1", atlas).await.id;
-    let before = user
-        .wait_for_view("the guest is ready", BOOT_TIMEOUT, |view| {
-            let instance = &find_instance(view, id)?.instance;
-            assert_ne!(instance.state, RunState::Failed, "{:?}", instance.failure);
-            (instance.progress == Some(BootProgress::Ready)).then(|| instance.clone())
-        })
-        .await;
-    let pid = guest_pid(id).expect("guest process is running");
-
-    remote.host.cut_link().expect("link goes down");
-    let view = user
-        .wait_for_view("the host is shown as unreachable", UNREACHABLE_TIMEOUT, |view| {
-            let connection = &find_host(view, atlas)?.connection;
-            matches!(connection, ConnectionState::Unreachable { .. }).then(|| view.clone())
-        })
-        .await;
-    let last_known = find_instance(&view, id).expect("last known state stays in the pool view");
-    assert_eq!(
-        (last_known.host, last_known.instance.state),
-        (atlas, RunState::Running)
-    );
-    assert_eq!(guest_pid(id), Some(pid), "the outage must not affect the guest");
-
-    remote.host.restore_link().expect("link comes back up");
-    let view = user
-        .wait_for_view("the host is connected again", REQUEST_TIMEOUT, |view| {
-            is_connected(find_host(view, atlas)?).then(|| view.clone())
-        })
-        .await;
-    let after = &find_instance(&view, id)
-        .expect("instance is in the pool view")
-        .instance;
-    assert_eq!(after.state, RunState::Running);
-    assert_eq!(after.started_at, before.started_at, "the guest must not restart");
-    assert_eq!(guest_pid(id), Some(pid));
-    user.app.shut_down().await;
-    assert_eq!(guest_pid(id), Some(pid), "the guest must outlive the app");
-}
-
-#[tokio::test]
 async fn users_of_one_agent_see_each_others_instances() {
     let agent = start_local_agent();
     let (anna, bela) = (
@@ -351,5 +302,54 @@ mod long {
         };
         assert_eq!(key_on(&atlas).await, key_on(&local).await);
         user.app.shut_down().await;
+    }
+
+    #[tokio::test]
+    async fn instance_on_an_ssh_host_survives_a_network_outage() {
+        let desktop = SshClientHome::new().expect("desktop home is created");
+        let key = SshKey::generate(&desktop.ssh_path("id_ed25519"), KeyKind::Ed25519, "")
+            .expect("key is generated");
+        let remote = start_remote_host(key);
+        let user = DesktopUser::start("/nowhere/api.sock".into(), desktop.ssh_options()).await;
+        let atlas = add_and_accept(&user, &remote).await.id;
+
+        let id = create_instance(&user, "create-1", atlas).await.id;
+        let before = user
+            .wait_for_view("the guest is ready", BOOT_TIMEOUT, |view| {
+                let instance = &find_instance(view, id)?.instance;
+                assert_ne!(instance.state, RunState::Failed, "{:?}", instance.failure);
+                (instance.progress == Some(BootProgress::Ready)).then(|| instance.clone())
+            })
+            .await;
+        let pid = guest_pid(id).expect("guest process is running");
+
+        remote.host.cut_link().expect("link goes down");
+        let view = user
+            .wait_for_view("the host is shown as unreachable", UNREACHABLE_TIMEOUT, |view| {
+                let connection = &find_host(view, atlas)?.connection;
+                matches!(connection, ConnectionState::Unreachable { .. }).then(|| view.clone())
+            })
+            .await;
+        let last_known = find_instance(&view, id).expect("last known state stays in the pool view");
+        assert_eq!(
+            (last_known.host, last_known.instance.state),
+            (atlas, RunState::Running)
+        );
+        assert_eq!(guest_pid(id), Some(pid), "the outage must not affect the guest");
+
+        remote.host.restore_link().expect("link comes back up");
+        let view = user
+            .wait_for_view("the host is connected again", REQUEST_TIMEOUT, |view| {
+                is_connected(find_host(view, atlas)?).then(|| view.clone())
+            })
+            .await;
+        let after = &find_instance(&view, id)
+            .expect("instance is in the pool view")
+            .instance;
+        assert_eq!(after.state, RunState::Running);
+        assert_eq!(after.started_at, before.started_at, "the guest must not restart");
+        assert_eq!(guest_pid(id), Some(pid));
+        user.app.shut_down().await;
+        assert_eq!(guest_pid(id), Some(pid), "the guest must outlive the app");
     }
 }

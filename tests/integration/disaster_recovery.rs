@@ -20,46 +20,6 @@ use crate::desktop_user::DesktopUser;
 use crate::failover::set_link_state;
 use crate::migration::start_two_hosts_with_instance;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn restore_keeps_identity_and_orphans_the_instance_on_the_failed_host() {
-    let (atlas, borea, id, address) = start_two_hosts_with_instance().await;
-    let backup_dir = tempfile::tempdir().expect("temporary directory is created");
-    let key = (atlas.client.recovery_key(&atlas.context).await).expect("recovery key is generated");
-    let config = daily_backup_config(backup_dir.path(), &key);
-    atlas
-        .client
-        .enable_backups(&atlas.context, &config)
-        .await
-        .expect("backups are enabled");
-    wait_for_backup(&atlas, id, None).await;
-
-    set_link_state(&atlas, "down");
-    let location = BackupLocation {
-        folder: Some(config.folder),
-        machine: None,
-        key: Some(key.private),
-    };
-    let found = borea.client.find_backups(&borea.context, &location).await;
-    let restored = restore_and_wait(&borea, &found.expect("backups are listed")[0], &location, None).await;
-    restored.expect("backup is restored");
-    let instance = borea.wait_until_ready(id).await;
-    assert_eq!(instance.spec.name, "web-1");
-    assert_eq!(
-        instance.address.expect("instance has an address").to_string(),
-        address
-    );
-
-    set_link_state(&atlas, "up");
-    let orphan = wait_until_async("the original instance is orphaned", BOOT_TIMEOUT, async || {
-        let instances = atlas.client.instances(&atlas.context).await.ok()?;
-        instances
-            .into_iter()
-            .find(|candidate| candidate.left_of.is_some())
-    });
-    let orphan = orphan.await;
-    orphan.unwrap_or_else(|err| panic!("{err}\n{}", atlas.agent.log()));
-}
-
 /// Starts a local agent and a desktop app that is connected to it.
 pub async fn start_workstation() -> (AgentProcess, DesktopUser, PoolHost) {
     let options = AgentOptions {
@@ -356,5 +316,46 @@ mod long {
             panic!("{refused:#?}")
         };
         assert_eq!(error.code, ErrorCode::BackupFailed);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn restore_keeps_identity_and_orphans_the_instance_on_the_failed_host() {
+        let (atlas, borea, id, address) = start_two_hosts_with_instance().await;
+        let backup_dir = tempfile::tempdir().expect("temporary directory is created");
+        let key = (atlas.client.recovery_key(&atlas.context).await).expect("recovery key is generated");
+        let config = daily_backup_config(backup_dir.path(), &key);
+        atlas
+            .client
+            .enable_backups(&atlas.context, &config)
+            .await
+            .expect("backups are enabled");
+        wait_for_backup(&atlas, id, None).await;
+
+        set_link_state(&atlas, "down");
+        let location = BackupLocation {
+            folder: Some(config.folder),
+            machine: None,
+            key: Some(key.private),
+        };
+        let found = borea.client.find_backups(&borea.context, &location).await;
+        let restored =
+            restore_and_wait(&borea, &found.expect("backups are listed")[0], &location, None).await;
+        restored.expect("backup is restored");
+        let instance = borea.wait_until_ready(id).await;
+        assert_eq!(instance.spec.name, "web-1");
+        assert_eq!(
+            instance.address.expect("instance has an address").to_string(),
+            address
+        );
+
+        set_link_state(&atlas, "up");
+        let orphan = wait_until_async("the original instance is orphaned", BOOT_TIMEOUT, async || {
+            let instances = atlas.client.instances(&atlas.context).await.ok()?;
+            instances
+                .into_iter()
+                .find(|candidate| candidate.left_of.is_some())
+        });
+        let orphan = orphan.await;
+        orphan.unwrap_or_else(|err| panic!("{err}\n{}", atlas.agent.log()));
     }
 }

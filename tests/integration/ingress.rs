@@ -69,122 +69,126 @@ async fn configure_gateway(
     pool
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn gateway_reaches_only_the_forwarded_instance_port() {
-    let (pool_host, gateway_host) = (AgentHost::new(), AgentHost::new());
-    let [_, public_ip] = pool_host
-        .netns
-        .connect(&gateway_host.netns)
-        .expect("hosts are connected");
-    let joined = pool_host
-        .client
-        .join_cluster_network(&pool_host.context, &JoinClusterNetwork::default())
-        .await;
-    joined.unwrap_or_else(|err| panic!("{err:?}\n{}", pool_host.agent.log()));
-    let web = pool_host.create_instance("web-1", None).await;
-    let address = pool_host
-        .wait_until_ready(web)
-        .await
-        .address
-        .expect("instance has an address")
-        .to_string();
-    let forward = IngressPort {
-        port: 8000,
-        leads_to: web,
-        guest: 80,
-    };
-    configure_gateway(&pool_host, &gateway_host, |gateway| {
-        (gateway.hosts, gateway.ports) = (vec![public_ip.to_string()], vec![forward]);
-    })
-    .await;
+mod long {
+    use super::*;
 
-    let endpoint = format!("{public_ip}:8000");
-    let reachable = wait_until_async(
-        "the gateway serves the instance's page",
-        CLUSTER_TIMEOUT,
-        async || {
-            pool_host
-                .http_get(&endpoint)
-                .contains("<h1>web-1</h1>")
-                .then_some(())
-        },
-    );
-    let reachable = reachable.await;
-    reachable.unwrap_or_else(|err| {
-        let gateway = gateway_host.exec(
-            "sh",
-            &["-c", "cat /run/host-runner/services/*.log; ip -br address"],
+    #[tokio::test(flavor = "multi_thread")]
+    async fn gateway_reaches_only_the_forwarded_instance_port() {
+        let (pool_host, gateway_host) = (AgentHost::new(), AgentHost::new());
+        let [_, public_ip] = pool_host
+            .netns
+            .connect(&gateway_host.netns)
+            .expect("hosts are connected");
+        let joined = pool_host
+            .client
+            .join_cluster_network(&pool_host.context, &JoinClusterNetwork::default())
+            .await;
+        joined.unwrap_or_else(|err| panic!("{err:?}\n{}", pool_host.agent.log()));
+        let web = pool_host.create_instance("web-1", None).await;
+        let address = pool_host
+            .wait_until_ready(web)
+            .await
+            .address
+            .expect("instance has an address")
+            .to_string();
+        let forward = IngressPort {
+            port: 8000,
+            leads_to: web,
+            guest: 80,
+        };
+        configure_gateway(&pool_host, &gateway_host, |gateway| {
+            (gateway.hosts, gateway.ports) = (vec![public_ip.to_string()], vec![forward]);
+        })
+        .await;
+
+        let endpoint = format!("{public_ip}:8000");
+        let reachable = wait_until_async(
+            "the gateway serves the instance's page",
+            CLUSTER_TIMEOUT,
+            async || {
+                pool_host
+                    .http_get(&endpoint)
+                    .contains("<h1>web-1</h1>")
+                    .then_some(())
+            },
         );
-        panic!(
-            "{err}\n{gateway}\n{}\n{}",
-            gateway_host.agent.log(),
-            pool_host.exec("nft", &["list", "ruleset"])
-        )
-    });
-    let healthy = wait_until_async(
-        "the gateway reports a healthy backend",
-        CLUSTER_TIMEOUT,
-        async || {
-            let gateway = gateway_host.info().await.door?;
-            (gateway.ports.len() == 1 && gateway.ports[0].answers).then_some(())
-        },
-    );
-    healthy.await.expect("backend becomes healthy");
+        let reachable = reachable.await;
+        reachable.unwrap_or_else(|err| {
+            let gateway = gateway_host.exec(
+                "sh",
+                &["-c", "cat /run/host-runner/services/*.log; ip -br address"],
+            );
+            panic!(
+                "{err}\n{gateway}\n{}\n{}",
+                gateway_host.agent.log(),
+                pool_host.exec("nft", &["list", "ruleset"])
+            )
+        });
+        let healthy = wait_until_async(
+            "the gateway reports a healthy backend",
+            CLUSTER_TIMEOUT,
+            async || {
+                let gateway = gateway_host.info().await.door?;
+                (gateway.ports.len() == 1 && gateway.ports[0].answers).then_some(())
+            },
+        );
+        healthy.await.expect("backend becomes healthy");
 
-    // Control of the gateway gives access to the forwarded port only.
-    let cluster_address = pool_host
-        .info()
-        .await
-        .links
-        .expect("host is on the cluster network")
-        .address
-        .to_string();
-    assert!(!can_ping(&gateway_host, &cluster_address) && !can_ping(&gateway_host, &address));
-    assert_eq!(gateway_host.http_get(&address), "");
-    let ssh = gateway_host.exec("busybox", &["nc", "-w", "3", &address, "22"]);
-    assert_eq!(ssh, "");
-    let refused = gateway_host
-        .client
-        .join_cluster_network(&gateway_host.context, &JoinClusterNetwork::default())
-        .await;
-    assert!(
-        refused.is_err(),
-        "a gateway must not join the cluster network as a member"
-    );
+        // Control of the gateway gives access to the forwarded port only.
+        let cluster_address = pool_host
+            .info()
+            .await
+            .links
+            .expect("host is on the cluster network")
+            .address
+            .to_string();
+        assert!(!can_ping(&gateway_host, &cluster_address) && !can_ping(&gateway_host, &address));
+        assert_eq!(gateway_host.http_get(&address), "");
+        let ssh = gateway_host.exec("busybox", &["nc", "-w", "3", &address, "22"]);
+        assert_eq!(ssh, "");
+        let refused = gateway_host
+            .client
+            .join_cluster_network(&gateway_host.context, &JoinClusterNetwork::default())
+            .await;
+        assert!(
+            refused.is_err(),
+            "a gateway must not join the cluster network as a member"
+        );
 
-    let new_id = uuid::Uuid::now_v7();
-    pool_host
-        .client
-        .reinstall(&pool_host.context, web, new_id)
-        .await
-        .expect("instance is reinstalled");
-    pool_host.wait_until_ready(new_id).await;
-    let reachable_again = wait_until_async(
-        "the gateway forwards to the reinstalled instance",
-        CLUSTER_TIMEOUT,
-        async || {
-            pool_host
-                .http_get(&endpoint)
-                .contains("<h1>web-1</h1>")
-                .then_some(())
-        },
-    );
-    reachable_again.await.expect("forwarding follows the reinstall");
+        let new_id = uuid::Uuid::now_v7();
+        pool_host
+            .client
+            .reinstall(&pool_host.context, web, new_id)
+            .await
+            .expect("instance is reinstalled");
+        pool_host.wait_until_ready(new_id).await;
+        let reachable_again = wait_until_async(
+            "the gateway forwards to the reinstalled instance",
+            CLUSTER_TIMEOUT,
+            async || {
+                pool_host
+                    .http_get(&endpoint)
+                    .contains("<h1>web-1</h1>")
+                    .then_some(())
+            },
+        );
+        reachable_again.await.expect("forwarding follows the reinstall");
 
-    configure_gateway(&pool_host, &gateway_host, |gateway| gateway.closed = true).await;
-    gateway_host
-        .client
-        .disable_ingress_gateway(&gateway_host.context)
-        .await
-        .expect("gateway is disabled");
-    let closed = wait_until_async(
-        "the gateway stops forwarding and removes its interface",
-        CLUSTER_TIMEOUT,
-        async || {
-            let interfaces = gateway_host.exec("ip", &["-br", "link"]);
-            (pool_host.http_get(&endpoint).is_empty() && !interfaces.contains("pond-link")).then_some(())
-        },
-    );
-    closed.await.expect("gateway shuts down");
-    assert!(gateway_host.info().await.door.is_none());
+        configure_gateway(&pool_host, &gateway_host, |gateway| gateway.closed = true).await;
+        gateway_host
+            .client
+            .disable_ingress_gateway(&gateway_host.context)
+            .await
+            .expect("gateway is disabled");
+        let closed = wait_until_async(
+            "the gateway stops forwarding and removes its interface",
+            CLUSTER_TIMEOUT,
+            async || {
+                let interfaces = gateway_host.exec("ip", &["-br", "link"]);
+                (pool_host.http_get(&endpoint).is_empty() && !interfaces.contains("pond-link")).then_some(())
+            },
+        );
+        closed.await.expect("gateway shuts down");
+        assert!(gateway_host.info().await.door.is_none());
+    }
 }

@@ -83,37 +83,6 @@ async fn own_host_is_refused_as_migration_or_replication_target() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn migration_to_a_draining_host_is_refused() {
-    let (atlas, borea, id, _) = start_two_hosts_with_instance().await;
-    let request = MigrateInstance {
-        machine: borea.info().await.id,
-    };
-    let migrate_with_draining = async |draining| {
-        let updated = borea.client.set_draining(&borea.context, draining).await;
-        updated.expect("draining flag is set");
-        atlas.client.migrate_instance(&atlas.context, id, &request).await
-    };
-
-    let error = migrate_with_draining(true)
-        .await
-        .expect_err("migration is refused")
-        .to_api();
-    assert!(
-        error
-            .message
-            .ends_with("is draining and accepts no new instances"),
-        "{error}"
-    );
-    assert!(
-        migrate_with_draining(false)
-            .await
-            .expect("migration starts")
-            .moving
-            .is_some()
-    );
-}
-
 /// Enables replication to `destination` and waits for the first complete replica.
 pub async fn replicate(source: &AgentHost, destination: &AgentHost, id: Uuid) {
     let config = ReplicationConfig {
@@ -358,52 +327,6 @@ async fn guest_without_image_migrates_live_with_disks_on_every_bus_and_an_insert
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn live_migration_loses_no_memory_writes() {
-    let (atlas, borea) = start_two_hosts().await;
-    // With this much empty memory QEMU underestimates the link speed, and so makes several pre-copy passes.
-    let id = create_boot_sector_instance(
-        &atlas,
-        "counts",
-        COUNTER_BOOT_SECTOR,
-        Mib(2048),
-        Some(cloud_init_settings()),
-    )
-    .await;
-    let compare_counters = async |host: &AgentHost| {
-        wait_for_instance(host, id, "the instance is running", |instance| {
-            instance.state == RunState::Running
-        })
-        .await;
-        let mut console = host
-            .client
-            .console(&host.context, id)
-            .await
-            .expect("console opens");
-        press_until_any(&mut console, &["=", "!"]).await
-    };
-    compare_counters(&atlas).await;
-    for (source, destination) in [(&atlas, &borea), (&borea, &atlas), (&atlas, &borea)] {
-        let started_at = wait_for_instance(source, id, "the instance exists on the source", |_| true)
-            .await
-            .started_at;
-        migrate(source, destination, id).await;
-        let reply = compare_counters(destination).await;
-        assert!(
-            !reply.contains('!'),
-            "the guest's memory is older than its registers"
-        );
-        assert_eq!(
-            wait_for_instance(destination, id, "the instance exists on the destination", |_| {
-                true
-            })
-            .await
-            .started_at,
-            started_at
-        );
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn live_migration_preserves_memory_disk_and_address() {
     let (atlas, borea, id, address) = start_two_hosts_with_instance().await;
     // `/remembered` is only in memory, so a restart would lose it.
@@ -435,142 +358,6 @@ async fn live_migration_preserves_memory_disk_and_address() {
             reachable.await.expect("ping succeeds");
         }
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn offline_migration_preserves_disk_and_address() {
-    let (atlas, borea, id, address) = start_two_hosts_with_instance().await;
-    write_marker(&atlas, id, "first").await;
-    let stop = StopInstance::graceful();
-    let stopped = atlas.client.stop(&atlas.context, id, &stop).await;
-    stopped.expect("stop is accepted");
-    wait_for_instance(&atlas, id, "the instance has stopped", |instance| {
-        instance.state == RunState::Stopped
-    })
-    .await;
-    // The image is transferred too if the destination lacks it.
-    let image = "tiny-linux";
-    let removed = borea.client.remove_image(&borea.context, image).await;
-    removed.expect("image is removed");
-    migrate(&atlas, &borea, id).await;
-    let digest = async |host: &AgentHost| {
-        let images = host
-            .client
-            .images(&host.context)
-            .await
-            .expect("images are listed");
-        images
-            .into_iter()
-            .find(|candidate| candidate.name == image)
-            .map(|candidate| candidate.digest)
-    };
-    assert_eq!(digest(&borea).await, digest(&atlas).await);
-    let started = borea.client.start(&borea.context, id).await;
-    started.expect("instance starts on the destination");
-    let after = borea.wait_until_ready(id).await;
-    assert_eq!(
-        after.address.expect("instance has an address").to_string(),
-        address
-    );
-    assert!(read_marker(&borea, id).await.contains("first"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn promoting_a_replica_orphans_the_instance_on_the_failed_host() {
-    let (atlas, borea, id, address) = start_two_hosts_with_instance().await;
-    write_marker(&atlas, id, "old").await;
-    let config = ReplicationConfig {
-        machine: borea.info().await.id,
-        every_minutes: 60,
-        failover: false,
-    };
-    let mut taken_at = None;
-    for text in ["first", "second"] {
-        write_marker(&atlas, id, text).await;
-        let enabled = atlas.client.enable_replication(&atlas.context, id, &config).await;
-        enabled.expect("replication is enabled");
-        let replicated = wait_for_instance(&atlas, id, "a new replica exists", |instance| {
-            let copy = instance.copy.as_ref();
-            copy.is_some_and(|copy| copy.taken_at.is_some() && copy.taken_at != taken_at)
-        });
-        taken_at = replicated.await.copy.and_then(|copy| copy.taken_at);
-    }
-    let replicas = borea
-        .client
-        .replicas(&borea.context)
-        .await
-        .expect("replicas are listed");
-    assert_eq!(
-        (replicas.len(), replicas[0].id, Some(replicas[0].taken_at)),
-        (1, id, taken_at)
-    );
-    write_marker(&atlas, id, "third").await;
-
-    // The first host is partitioned off, and an administrator declares it failed.
-    let set_link_state = |state: &str| {
-        let script =
-            "for end in $(ls /sys/class/net | grep -E '^(to|from)'); do ip link set dev $end $1; done";
-        atlas.exec("sh", &["-c", script, "sh", state]);
-    };
-    set_link_state("down");
-    let request = PromoteReplica::for_failover(true);
-    let started = borea.client.promote_replica(&borea.context, id, request).await;
-    started.unwrap_or_else(|err| panic!("{err:?}\n{}", borea.agent.log()));
-    let after = borea.wait_until_ready(id).await;
-    assert_eq!(
-        after.address.expect("instance has an address").to_string(),
-        address
-    );
-    assert!(read_marker(&borea, id).await.contains("second"));
-
-    // After reconnecting, the old host stops its instance and preserves it as an orphan, with the writes that
-    // were never replicated.
-    set_link_state("up");
-    let orphan = wait_until_async(
-        "the original instance is stopped and orphaned",
-        BOOT_TIMEOUT,
-        async || {
-            let instances = atlas.client.instances(&atlas.context).await.ok()?;
-            instances
-                .into_iter()
-                .find(|candidate| candidate.id != id && candidate.state == RunState::Stopped)
-        },
-    );
-    let orphan = orphan.await;
-    let orphan = orphan.unwrap_or_else(|err| panic!("{err}\n{}", atlas.agent.log()));
-    assert_eq!(orphan.spec.name, "web-1-before");
-    let reachable = wait_until_async(
-        "the promoted instance is reachable from the first host",
-        SETTLE_TIMEOUT,
-        async || can_ping(&atlas, &address).then_some(()),
-    );
-    reachable.await.expect("ping succeeds");
-    let started = atlas.client.start(&atlas.context, orphan.id).await;
-    started.expect("orphan starts");
-    atlas.wait_until_ready(orphan.id).await;
-    assert!(read_marker(&atlas, orphan.id).await.contains("third"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn snapshot_schedule_follows_migration_and_failover() {
-    let (atlas, borea, id, _) = start_two_hosts_with_instance().await;
-    let policy = schedule_snapshots(&atlas, id).await;
-    let assert_scheduled = |instance: Instance| {
-        assert!(instance.snapshots[0].scheduled);
-        assert_eq!(
-            instance.snapshot_schedule.expect("schedule is kept").policy,
-            policy
-        );
-    };
-    migrate(&atlas, &borea, id).await;
-    assert_scheduled(borea.wait_until_ready(id).await);
-
-    replicate(&borea, &atlas, id).await;
-    disconnect(&borea);
-    let request = PromoteReplica::for_failover(true);
-    let promoted = atlas.client.promote_replica(&atlas.context, id, request).await;
-    promoted.unwrap_or_else(|err| panic!("{err:?}\n{}", atlas.agent.log()));
-    assert_scheduled(atlas.wait_until_ready(id).await);
 }
 
 /// Which agent crashes during a migration.
@@ -902,5 +689,218 @@ mod long {
                 .host,
             8080
         );
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn migration_to_a_draining_host_is_refused() {
+        let (atlas, borea, id, _) = start_two_hosts_with_instance().await;
+        let request = MigrateInstance {
+            machine: borea.info().await.id,
+        };
+        let migrate_with_draining = async |draining| {
+            let updated = borea.client.set_draining(&borea.context, draining).await;
+            updated.expect("draining flag is set");
+            atlas.client.migrate_instance(&atlas.context, id, &request).await
+        };
+
+        let error = migrate_with_draining(true)
+            .await
+            .expect_err("migration is refused")
+            .to_api();
+        assert!(
+            error
+                .message
+                .ends_with("is draining and accepts no new instances"),
+            "{error}"
+        );
+        assert!(
+            migrate_with_draining(false)
+                .await
+                .expect("migration starts")
+                .moving
+                .is_some()
+        );
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn live_migration_loses_no_memory_writes() {
+        let (atlas, borea) = start_two_hosts().await;
+        // With this much empty memory QEMU underestimates the link speed, and so makes several pre-copy passes.
+        let id = create_boot_sector_instance(
+            &atlas,
+            "counts",
+            COUNTER_BOOT_SECTOR,
+            Mib(2048),
+            Some(cloud_init_settings()),
+        )
+        .await;
+        let compare_counters = async |host: &AgentHost| {
+            wait_for_instance(host, id, "the instance is running", |instance| {
+                instance.state == RunState::Running
+            })
+            .await;
+            let mut console = host
+                .client
+                .console(&host.context, id)
+                .await
+                .expect("console opens");
+            press_until_any(&mut console, &["=", "!"]).await
+        };
+        compare_counters(&atlas).await;
+        for (source, destination) in [(&atlas, &borea), (&borea, &atlas), (&atlas, &borea)] {
+            let started_at = wait_for_instance(source, id, "the instance exists on the source", |_| true)
+                .await
+                .started_at;
+            migrate(source, destination, id).await;
+            let reply = compare_counters(destination).await;
+            assert!(
+                !reply.contains('!'),
+                "the guest's memory is older than its registers"
+            );
+            assert_eq!(
+                wait_for_instance(destination, id, "the instance exists on the destination", |_| {
+                    true
+                })
+                .await
+                .started_at,
+                started_at
+            );
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn offline_migration_preserves_disk_and_address() {
+        let (atlas, borea, id, address) = start_two_hosts_with_instance().await;
+        write_marker(&atlas, id, "first").await;
+        let stop = StopInstance::graceful();
+        let stopped = atlas.client.stop(&atlas.context, id, &stop).await;
+        stopped.expect("stop is accepted");
+        wait_for_instance(&atlas, id, "the instance has stopped", |instance| {
+            instance.state == RunState::Stopped
+        })
+        .await;
+        // The image is transferred too if the destination lacks it.
+        let image = "tiny-linux";
+        let removed = borea.client.remove_image(&borea.context, image).await;
+        removed.expect("image is removed");
+        migrate(&atlas, &borea, id).await;
+        let digest = async |host: &AgentHost| {
+            let images = host
+                .client
+                .images(&host.context)
+                .await
+                .expect("images are listed");
+            images
+                .into_iter()
+                .find(|candidate| candidate.name == image)
+                .map(|candidate| candidate.digest)
+        };
+        assert_eq!(digest(&borea).await, digest(&atlas).await);
+        let started = borea.client.start(&borea.context, id).await;
+        started.expect("instance starts on the destination");
+        let after = borea.wait_until_ready(id).await;
+        assert_eq!(
+            after.address.expect("instance has an address").to_string(),
+            address
+        );
+        assert!(read_marker(&borea, id).await.contains("first"));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn promoting_a_replica_orphans_the_instance_on_the_failed_host() {
+        let (atlas, borea, id, address) = start_two_hosts_with_instance().await;
+        write_marker(&atlas, id, "old").await;
+        let config = ReplicationConfig {
+            machine: borea.info().await.id,
+            every_minutes: 60,
+            failover: false,
+        };
+        let mut taken_at = None;
+        for text in ["first", "second"] {
+            write_marker(&atlas, id, text).await;
+            let enabled = atlas.client.enable_replication(&atlas.context, id, &config).await;
+            enabled.expect("replication is enabled");
+            let replicated = wait_for_instance(&atlas, id, "a new replica exists", |instance| {
+                let copy = instance.copy.as_ref();
+                copy.is_some_and(|copy| copy.taken_at.is_some() && copy.taken_at != taken_at)
+            });
+            taken_at = replicated.await.copy.and_then(|copy| copy.taken_at);
+        }
+        let replicas = borea
+            .client
+            .replicas(&borea.context)
+            .await
+            .expect("replicas are listed");
+        assert_eq!(
+            (replicas.len(), replicas[0].id, Some(replicas[0].taken_at)),
+            (1, id, taken_at)
+        );
+        write_marker(&atlas, id, "third").await;
+
+        // The first host is partitioned off, and an administrator declares it failed.
+        let set_link_state = |state: &str| {
+            let script =
+                "for end in $(ls /sys/class/net | grep -E '^(to|from)'); do ip link set dev $end $1; done";
+            atlas.exec("sh", &["-c", script, "sh", state]);
+        };
+        set_link_state("down");
+        let request = PromoteReplica::for_failover(true);
+        let started = borea.client.promote_replica(&borea.context, id, request).await;
+        started.unwrap_or_else(|err| panic!("{err:?}\n{}", borea.agent.log()));
+        let after = borea.wait_until_ready(id).await;
+        assert_eq!(
+            after.address.expect("instance has an address").to_string(),
+            address
+        );
+        assert!(read_marker(&borea, id).await.contains("second"));
+
+        // After reconnecting, the old host stops its instance and preserves it as an orphan, with the writes that
+        // were never replicated.
+        set_link_state("up");
+        let orphan = wait_until_async(
+            "the original instance is stopped and orphaned",
+            BOOT_TIMEOUT,
+            async || {
+                let instances = atlas.client.instances(&atlas.context).await.ok()?;
+                instances
+                    .into_iter()
+                    .find(|candidate| candidate.id != id && candidate.state == RunState::Stopped)
+            },
+        );
+        let orphan = orphan.await;
+        let orphan = orphan.unwrap_or_else(|err| panic!("{err}\n{}", atlas.agent.log()));
+        assert_eq!(orphan.spec.name, "web-1-before");
+        let reachable = wait_until_async(
+            "the promoted instance is reachable from the first host",
+            SETTLE_TIMEOUT,
+            async || can_ping(&atlas, &address).then_some(()),
+        );
+        reachable.await.expect("ping succeeds");
+        let started = atlas.client.start(&atlas.context, orphan.id).await;
+        started.expect("orphan starts");
+        atlas.wait_until_ready(orphan.id).await;
+        assert!(read_marker(&atlas, orphan.id).await.contains("third"));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn snapshot_schedule_follows_migration_and_failover() {
+        let (atlas, borea, id, _) = start_two_hosts_with_instance().await;
+        let policy = schedule_snapshots(&atlas, id).await;
+        let assert_scheduled = |instance: Instance| {
+            assert!(instance.snapshots[0].scheduled);
+            assert_eq!(
+                instance.snapshot_schedule.expect("schedule is kept").policy,
+                policy
+            );
+        };
+        migrate(&atlas, &borea, id).await;
+        assert_scheduled(borea.wait_until_ready(id).await);
+
+        replicate(&borea, &atlas, id).await;
+        disconnect(&borea);
+        let request = PromoteReplica::for_failover(true);
+        let promoted = atlas.client.promote_replica(&atlas.context, id, request).await;
+        promoted.unwrap_or_else(|err| panic!("{err:?}\n{}", atlas.agent.log()));
+        assert_scheduled(atlas.wait_until_ready(id).await);
     }
 }

@@ -30,25 +30,6 @@ fn dump_inventory(host: &AgentHost) -> Inventory {
     serde_json::from_slice(&output.stdout).unwrap_or_else(|err| panic!("{err}: {stderr}"))
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn plan_does_not_suspend_a_host_with_running_instances() {
-    let (atlas, borea, _, _) = start_two_hosts_with_instance().await;
-    let request = json!({"purpose": "consolidate", "steps": [], "sleep": [atlas.info().await.id]});
-    let request: ExecutePlan = serde_json::from_value(request).expect("plan request is valid");
-    let accepted = borea
-        .client
-        .execute_plan(&borea.context, Uuid::now_v7(), &request);
-    accepted.await.expect("plan is accepted");
-
-    let refusal_logged = async || {
-        Some(borea.agent.log()).filter(|log| log.contains("cannot suspend the host; it stays awake"))
-    };
-    let log = wait_until_async("the refusal is logged", SETTLE_TIMEOUT, refusal_logged)
-        .await
-        .expect("refusal is logged in time");
-    assert!(log.contains("web-1 is running on it"), "{log}");
-}
-
 mod long {
     use super::*;
 
@@ -120,5 +101,24 @@ mod long {
                 }
             }
         }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn plan_does_not_suspend_a_host_with_running_instances() {
+        let (atlas, borea, _, _) = start_two_hosts_with_instance().await;
+        let request = json!({"purpose": "consolidate", "steps": [], "sleep": [atlas.info().await.id]});
+        let request: ExecutePlan = serde_json::from_value(request).expect("plan request is valid");
+        let accepted = borea
+            .client
+            .execute_plan(&borea.context, Uuid::now_v7(), &request);
+        accepted.await.expect("plan is accepted");
+
+        let refusal_logged = async || {
+            Some(borea.agent.log()).filter(|log| log.contains("cannot suspend the host; it stays awake"))
+        };
+        let log = wait_until_async("the refusal is logged", SETTLE_TIMEOUT, refusal_logged)
+            .await
+            .expect("refusal is logged in time");
+        assert!(log.contains("web-1 is running on it"), "{log}");
     }
 }

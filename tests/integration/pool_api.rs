@@ -339,63 +339,6 @@ async fn check_placed_instance_names_its_host(host: &AgentHost) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn consoles_close_when_their_token_is_revoked_or_expires() {
-    let (atlas, borea) = (AgentHost::new(), AgentHost::new());
-    atlas.netns.connect(&borea.netns).expect("hosts are connected");
-    form_cluster(&[&atlas, &borea]).await;
-    wait_for_peers(&borea, 1).await;
-    let id = atlas.create_instance("pupil-1", Some("class")).await;
-    atlas.wait_until_ready(id).await;
-    let open = |host: &AgentHost, token: &CreatedToken| {
-        let mut console = request_console(host, &token.secret, id);
-        let mut status = [0; 12];
-        console.read_exact(&mut status).expect("status line is read");
-        assert_eq!(&status, b"HTTP/1.1 101");
-        console
-            .set_read_timeout(Some(CLUSTER_TIMEOUT))
-            .expect("read timeout is set");
-        console
-    };
-    let wait_until_closed =
-        |mut console: UnixStream| console.read_to_end(&mut Vec::new()).expect("the console closes");
-
-    let valid = create_token(&atlas, &[TokenRight::Change], &["class"]).await;
-    let revoked = create_token(&borea, &[TokenRight::Change, TokenRight::Look], &["class"]).await;
-    let is_known = async || {
-        (pool_request(&atlas, Some(&revoked.secret), "GET", "/v1/machines", "").0 == 200).then_some(())
-    };
-    wait_until_async("both hosts accept the token", CLUSTER_TIMEOUT, is_known)
-        .await
-        .expect("token propagates");
-    let mut unaffected = open(&atlas, &valid);
-    let consoles = [open(&atlas, &revoked), open(&borea, &revoked)];
-    borea
-        .client
-        .revoke_token(&borea.context, revoked.token.id)
-        .await
-        .expect("token is revoked");
-    for console in consoles {
-        wait_until_closed(console);
-    }
-
-    let now_ms = std::time::UNIX_EPOCH
-        .elapsed()
-        .expect("clock is after the epoch")
-        .as_millis();
-    let expiring = CreateToken {
-        name: "a lesson".to_owned(),
-        rights: vec![TokenRight::Change],
-        groups: Vec::new(),
-        ends_at: api::Timestamp::from_unix_ms(i64::try_from(now_ms).expect("time fits in i64") + 10_000),
-    };
-    let expiring = atlas.client.create_token(&atlas.context, &expiring).await;
-    wait_until_closed(open(&atlas, &expiring.expect("token is created")));
-    unaffected
-        .write_all(b"\n")
-        .expect("the console of a valid token stays open");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn group_token_gains_no_pool_resources_by_creating_changing_or_cloning() {
     let host = AgentHost::new();
     let admin = create_token(&host, &[TokenRight::Change], &[]).await;
@@ -468,25 +411,86 @@ async fn token_is_valid_until_it_expires() {
     expired.await.expect("token expires");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn instance_on_an_unreachable_host_is_neither_missing_nor_recreated() {
-    let (mut atlas, borea, id, _) = crate::migration::start_two_hosts_with_instance().await;
-    let token = create_token(&borea, &[TokenRight::Look, TokenRight::Change], &[]).await;
-    atlas.agent.kill();
-    for (method, body) in [
-        ("GET", ""),
-        ("PUT", r#"{"spec":{"name":"web-1","image":"tiny-linux"}}"#),
-    ] {
-        let (_, response) = pool_request(
-            &borea,
-            Some(&token.secret),
-            method,
-            &format!("/v1/instances/{id}"),
-            body,
-        );
-        assert!(
-            response.contains(r#""code":"unreachable""#),
-            "{method}: {response}"
-        );
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn consoles_close_when_their_token_is_revoked_or_expires() {
+        let (atlas, borea) = (AgentHost::new(), AgentHost::new());
+        atlas.netns.connect(&borea.netns).expect("hosts are connected");
+        form_cluster(&[&atlas, &borea]).await;
+        wait_for_peers(&borea, 1).await;
+        let id = atlas.create_instance("pupil-1", Some("class")).await;
+        atlas.wait_until_ready(id).await;
+        let open = |host: &AgentHost, token: &CreatedToken| {
+            let mut console = request_console(host, &token.secret, id);
+            let mut status = [0; 12];
+            console.read_exact(&mut status).expect("status line is read");
+            assert_eq!(&status, b"HTTP/1.1 101");
+            console
+                .set_read_timeout(Some(CLUSTER_TIMEOUT))
+                .expect("read timeout is set");
+            console
+        };
+        let wait_until_closed =
+            |mut console: UnixStream| console.read_to_end(&mut Vec::new()).expect("the console closes");
+
+        let valid = create_token(&atlas, &[TokenRight::Change], &["class"]).await;
+        let revoked = create_token(&borea, &[TokenRight::Change, TokenRight::Look], &["class"]).await;
+        let is_known = async || {
+            (pool_request(&atlas, Some(&revoked.secret), "GET", "/v1/machines", "").0 == 200).then_some(())
+        };
+        wait_until_async("both hosts accept the token", CLUSTER_TIMEOUT, is_known)
+            .await
+            .expect("token propagates");
+        let mut unaffected = open(&atlas, &valid);
+        let consoles = [open(&atlas, &revoked), open(&borea, &revoked)];
+        borea
+            .client
+            .revoke_token(&borea.context, revoked.token.id)
+            .await
+            .expect("token is revoked");
+        for console in consoles {
+            wait_until_closed(console);
+        }
+
+        let now_ms = std::time::UNIX_EPOCH
+            .elapsed()
+            .expect("clock is after the epoch")
+            .as_millis();
+        let expiring = CreateToken {
+            name: "a lesson".to_owned(),
+            rights: vec![TokenRight::Change],
+            groups: Vec::new(),
+            ends_at: api::Timestamp::from_unix_ms(i64::try_from(now_ms).expect("time fits in i64") + 10_000),
+        };
+        let expiring = atlas.client.create_token(&atlas.context, &expiring).await;
+        wait_until_closed(open(&atlas, &expiring.expect("token is created")));
+        unaffected
+            .write_all(b"\n")
+            .expect("the console of a valid token stays open");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn instance_on_an_unreachable_host_is_neither_missing_nor_recreated() {
+        let (mut atlas, borea, id, _) = crate::migration::start_two_hosts_with_instance().await;
+        let token = create_token(&borea, &[TokenRight::Look, TokenRight::Change], &[]).await;
+        atlas.agent.kill();
+        for (method, body) in [
+            ("GET", ""),
+            ("PUT", r#"{"spec":{"name":"web-1","image":"tiny-linux"}}"#),
+        ] {
+            let (_, response) = pool_request(
+                &borea,
+                Some(&token.secret),
+                method,
+                &format!("/v1/instances/{id}"),
+                body,
+            );
+            assert!(
+                response.contains(r#""code":"unreachable""#),
+                "{method}: {response}"
+            );
+        }
     }
 }

@@ -21,157 +21,6 @@ use crate::failover::wait_for_instance;
 use crate::guest_console::run_in_guest;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn instances_resolve_each_other_and_cannot_reach_their_host() {
-    let mut host = AgentHost::new();
-    let info = host.info().await;
-    assert_eq!(info.network, NetworkMode::Pool, "{:?}", info.capabilities);
-    // Mimic Docker, which drops all forwarded traffic except what the `DOCKER-USER` chain accepts.
-    let docker = "iptables -N DOCKER-USER && iptables -A DOCKER-USER -j RETURN && iptables -I FORWARD -j DOCKER-USER && iptables -P FORWARD DROP";
-    run(host.netns.command("sh").args(["-c", docker])).expect("Docker-like rules are installed");
-    let first = host.create_instance("web-1", None).await;
-    let second = host.create_with_open_port("web-2", None, true).await;
-    let other_group = host.create_instance("db-1", Some("db")).await;
-    let mut addresses = Vec::new();
-    for id in [first, second, other_group] {
-        let ready = host.wait_until_ready(id).await;
-        addresses.push(ready.address.expect("instance has an address").to_string());
-    }
-    let [web_1, web_2, db_1] = addresses.as_slice() else {
-        panic!("{addresses:?}");
-    };
-
-    // The host reaches an instance at its address and at its forwarded port.
-    let reachable = wait_until_async("the guest responds at its address", SETTLE_TIMEOUT, async || {
-        host.http_get(web_1).contains("<h1>web-1</h1>").then_some(())
-    });
-    reachable.await.expect("guest is reachable");
-    let host_port = host.wait_until_ready(second).await.ports[0].host;
-    let page = host.http_get(&format!("127.0.0.1:{host_port}"));
-    assert!(page.contains("<h1>web-2</h1>"), "{page}");
-
-    // An open port is reachable from the host's network, and from the host at its external address. Other
-    // forwarded ports are not.
-    let url = format!("http://{}:{host_port}/", host.netns.address());
-    let page = run(Command::new("curl").args(["-s", "-m", "10", &url])).expect("open port serves the page");
-    assert!(page.contains("<h1>web-2</h1>"), "{page}");
-    let page = host.http_get(&format!("{}:{host_port}", host.netns.address()));
-    assert!(page.contains("<h1>web-2</h1>"), "{page}");
-    let blocked = host.wait_until_ready(first).await.ports[0].host;
-    let blocked_url = format!("http://{}:{blocked}/", host.netns.address());
-    assert!(run(Command::new("curl").args(["-s", "-m", "3", &blocked_url])).is_err());
-
-    // An instance of the same group resolves it by name and reaches it.
-    let mut guest = host.shell(first).await;
-    for name in ["web-2", "web-2.pool.internal"] {
-        let found = run_in_guest(&mut guest, &format!("nslookup {name}")).await;
-        assert!(found.contains(web_2), "{name}: {found}");
-    }
-    let page = guest_http_get(&mut guest, web_2).await;
-    assert!(page.contains("<h1>web-2</h1>"), "{page}");
-
-    // Instances of other groups are blocked, and so are the host's own services, even one that listens on all
-    // addresses.
-    assert!(host.http_get(db_1).contains("<h1>db-1</h1>"));
-    let mut server = host.netns.command("busybox");
-    server.args(["httpd", "-f", "-p", "8000", "-h", "/usr/share/doc/passt"]);
-    let server = Process::start("httpd", &mut server, &host.netns.dir().join("server.log"));
-    let _server = server.expect("httpd starts");
-    let gateway = web_1.split('.').take(2).collect::<Vec<_>>().join(".") + ".0.1:8000";
-    let host_endpoint = format!("{}:8000", host.netns.address());
-    let listening = wait_until_async("the host's web server responds", SETTLE_TIMEOUT, async || {
-        host.exec("curl", &["-sI", &host_endpoint])
-            .contains("HTTP/1")
-            .then_some(())
-    });
-    listening.await.expect("web server is reachable");
-    for blocked in [db_1, &gateway, &host_endpoint] {
-        let page = guest_http_get(&mut guest, blocked).await;
-        assert!(page.contains("42 is no page"), "{blocked}: {page}");
-    }
-
-    // Packets with another instance's source address are dropped.
-    let spoof = format!(
-        "ip addr add {web_2}/32 dev eth0; ping -c 1 -W 2 -I {web_2} {db_1}; ip addr del {web_2}/32 dev eth0"
-    );
-    let spoofed = run_in_guest(&mut guest, &spoof).await;
-    assert!(spoofed.contains("100% packet loss"), "{spoofed}");
-
-    // A restarted agent restores the firewall rules and dnsmasq.
-    host.agent.kill();
-    host.exec("nft", &["flush", "ruleset"]);
-    host.exec("pkill", &["-F", "/run/host-runner/network/dnsmasq.pid"]);
-    let place = ExecTarget::TestHost(&host.netns);
-    host.agent.restart(place).expect("agent restarts");
-    let restored = wait_until_async("the port forward is restored", SETTLE_TIMEOUT, async || {
-        let page = host.http_get(&format!("127.0.0.1:{host_port}"));
-        page.contains("<h1>web-2</h1>").then_some(())
-    });
-    restored.await.expect("forwarded port responds");
-
-    let force = StopInstance::force();
-    // A restarted guest keeps its address. Stopping the last guest removes all network state.
-    let restarted = host.client.restart(&host.context, second, &force);
-    restarted.await.expect("restart is accepted");
-    let reachable_again = wait_until_async(
-        "the guest responds at its address again",
-        BOOT_TIMEOUT,
-        async || host.http_get(web_2).contains("<h1>web-2</h1>").then_some(()),
-    );
-    reachable_again.await.expect("guest is reachable");
-    for id in [first, second, other_group] {
-        let stop = host.client.stop(&host.context, id, &force);
-        stop.await.expect("stop is accepted");
-    }
-    let clean = wait_until_async(
-        "all interfaces and firewall rules are removed",
-        SETTLE_TIMEOUT,
-        async || {
-            let remains = host.exec("ip", &["-br", "link"])
-                + &host.exec("nft", &["list", "tables"])
-                + &host.exec("iptables", &["-S", "DOCKER-USER"]);
-            (!remains.contains("pond")).then_some(())
-        },
-    );
-    clean.await.expect("cleanup finishes");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn blocking_firewall_is_reported_and_causes_user_mode_fallback() {
-    let host = AgentHost::new();
-    let ruleset = "table ip filter { chain ufw-user-forward {} \n chain FORWARD { type filter hook forward priority 0; policy drop; }\n}";
-    let rules = host.netns.dir().join("rules");
-    std::fs::write(&rules, ruleset).expect("ruleset file is written");
-    let mut nft: Command = host.netns.command("nft");
-    run(nft.arg("-f").arg(&rules)).expect("ruleset is loaded");
-    let detected = wait_until_async(
-        "the agent falls back to user-mode networking",
-        SETTLE_TIMEOUT * 2,
-        async || {
-            let info = host.info().await;
-            (info.network == NetworkMode::User).then_some(info)
-        },
-    );
-    let info = detected.await.expect("firewall is detected");
-    let mut capability = info.capabilities.iter();
-    let network = capability.find(|capability| capability.name == CapabilityName::Network);
-    let network = network.expect("network capability is reported");
-    assert_eq!(network.state, CapabilityState::Limited);
-    assert!(network.finding.contains("ufw drops guest traffic"), "{network:?}");
-    let id = host.create_with_open_port("web-1", None, true).await;
-    let ready = host.wait_until_ready(id).await;
-    assert_eq!(ready.address, None);
-    let host_port = ready.ports[0].host;
-    let reachable = wait_until_async("the forwarded port responds", SETTLE_TIMEOUT, async || {
-        let page = host.http_get(&format!("127.0.0.1:{host_port}"));
-        page.contains("<h1>web-1</h1>").then_some(())
-    });
-    reachable.await.expect("guest is reachable");
-    let url = format!("http://{}:{host_port}/", host.netns.address());
-    let page = run(Command::new("curl").args(["-s", "-m", "10", &url])).expect("open port serves the page");
-    assert!(page.contains("<h1>web-1</h1>"), "{page}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn lan_interface_gets_a_dhcp_address_and_cannot_spoof_its_mac() {
     const LAN_PEER_IP: &str = "10.214.77.1";
     const GUEST_IP: &str = "10.214.77.9";
@@ -344,49 +193,6 @@ async fn port_of_a_deleted_instance_is_immediately_reusable() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn concurrent_starts_preferring_one_port_get_distinct_ports() {
-    let host = AgentHost::new();
-    let (client, context) = (&host.client, &host.context);
-    let is_running = |instance: &Instance| instance.state == RunState::Running;
-    let mut ids = Vec::new();
-    // Each instance has used port 8080, so it prefers that port, but none requests it explicitly any more.
-    for name in ["ada", "bob", "cy", "di"] {
-        let id = host
-            .create_instance_with(name, |spec| spec.ports[0].host = Some(8080))
-            .await;
-        let mut spec = wait_for_instance(&host, id, "the instance is running", is_running)
-            .await
-            .spec;
-        let stop = StopInstance::force();
-        client.stop(context, id, &stop).await.expect("stop is accepted");
-        wait_for_instance(&host, id, "the instance has stopped", |instance| {
-            instance.state == RunState::Stopped
-        })
-        .await;
-        spec.ports[0].host = None;
-        let body = CreateInstance {
-            generation: 2,
-            spec,
-            start: false,
-        };
-        client.create(context, id, &body).await.expect("spec is updated");
-        ids.push(id);
-    }
-    let starts = ids.iter().map(|id| client.start(context, *id));
-    try_join_all(starts).await.expect("all starts are accepted");
-    let mut ports = BTreeSet::new();
-    for id in &ids {
-        ports.insert(
-            wait_for_instance(&host, *id, "the instance is running again", is_running)
-                .await
-                .ports[0]
-                .host,
-        );
-    }
-    assert!(ports.len() == ids.len() && ports.contains(&8080), "{ports:?}");
-}
-
 mod long {
     use super::*;
 
@@ -536,5 +342,201 @@ mod long {
         );
         let interfaces = run_in_guest(&mut host.shell(id).await, "ls /sys/class/net").await;
         assert!(interfaces.contains("eth1"), "{interfaces}");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn instances_resolve_each_other_and_cannot_reach_their_host() {
+        let mut host = AgentHost::new();
+        let info = host.info().await;
+        assert_eq!(info.network, NetworkMode::Pool, "{:?}", info.capabilities);
+        // Mimic Docker, which drops all forwarded traffic except what the `DOCKER-USER` chain accepts.
+        let docker = "iptables -N DOCKER-USER && iptables -A DOCKER-USER -j RETURN && iptables -I FORWARD -j DOCKER-USER && iptables -P FORWARD DROP";
+        run(host.netns.command("sh").args(["-c", docker])).expect("Docker-like rules are installed");
+        let first = host.create_instance("web-1", None).await;
+        let second = host.create_with_open_port("web-2", None, true).await;
+        let other_group = host.create_instance("db-1", Some("db")).await;
+        let mut addresses = Vec::new();
+        for id in [first, second, other_group] {
+            let ready = host.wait_until_ready(id).await;
+            addresses.push(ready.address.expect("instance has an address").to_string());
+        }
+        let [web_1, web_2, db_1] = addresses.as_slice() else {
+            panic!("{addresses:?}");
+        };
+
+        // The host reaches an instance at its address and at its forwarded port.
+        let reachable = wait_until_async("the guest responds at its address", SETTLE_TIMEOUT, async || {
+            host.http_get(web_1).contains("<h1>web-1</h1>").then_some(())
+        });
+        reachable.await.expect("guest is reachable");
+        let host_port = host.wait_until_ready(second).await.ports[0].host;
+        let page = host.http_get(&format!("127.0.0.1:{host_port}"));
+        assert!(page.contains("<h1>web-2</h1>"), "{page}");
+
+        // An open port is reachable from the host's network, and from the host at its external address. Other
+        // forwarded ports are not.
+        let url = format!("http://{}:{host_port}/", host.netns.address());
+        let page =
+            run(Command::new("curl").args(["-s", "-m", "10", &url])).expect("open port serves the page");
+        assert!(page.contains("<h1>web-2</h1>"), "{page}");
+        let page = host.http_get(&format!("{}:{host_port}", host.netns.address()));
+        assert!(page.contains("<h1>web-2</h1>"), "{page}");
+        let blocked = host.wait_until_ready(first).await.ports[0].host;
+        let blocked_url = format!("http://{}:{blocked}/", host.netns.address());
+        assert!(run(Command::new("curl").args(["-s", "-m", "3", &blocked_url])).is_err());
+
+        // An instance of the same group resolves it by name and reaches it.
+        let mut guest = host.shell(first).await;
+        for name in ["web-2", "web-2.pool.internal"] {
+            let found = run_in_guest(&mut guest, &format!("nslookup {name}")).await;
+            assert!(found.contains(web_2), "{name}: {found}");
+        }
+        let page = guest_http_get(&mut guest, web_2).await;
+        assert!(page.contains("<h1>web-2</h1>"), "{page}");
+
+        // Instances of other groups are blocked, and so are the host's own services, even one that listens on all
+        // addresses.
+        assert!(host.http_get(db_1).contains("<h1>db-1</h1>"));
+        let mut server = host.netns.command("busybox");
+        server.args(["httpd", "-f", "-p", "8000", "-h", "/usr/share/doc/passt"]);
+        let server = Process::start("httpd", &mut server, &host.netns.dir().join("server.log"));
+        let _server = server.expect("httpd starts");
+        let gateway = web_1.split('.').take(2).collect::<Vec<_>>().join(".") + ".0.1:8000";
+        let host_endpoint = format!("{}:8000", host.netns.address());
+        let listening = wait_until_async("the host's web server responds", SETTLE_TIMEOUT, async || {
+            host.exec("curl", &["-sI", &host_endpoint])
+                .contains("HTTP/1")
+                .then_some(())
+        });
+        listening.await.expect("web server is reachable");
+        for blocked in [db_1, &gateway, &host_endpoint] {
+            let page = guest_http_get(&mut guest, blocked).await;
+            assert!(page.contains("42 is no page"), "{blocked}: {page}");
+        }
+
+        // Packets with another instance's source address are dropped.
+        let spoof = format!(
+            "ip addr add {web_2}/32 dev eth0; ping -c 1 -W 2 -I {web_2} {db_1}; ip addr del {web_2}/32 dev eth0"
+        );
+        let spoofed = run_in_guest(&mut guest, &spoof).await;
+        assert!(spoofed.contains("100% packet loss"), "{spoofed}");
+
+        // A restarted agent restores the firewall rules and dnsmasq.
+        host.agent.kill();
+        host.exec("nft", &["flush", "ruleset"]);
+        host.exec("pkill", &["-F", "/run/host-runner/network/dnsmasq.pid"]);
+        let place = ExecTarget::TestHost(&host.netns);
+        host.agent.restart(place).expect("agent restarts");
+        let restored = wait_until_async("the port forward is restored", SETTLE_TIMEOUT, async || {
+            let page = host.http_get(&format!("127.0.0.1:{host_port}"));
+            page.contains("<h1>web-2</h1>").then_some(())
+        });
+        restored.await.expect("forwarded port responds");
+
+        let force = StopInstance::force();
+        // A restarted guest keeps its address. Stopping the last guest removes all network state.
+        let restarted = host.client.restart(&host.context, second, &force);
+        restarted.await.expect("restart is accepted");
+        let reachable_again = wait_until_async(
+            "the guest responds at its address again",
+            BOOT_TIMEOUT,
+            async || host.http_get(web_2).contains("<h1>web-2</h1>").then_some(()),
+        );
+        reachable_again.await.expect("guest is reachable");
+        for id in [first, second, other_group] {
+            let stop = host.client.stop(&host.context, id, &force);
+            stop.await.expect("stop is accepted");
+        }
+        let clean = wait_until_async(
+            "all interfaces and firewall rules are removed",
+            SETTLE_TIMEOUT,
+            async || {
+                let remains = host.exec("ip", &["-br", "link"])
+                    + &host.exec("nft", &["list", "tables"])
+                    + &host.exec("iptables", &["-S", "DOCKER-USER"]);
+                (!remains.contains("pond")).then_some(())
+            },
+        );
+        clean.await.expect("cleanup finishes");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn blocking_firewall_is_reported_and_causes_user_mode_fallback() {
+        let host = AgentHost::new();
+        let ruleset = "table ip filter { chain ufw-user-forward {} \n chain FORWARD { type filter hook forward priority 0; policy drop; }\n}";
+        let rules = host.netns.dir().join("rules");
+        std::fs::write(&rules, ruleset).expect("ruleset file is written");
+        let mut nft: Command = host.netns.command("nft");
+        run(nft.arg("-f").arg(&rules)).expect("ruleset is loaded");
+        let detected = wait_until_async(
+            "the agent falls back to user-mode networking",
+            SETTLE_TIMEOUT * 2,
+            async || {
+                let info = host.info().await;
+                (info.network == NetworkMode::User).then_some(info)
+            },
+        );
+        let info = detected.await.expect("firewall is detected");
+        let mut capability = info.capabilities.iter();
+        let network = capability.find(|capability| capability.name == CapabilityName::Network);
+        let network = network.expect("network capability is reported");
+        assert_eq!(network.state, CapabilityState::Limited);
+        assert!(network.finding.contains("ufw drops guest traffic"), "{network:?}");
+        let id = host.create_with_open_port("web-1", None, true).await;
+        let ready = host.wait_until_ready(id).await;
+        assert_eq!(ready.address, None);
+        let host_port = ready.ports[0].host;
+        let reachable = wait_until_async("the forwarded port responds", SETTLE_TIMEOUT, async || {
+            let page = host.http_get(&format!("127.0.0.1:{host_port}"));
+            page.contains("<h1>web-1</h1>").then_some(())
+        });
+        reachable.await.expect("guest is reachable");
+        let url = format!("http://{}:{host_port}/", host.netns.address());
+        let page =
+            run(Command::new("curl").args(["-s", "-m", "10", &url])).expect("open port serves the page");
+        assert!(page.contains("<h1>web-1</h1>"), "{page}");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn concurrent_starts_preferring_one_port_get_distinct_ports() {
+        let host = AgentHost::new();
+        let (client, context) = (&host.client, &host.context);
+        let is_running = |instance: &Instance| instance.state == RunState::Running;
+        let mut ids = Vec::new();
+        // Each instance has used port 8080, so it prefers that port, but none requests it explicitly any more.
+        for name in ["ada", "bob", "cy", "di"] {
+            let id = host
+                .create_instance_with(name, |spec| spec.ports[0].host = Some(8080))
+                .await;
+            let mut spec = wait_for_instance(&host, id, "the instance is running", is_running)
+                .await
+                .spec;
+            let stop = StopInstance::force();
+            client.stop(context, id, &stop).await.expect("stop is accepted");
+            wait_for_instance(&host, id, "the instance has stopped", |instance| {
+                instance.state == RunState::Stopped
+            })
+            .await;
+            spec.ports[0].host = None;
+            let body = CreateInstance {
+                generation: 2,
+                spec,
+                start: false,
+            };
+            client.create(context, id, &body).await.expect("spec is updated");
+            ids.push(id);
+        }
+        let starts = ids.iter().map(|id| client.start(context, *id));
+        try_join_all(starts).await.expect("all starts are accepted");
+        let mut ports = BTreeSet::new();
+        for id in &ids {
+            ports.insert(
+                wait_for_instance(&host, *id, "the instance is running again", is_running)
+                    .await
+                    .ports[0]
+                    .host,
+            );
+        }
+        assert!(ports.len() == ids.len() && ports.contains(&8080), "{ports:?}");
     }
 }

@@ -179,13 +179,6 @@ async fn network_outage_is_detected_during_a_bulk_transfer() {
 }
 
 #[tokio::test]
-async fn idle_session_stays_open() {
-    let fixture = setup("").await;
-    let outcome = tokio::time::timeout(Duration::from_secs(20), fixture.session.closed()).await;
-    assert!(outcome.is_err(), "the idle session closed: {outcome:?}");
-}
-
-#[tokio::test]
 async fn session_closes_when_the_server_is_killed() {
     let fixture = setup("").await;
     let pkill_status = std::process::Command::new("pkill")
@@ -380,4 +373,15 @@ async fn shell_terminal_follows_resize_requests() {
         .await
         .expect("shell exits in time")
         .expect("remaining output is read");
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn idle_session_stays_open() {
+        let fixture = setup("").await;
+        let outcome = tokio::time::timeout(Duration::from_secs(20), fixture.session.closed()).await;
+        assert!(outcome.is_err(), "the idle session closed: {outcome:?}");
+    }
 }

@@ -33,20 +33,8 @@ fn run_unless_passed(file: &str, (suite, release): DebianRelease, test: fn(&'sta
     }
 }
 
-#[test]
-fn postgresql_keeps_data_when_members_fail_or_are_replaced() {
-    run_unless_passed(POSTGRESQL, DEBIAN_13, check_postgresql);
-}
-
-#[test]
-fn spark_runs_job_after_master_is_replaced() {
-    run_unless_passed(SPARK, DEBIAN_13, check_spark);
-}
-
 mod long {
-    use super::{
-        DebianRelease, POSTGRESQL, SPARK, check_postgresql, check_spark, debian_release_of, run_unless_passed,
-    };
+    use super::*;
 
     const DEBIAN_12: DebianRelease = ("bookworm", || debian_release_of("bookworm"));
 
@@ -58,6 +46,16 @@ mod long {
     #[test]
     fn spark_runs_job_on_debian_12() {
         run_unless_passed(SPARK, DEBIAN_12, check_spark);
+    }
+
+    #[test]
+    fn postgresql_keeps_data_when_members_fail_or_are_replaced() {
+        run_unless_passed(POSTGRESQL, DEBIAN_13, check_postgresql);
+    }
+
+    #[test]
+    fn spark_runs_job_after_master_is_replaced() {
+        run_unless_passed(SPARK, DEBIAN_13, check_spark);
     }
 }
 

@@ -122,109 +122,6 @@ async fn promote(pool: [&AgentHost; 2], member: &ServiceMember) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn stack_orders_roles_routes_to_primary_and_keeps_stateful_members() {
-    let (atlas, borea) = (AgentHost::new(), AgentHost::new());
-    let pool = [&atlas, &borea];
-    atlas.netns.connect(&borea.netns).expect("hosts are connected");
-    form_cluster(&pool).await;
-    for host in pool {
-        wait_for_peers(host, 1).await;
-    }
-    check_oversized_stack_is_refused(&atlas).await;
-    let report = run_stack_command(&atlas, "apply - --set mirror=x", TEMPLATE);
-    assert!(report.contains("has no parameter \"mirror\""), "{report}");
-
-    let report = run_stack_command(&atlas, "apply -", TEMPLATE);
-    assert!(
-        report.contains("shop-db-2") && report.contains("applying stack shop"),
-        "{report}"
-    );
-    let is_waiting = |state: &ServiceState| {
-        state
-            .role
-            .as_ref()
-            .is_some_and(|role| role.waits_for == ["first"])
-    };
-    wait_for_db_role(pool, "the second role is waiting for the first", is_waiting).await;
-    let state = wait_for_db_role(pool, "both members are healthy", both_healthy).await;
-    let host_ids: BTreeSet<_> = state.members.iter().map(|member| member.machine).collect();
-    assert_eq!(host_ids.len(), 2, "members must be spread across hosts");
-    let report = run_stack_command(&borea, "apply -", TEMPLATE);
-    assert!(report.contains("stack shop is up to date"), "{report}");
-
-    let [first, second] = [&state.members[0], &state.members[1]];
-    let member_host = host_of(pool, first).await;
-    member_host.wait_until_ready(first.instance).await;
-    let fetched = run_in_guest(
-        &mut member_host.shell(first.instance).await,
-        "wget -q -O - http://shop-first-1/",
-    )
-    .await;
-    assert!(
-        fetched.contains("<h1>shop-first-1"),
-        "roles must reach each other: {fetched}"
-    );
-    check_secrets_need_write_access(member_host).await;
-    check_kubeconfig_points_at_host(member_host).await;
-    check_desktop_stack_commands(member_host).await;
-
-    promote(pool, first).await;
-    let stopped = member_host
-        .client
-        .stop(&member_host.context, first.instance, &StopInstance::force())
-        .await;
-    stopped.expect("stop is accepted");
-    promote(pool, second).await;
-    let reports_stopped_member = |state: &ServiceState| {
-        (state.problem.as_ref()).is_some_and(|problem| problem.code == ErrorCode::WrongState)
-    };
-    let report = wait_for_db_role(
-        pool,
-        "the stopped member is reported instead of replaced",
-        reports_stopped_member,
-    )
-    .await
-    .problem;
-    assert!(report.is_some_and(|report| report.message.starts_with("shop-db-1 is not running")));
-
-    check_member_cannot_be_renamed(member_host, first).await;
-
-    member_host
-        .client
-        .delete(&member_host.context, first.instance)
-        .await
-        .expect("delete is accepted");
-    let is_new =
-        |candidate: &ServiceMember| candidate.name == first.name && candidate.instance != first.instance;
-    wait_for_db_role(pool, "a new member has the same name", |state| {
-        state.members.iter().any(is_new)
-    })
-    .await;
-
-    assert!(run_stack_command(&borea, "end shop", "").contains("deleted stack shop"));
-    let member_host = host_of(pool, second).await;
-    let restored = wait_until_async(
-        "the member is restored from the recycle bin",
-        BOOT_TIMEOUT,
-        async || {
-            let request = RestoreInstance::default();
-            member_host
-                .client
-                .restore(&member_host.context, second.instance, &request)
-                .await
-                .ok()
-        },
-    );
-    let restored = restored
-        .await
-        .unwrap_or_else(|err| panic!("{err}\n{}", member_host.agent.log()));
-    assert_eq!(
-        restored.spec.placement.service, None,
-        "a restored member must be a standalone instance"
-    );
-}
-
 async fn check_oversized_stack_is_refused(host: &AgentHost) {
     let too_large = TEMPLATE
         .replace("members = 2", "members = 50")
@@ -330,4 +227,111 @@ async fn check_desktop_stack_commands(host: &AgentHost) {
     };
     let kubeconfig: String = (user.invoke("kubeconfig", command).await).expect("kubeconfig is issued");
     assert!(kubeconfig.contains("https://atlas:8080"), "{kubeconfig}");
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn stack_orders_roles_routes_to_primary_and_keeps_stateful_members() {
+        let (atlas, borea) = (AgentHost::new(), AgentHost::new());
+        let pool = [&atlas, &borea];
+        atlas.netns.connect(&borea.netns).expect("hosts are connected");
+        form_cluster(&pool).await;
+        for host in pool {
+            wait_for_peers(host, 1).await;
+        }
+        check_oversized_stack_is_refused(&atlas).await;
+        let report = run_stack_command(&atlas, "apply - --set mirror=x", TEMPLATE);
+        assert!(report.contains("has no parameter \"mirror\""), "{report}");
+
+        let report = run_stack_command(&atlas, "apply -", TEMPLATE);
+        assert!(
+            report.contains("shop-db-2") && report.contains("applying stack shop"),
+            "{report}"
+        );
+        let is_waiting = |state: &ServiceState| {
+            state
+                .role
+                .as_ref()
+                .is_some_and(|role| role.waits_for == ["first"])
+        };
+        wait_for_db_role(pool, "the second role is waiting for the first", is_waiting).await;
+        let state = wait_for_db_role(pool, "both members are healthy", both_healthy).await;
+        let host_ids: BTreeSet<_> = state.members.iter().map(|member| member.machine).collect();
+        assert_eq!(host_ids.len(), 2, "members must be spread across hosts");
+        let report = run_stack_command(&borea, "apply -", TEMPLATE);
+        assert!(report.contains("stack shop is up to date"), "{report}");
+
+        let [first, second] = [&state.members[0], &state.members[1]];
+        let member_host = host_of(pool, first).await;
+        member_host.wait_until_ready(first.instance).await;
+        let fetched = run_in_guest(
+            &mut member_host.shell(first.instance).await,
+            "wget -q -O - http://shop-first-1/",
+        )
+        .await;
+        assert!(
+            fetched.contains("<h1>shop-first-1"),
+            "roles must reach each other: {fetched}"
+        );
+        check_secrets_need_write_access(member_host).await;
+        check_kubeconfig_points_at_host(member_host).await;
+        check_desktop_stack_commands(member_host).await;
+
+        promote(pool, first).await;
+        let stopped = member_host
+            .client
+            .stop(&member_host.context, first.instance, &StopInstance::force())
+            .await;
+        stopped.expect("stop is accepted");
+        promote(pool, second).await;
+        let reports_stopped_member = |state: &ServiceState| {
+            (state.problem.as_ref()).is_some_and(|problem| problem.code == ErrorCode::WrongState)
+        };
+        let report = wait_for_db_role(
+            pool,
+            "the stopped member is reported instead of replaced",
+            reports_stopped_member,
+        )
+        .await
+        .problem;
+        assert!(report.is_some_and(|report| report.message.starts_with("shop-db-1 is not running")));
+
+        check_member_cannot_be_renamed(member_host, first).await;
+
+        member_host
+            .client
+            .delete(&member_host.context, first.instance)
+            .await
+            .expect("delete is accepted");
+        let is_new =
+            |candidate: &ServiceMember| candidate.name == first.name && candidate.instance != first.instance;
+        wait_for_db_role(pool, "a new member has the same name", |state| {
+            state.members.iter().any(is_new)
+        })
+        .await;
+
+        assert!(run_stack_command(&borea, "end shop", "").contains("deleted stack shop"));
+        let member_host = host_of(pool, second).await;
+        let restored = wait_until_async(
+            "the member is restored from the recycle bin",
+            BOOT_TIMEOUT,
+            async || {
+                let request = RestoreInstance::default();
+                member_host
+                    .client
+                    .restore(&member_host.context, second.instance, &request)
+                    .await
+                    .ok()
+            },
+        );
+        let restored = restored
+            .await
+            .unwrap_or_else(|err| panic!("{err}\n{}", member_host.agent.log()));
+        assert_eq!(
+            restored.spec.placement.service, None,
+            "a restored member must be a standalone instance"
+        );
+    }
 }

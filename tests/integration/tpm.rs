@@ -108,21 +108,6 @@ async fn wait_for_swtpm_exit(host: &AgentHost) {
     exited.await.expect("swtpm ends with its guest");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn secret_follows_a_rollback_and_swtpm_ends_with_its_guest() {
-    let atlas = AgentHost::new();
-    let id = create_with_secret(&atlas, |_| {}).await;
-    let snapshot = take_snapshot(&atlas, id, false).await;
-    seal(&atlas, id, 2).await;
-    assert_eq!(unseal(&atlas, id).await, Some(2));
-    roll_back(&atlas, id, snapshot).await;
-    assert_eq!(unseal(&atlas, id).await, Some(1));
-
-    assert_eq!(atlas.netns.signal_processes(SWTPM, Signal::CONT), 1);
-    assert_eq!(atlas.netns.signal_processes("\0-tpmdev\0", Signal::KILL), 1);
-    wait_for_swtpm_exit(&atlas).await;
-}
-
 mod long {
     use std::path::PathBuf;
 
@@ -322,5 +307,20 @@ mod long {
         assert_eq!(unseal(&atlas, restored).await, Some(2));
         roll_back(&atlas, restored, snapshot).await;
         assert_eq!(unseal(&atlas, restored).await, Some(1));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn secret_follows_a_rollback_and_swtpm_ends_with_its_guest() {
+        let atlas = AgentHost::new();
+        let id = create_with_secret(&atlas, |_| {}).await;
+        let snapshot = take_snapshot(&atlas, id, false).await;
+        seal(&atlas, id, 2).await;
+        assert_eq!(unseal(&atlas, id).await, Some(2));
+        roll_back(&atlas, id, snapshot).await;
+        assert_eq!(unseal(&atlas, id).await, Some(1));
+
+        assert_eq!(atlas.netns.signal_processes(SWTPM, Signal::CONT), 1);
+        assert_eq!(atlas.netns.signal_processes("\0-tpmdev\0", Signal::KILL), 1);
+        wait_for_swtpm_exit(&atlas).await;
     }
 }

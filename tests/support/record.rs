@@ -6,7 +6,7 @@
 //!
 //! The test is skipped while the fingerprints match. They are based on contents, not timestamps, so this also
 //! works in a fresh clone. The test runs if its record is missing or corrupt, or if an input cannot be
-//! determined. `make test LAB=all` runs every test regardless.
+//! determined. `make test-long LAB=all` runs every test regardless.
 //!
 //! ```ignore
 //! #[test]
@@ -44,8 +44,8 @@ const RECORDS_DIR: &str = "tests/records";
 /// Set this environment variable to `all` to run tests even if their records are up to date.
 const FORCE_ENV_VAR: &str = "LAB";
 const FILE_HEADER: &str = "\
-# Generated: the inputs with which this test last passed. `make test` skips the test while they are unchanged.
-# To run it anyway, use `make test LAB=all` or delete this file.
+# Generated: the inputs with which this test last passed. The test is skipped while they are unchanged.
+# To run it anyway, use `make test-long LAB=all` or delete this file.
 ";
 
 /// The pending record of a test that needs to run. Call [`mark_passed`](Self::mark_passed) to save it.

@@ -7,40 +7,6 @@ use uuid::Uuid;
 
 use crate::support::{AgentOptions, TestAgent, tiny_request};
 
-/// Two clients compete for the remaining memory, 200 times.
-#[tokio::test]
-async fn only_one_of_two_racing_creates_gets_the_last_memory() {
-    let agent = TestAgent::start(AgentOptions {
-        allocatable_memory_mib: Some(200),
-        ..AgentOptions::with_tiny_image()
-    })
-    .await;
-    for round in 0..200 {
-        let ids = [Uuid::now_v7(), Uuid::now_v7()];
-        let bodies = [
-            tiny_request(&format!("left-{round}")),
-            tiny_request(&format!("right-{round}")),
-        ];
-        let (left, right) = tokio::join!(agent.create(ids[0], &bodies[0]), agent.create(ids[1], &bodies[1]));
-        let usage: HostUsage = agent.get("/v1/usage").await;
-        assert_eq!(usage.memory_promised_mib, Mib(128), "round {round}");
-        assert_eq!(usage.memory_free_mib, Mib(72), "round {round}");
-        let (winner, loser, id) = if left.status.is_success() {
-            (left, right, ids[0])
-        } else {
-            (right, left, ids[1])
-        };
-        winner.expect::<Instance>(StatusCode::CREATED);
-        let error = loser.expect_error(StatusCode::CONFLICT, ErrorCode::InsufficientMemory);
-        assert_eq!(error.details["needed_mib"], 128.into());
-        assert_eq!(error.details["free_mib"], 72.into());
-        // The delete arrives at an arbitrary point of the guest's launch.
-        agent.delete(id).await.expect::<Instance>(StatusCode::ACCEPTED);
-        agent.wait_until_deleted(id).await;
-    }
-    agent.assert_no_instances_remain().await;
-}
-
 #[tokio::test]
 async fn only_one_of_two_racing_starts_gets_the_last_memory() {
     let agent = TestAgent::start(AgentOptions {
@@ -193,4 +159,43 @@ async fn unavailable_hypervisor_is_rejected_with_reason_and_remedy() {
     );
     assert!(error.details.contains_key("remedy"), "{error:?}");
     agent.assert_no_instances_remain().await;
+}
+
+mod long {
+    use super::*;
+
+    /// Two clients compete for the remaining memory, 200 times.
+    #[tokio::test]
+    async fn only_one_of_two_racing_creates_gets_the_last_memory() {
+        let agent = TestAgent::start(AgentOptions {
+            allocatable_memory_mib: Some(200),
+            ..AgentOptions::with_tiny_image()
+        })
+        .await;
+        for round in 0..200 {
+            let ids = [Uuid::now_v7(), Uuid::now_v7()];
+            let bodies = [
+                tiny_request(&format!("left-{round}")),
+                tiny_request(&format!("right-{round}")),
+            ];
+            let (left, right) =
+                tokio::join!(agent.create(ids[0], &bodies[0]), agent.create(ids[1], &bodies[1]));
+            let usage: HostUsage = agent.get("/v1/usage").await;
+            assert_eq!(usage.memory_promised_mib, Mib(128), "round {round}");
+            assert_eq!(usage.memory_free_mib, Mib(72), "round {round}");
+            let (winner, loser, id) = if left.status.is_success() {
+                (left, right, ids[0])
+            } else {
+                (right, left, ids[1])
+            };
+            winner.expect::<Instance>(StatusCode::CREATED);
+            let error = loser.expect_error(StatusCode::CONFLICT, ErrorCode::InsufficientMemory);
+            assert_eq!(error.details["needed_mib"], 128.into());
+            assert_eq!(error.details["free_mib"], 72.into());
+            // The delete arrives at an arbitrary point of the guest's launch.
+            agent.delete(id).await.expect::<Instance>(StatusCode::ACCEPTED);
+            agent.wait_until_deleted(id).await;
+        }
+        agent.assert_no_instances_remain().await;
+    }
 }

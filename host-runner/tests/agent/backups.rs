@@ -235,36 +235,6 @@ fn corrupt(file: &Path) {
 }
 
 #[tokio::test]
-async fn daily_check_repairs_corrupt_pack_and_next_backup_restores() {
-    let mut host = BackupHost::start().await;
-    let pack = host.largest_pack();
-    corrupt(&pack);
-    let mut settings = host.settings();
-    settings["tidied_at"] = json!("2020-01-01T00:00:00Z");
-    host.restart_with_settings(&settings.to_string()).await;
-
-    let damage = host.wait_for_check(None).await.unwrap();
-    let name = pack.file_name().unwrap().to_str().unwrap();
-    assert!(
-        damage.is_repaired && damage.reason.contains(&name[..8]),
-        "{damage:?}"
-    );
-    assert_eq!(host.list_backups().await.len() + damage.damaged_backups.len(), 2);
-    assert!(
-        list_files_recursively(host.target.path())
-            .iter()
-            .any(|file| file.ends_with(format!("damaged/{name}")))
-    );
-    host.assert_restores_data().await;
-
-    // Health is evaluated at startup, and then only once a minute.
-    host.agent.sigterm().await;
-    host.agent.launch().await;
-    host.wait_for_problem(|problem| matches!(problem, Problem::BackupsDamaged { .. }))
-        .await;
-}
-
-#[tokio::test]
 async fn unreadable_settings_suspend_backups_and_preserve_password() {
     let mut host = BackupHost::start().await;
     let password = host.settings()["password"].clone();
@@ -286,56 +256,6 @@ async fn unreadable_settings_suspend_backups_and_preserve_password() {
     host.wait_for_status("backups resume", |backups| last_backup_time(backups).is_some())
         .await;
     assert_eq!(host.settings()["password"], password);
-}
-
-#[tokio::test]
-async fn restore_uses_chosen_storage_and_keeps_disks_sparse() {
-    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
-    let storage_dir = tempfile::tempdir().unwrap();
-    let storage = json!({"path": storage_dir.path(), "name": "large"}).to_string();
-    agent
-        .call(Method::POST, "/v1/storages", storage)
-        .await
-        .expect::<Storage>(StatusCode::OK);
-    let disk = DiskSpec {
-        storage: Some("large".to_owned()),
-        ..DiskSpec::new(Mib(256))
-    };
-    let host = BackupHost::start_with(agent, disk).await;
-    let backups: BackupStatus = host.agent.get("/v1/backups").await;
-    assert!(backups.instances[0].size_mib < Mib(128), "{backups:?}");
-
-    let response = host.request_restore("nowhere", Some("missing")).await;
-    response.expect_error(StatusCode::CONFLICT, ErrorCode::StorageLost);
-    for (name, requested, expected) in [
-        ("as-before", None, Some("large")),
-        ("local", Some("default"), None),
-    ] {
-        let restored = host.restore(name, requested).await.unwrap();
-        assert_eq!(restored.spec.disks[0].storage.as_deref(), expected);
-        host.agent.wait_for_state(restored.id, RunState::Running).await;
-    }
-    let allocated_bytes =
-        |file: &PathBuf| std::os::unix::fs::MetadataExt::blocks(&file.metadata().unwrap()) * 512;
-    assert!(
-        list_files_recursively(storage_dir.path())
-            .iter()
-            .map(allocated_bytes)
-            .sum::<u64>()
-            < 128 << 20
-    );
-}
-
-#[tokio::test]
-async fn restore_needs_space_for_data_only() {
-    let options = AgentOptions {
-        allocatable_disk_mib: Some(300),
-        ..AgentOptions::with_tiny_image()
-    };
-    let host = BackupHost::start_with(TestAgent::start(options).await, DiskSpec::new(Mib(256))).await;
-    let restored = host.restore("restored", None).await.unwrap();
-    assert_eq!(restored.spec.disks[0].size_mib, Mib(256));
-    host.agent.wait_for_state(restored.id, RunState::Running).await;
 }
 
 mod long {
@@ -418,6 +338,86 @@ mod long {
         .await;
         assert!(host.repository_files("snapshots").is_empty());
         assert_eq!(host.run_check().await, None);
+    }
+
+    #[tokio::test]
+    async fn daily_check_repairs_corrupt_pack_and_next_backup_restores() {
+        let mut host = BackupHost::start().await;
+        let pack = host.largest_pack();
+        corrupt(&pack);
+        let mut settings = host.settings();
+        settings["tidied_at"] = json!("2020-01-01T00:00:00Z");
+        host.restart_with_settings(&settings.to_string()).await;
+
+        let damage = host.wait_for_check(None).await.unwrap();
+        let name = pack.file_name().unwrap().to_str().unwrap();
+        assert!(
+            damage.is_repaired && damage.reason.contains(&name[..8]),
+            "{damage:?}"
+        );
+        assert_eq!(host.list_backups().await.len() + damage.damaged_backups.len(), 2);
+        assert!(
+            list_files_recursively(host.target.path())
+                .iter()
+                .any(|file| file.ends_with(format!("damaged/{name}")))
+        );
+        host.assert_restores_data().await;
+
+        // Health is evaluated at startup, and then only once a minute.
+        host.agent.sigterm().await;
+        host.agent.launch().await;
+        host.wait_for_problem(|problem| matches!(problem, Problem::BackupsDamaged { .. }))
+            .await;
+    }
+
+    #[tokio::test]
+    async fn restore_uses_chosen_storage_and_keeps_disks_sparse() {
+        let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+        let storage_dir = tempfile::tempdir().unwrap();
+        let storage = json!({"path": storage_dir.path(), "name": "large"}).to_string();
+        agent
+            .call(Method::POST, "/v1/storages", storage)
+            .await
+            .expect::<Storage>(StatusCode::OK);
+        let disk = DiskSpec {
+            storage: Some("large".to_owned()),
+            ..DiskSpec::new(Mib(256))
+        };
+        let host = BackupHost::start_with(agent, disk).await;
+        let backups: BackupStatus = host.agent.get("/v1/backups").await;
+        assert!(backups.instances[0].size_mib < Mib(128), "{backups:?}");
+
+        let response = host.request_restore("nowhere", Some("missing")).await;
+        response.expect_error(StatusCode::CONFLICT, ErrorCode::StorageLost);
+        for (name, requested, expected) in [
+            ("as-before", None, Some("large")),
+            ("local", Some("default"), None),
+        ] {
+            let restored = host.restore(name, requested).await.unwrap();
+            assert_eq!(restored.spec.disks[0].storage.as_deref(), expected);
+            host.agent.wait_for_state(restored.id, RunState::Running).await;
+        }
+        let allocated_bytes =
+            |file: &PathBuf| std::os::unix::fs::MetadataExt::blocks(&file.metadata().unwrap()) * 512;
+        assert!(
+            list_files_recursively(storage_dir.path())
+                .iter()
+                .map(allocated_bytes)
+                .sum::<u64>()
+                < 128 << 20
+        );
+    }
+
+    #[tokio::test]
+    async fn restore_needs_space_for_data_only() {
+        let options = AgentOptions {
+            allocatable_disk_mib: Some(300),
+            ..AgentOptions::with_tiny_image()
+        };
+        let host = BackupHost::start_with(TestAgent::start(options).await, DiskSpec::new(Mib(256))).await;
+        let restored = host.restore("restored", None).await.unwrap();
+        assert_eq!(restored.spec.disks[0].size_mib, Mib(256));
+        host.agent.wait_for_state(restored.id, RunState::Running).await;
     }
 }
 

@@ -92,43 +92,47 @@ async fn guest_has_own_cgroup_until_it_stops_despite_agent_crash() {
     .await;
 }
 
-#[tokio::test]
-async fn exceeding_cgroup_memory_limit_fails_instance_with_reason() {
-    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
-    if !cgroups_available(&agent).await {
-        return;
-    }
-    let id = Uuid::now_v7();
-    let mut body = tiny_request("greedy");
-    body.spec.memory_mib = Mib(256);
-    agent
-        .create(id, &body)
-        .await
-        .expect::<Instance>(StatusCode::CREATED);
-    agent.wait_until_ready(id).await;
-    let mut console = Console::open_shell(&agent, id).await;
-    // The hypervisor does not exceed its normal limit, so lower the limit to just above the current usage and
-    // let the guest touch more memory.
-    let limit = cgroup_file(id, &MEMORY_LIMIT_FILES);
-    let used = read_number(&cgroup_file(id, &["memory.current", "memory.usage_in_bytes"]));
-    std::fs::write(&limit, (used + (4 << 20)).to_string()).unwrap();
-    console
-        .send_input(
-            "mkdir /fill; mount -t tmpfs -o size=200m none /fill; dd if=/dev/urandom of=/fill/all bs=1M\n",
-        )
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn exceeding_cgroup_memory_limit_fails_instance_with_reason() {
+        let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+        if !cgroups_available(&agent).await {
+            return;
+        }
+        let id = Uuid::now_v7();
+        let mut body = tiny_request("greedy");
+        body.spec.memory_mib = Mib(256);
+        agent
+            .create(id, &body)
+            .await
+            .expect::<Instance>(StatusCode::CREATED);
+        agent.wait_until_ready(id).await;
+        let mut console = Console::open_shell(&agent, id).await;
+        // The hypervisor does not exceed its normal limit, so lower the limit to just above the current usage and
+        // let the guest touch more memory.
+        let limit = cgroup_file(id, &MEMORY_LIMIT_FILES);
+        let used = read_number(&cgroup_file(id, &["memory.current", "memory.usage_in_bytes"]));
+        std::fs::write(&limit, (used + (4 << 20)).to_string()).unwrap();
+        console
+            .send_input(
+                "mkdir /fill; mount -t tmpfs -o size=200m none /fill; dd if=/dev/urandom of=/fill/all bs=1M\n",
+            )
+            .await;
+        let failed = agent.wait_for_state(id, RunState::Failed).await;
+        let failure = failed.failure.unwrap();
+        assert!(
+            failure.message.contains("exceeded the cgroup memory limit"),
+            "{failure:?}"
+        );
+        eventually("the guest's cgroups are removed", DEFAULT_TIMEOUT, async || {
+            guest_cgroups(&id.to_string()).is_empty().then_some(())
+        })
         .await;
-    let failed = agent.wait_for_state(id, RunState::Failed).await;
-    let failure = failed.failure.unwrap();
-    assert!(
-        failure.message.contains("exceeded the cgroup memory limit"),
-        "{failure:?}"
-    );
-    eventually("the guest's cgroups are removed", DEFAULT_TIMEOUT, async || {
-        guest_cgroups(&id.to_string()).is_empty().then_some(())
-    })
-    .await;
-    // The next guest gets the normal limit again.
-    agent.start_instance(id).await;
-    agent.wait_until_ready(id).await;
-    assert!(read_number(&cgroup_file(id, &MEMORY_LIMIT_FILES)) > Mib(256).bytes());
+        // The next guest gets the normal limit again.
+        agent.start_instance(id).await;
+        agent.wait_until_ready(id).await;
+        assert!(read_number(&cgroup_file(id, &MEMORY_LIMIT_FILES)) > Mib(256).bytes());
+    }
 }

@@ -124,50 +124,6 @@ async fn clients_share_console_and_late_client_gets_scrollback() {
 }
 
 #[tokio::test]
-async fn scrollback_is_bounded_and_survives_agent_crash() {
-    let mut agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
-    let instance = agent.boot("past").await;
-    let mut console = Console::open_shell(&agent, instance.id).await;
-    console
-        .run("i=0; while [ $i -lt 2500 ]; do echo line-$i-xxxxxxxxxxxxxxxxxxxxxxxxxxxxxx; i=$((i+1)); done")
-        .await;
-    drop(console);
-    agent.sigkill();
-    agent.launch().await;
-    agent.wait_until_ready(instance.id).await;
-    let mut reconnected = Console::open(&agent, instance.id).await;
-    let scrollback = reconnected.read_until("finished").await;
-    assert!(
-        scrollback.contains("line-2499-"),
-        "the newest output should be replayed"
-    );
-    assert!(
-        !scrollback.contains("line-0-"),
-        "the oldest output should be dropped"
-    );
-    assert!(scrollback.len() <= CONSOLE_REPLAY_BYTES);
-    assert!(reconnected.run("hostname").await.contains("past"));
-}
-
-#[tokio::test]
-async fn stalled_client_does_not_block_guest_or_other_clients() {
-    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
-    let instance = agent.boot("slow").await;
-    let _stalled = Console::open(&agent, instance.id).await;
-    let mut active = Console::open_shell(&agent, instance.id).await;
-    for _ in 0..4 {
-        tokio::time::timeout(
-            BOOT_TIMEOUT,
-            active.run(
-                "i=0; while [ $i -lt 2000 ]; do echo $i-xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx; i=$((i+1)); done",
-            ),
-        )
-        .await
-        .expect("a stalled client must not block the guest");
-    }
-}
-
-#[tokio::test]
 async fn stopped_instance_has_no_console() {
     let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
     let id = agent.create_stopped("still").await;
@@ -188,4 +144,52 @@ async fn stopped_instance_has_no_console() {
     crate::support::ApiResponse::read(response)
         .await
         .expect_error(StatusCode::CONFLICT, ErrorCode::WrongState);
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn scrollback_is_bounded_and_survives_agent_crash() {
+        let mut agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+        let instance = agent.boot("past").await;
+        let mut console = Console::open_shell(&agent, instance.id).await;
+        console
+            .run("i=0; while [ $i -lt 2500 ]; do echo line-$i-xxxxxxxxxxxxxxxxxxxxxxxxxxxxxx; i=$((i+1)); done")
+            .await;
+        drop(console);
+        agent.sigkill();
+        agent.launch().await;
+        agent.wait_until_ready(instance.id).await;
+        let mut reconnected = Console::open(&agent, instance.id).await;
+        let scrollback = reconnected.read_until("finished").await;
+        assert!(
+            scrollback.contains("line-2499-"),
+            "the newest output should be replayed"
+        );
+        assert!(
+            !scrollback.contains("line-0-"),
+            "the oldest output should be dropped"
+        );
+        assert!(scrollback.len() <= CONSOLE_REPLAY_BYTES);
+        assert!(reconnected.run("hostname").await.contains("past"));
+    }
+
+    #[tokio::test]
+    async fn stalled_client_does_not_block_guest_or_other_clients() {
+        let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+        let instance = agent.boot("slow").await;
+        let _stalled = Console::open(&agent, instance.id).await;
+        let mut active = Console::open_shell(&agent, instance.id).await;
+        for _ in 0..4 {
+            tokio::time::timeout(
+                BOOT_TIMEOUT,
+                active.run(
+                    "i=0; while [ $i -lt 2000 ]; do echo $i-xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx; i=$((i+1)); done",
+                ),
+            )
+            .await
+            .expect("a stalled client must not block the guest");
+        }
+    }
 }

@@ -188,67 +188,71 @@ async fn full_disk_during_copy_fails_instance_and_space_is_reclaimed() {
     agent.wait_for_state(retried, RunState::Stopped).await;
 }
 
-#[tokio::test]
-async fn disks_grow_and_are_added_online_but_never_shrink() {
-    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
-    let id = Uuid::now_v7();
-    let mut body = tiny_request("grows");
-    let disks = |sizes: &[u32]| sizes.iter().map(|mib| DiskSpec::new(Mib(*mib))).collect();
-    (body.start, body.spec.disks) = (false, disks(&[8]));
-    agent
-        .create(id, &body)
-        .await
-        .expect::<Instance>(StatusCode::CREATED);
-    agent.wait_for_state(id, RunState::Stopped).await;
-    (body.generation, body.spec.disks) = (2, disks(&[16, 4]));
-    let grown: Instance = agent.create(id, &body).await.expect(StatusCode::OK);
-    assert_eq!(grown.spec.disk_mib(), Mib(20));
-    for smaller in [&[15, 4][..], &[16], &[]] {
-        (body.generation, body.spec.disks) = (3, disks(smaller));
-        let response = agent.create(id, &body).await;
-        response.expect_error(StatusCode::CONFLICT, ErrorCode::ConflictingSpec);
-    }
+mod long {
+    use super::*;
 
-    agent.start_instance(id).await;
-    agent.wait_until_ready(id).await;
-    let mut console = Console::open_shell(&agent, id).await;
-    let partitions = console.run("cat /proc/partitions").await;
-    assert!(
-        partitions.contains("16384 vda") && partitions.contains("4096 vdb"),
-        "{partitions}"
-    );
-    // The guest sees the third disk only after its next start.
-    body.spec.disks = disks(&[24, 6, 2]);
-    let grown: Instance = agent.create(id, &body).await.expect(StatusCode::OK);
-    assert_eq!(grown.state, RunState::Running);
-    eventually("the guest sees the larger disks", DEFAULT_TIMEOUT, async || {
+    #[tokio::test]
+    async fn disks_grow_and_are_added_online_but_never_shrink() {
+        let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+        let id = Uuid::now_v7();
+        let mut body = tiny_request("grows");
+        let disks = |sizes: &[u32]| sizes.iter().map(|mib| DiskSpec::new(Mib(*mib))).collect();
+        (body.start, body.spec.disks) = (false, disks(&[8]));
+        agent
+            .create(id, &body)
+            .await
+            .expect::<Instance>(StatusCode::CREATED);
+        agent.wait_for_state(id, RunState::Stopped).await;
+        (body.generation, body.spec.disks) = (2, disks(&[16, 4]));
+        let grown: Instance = agent.create(id, &body).await.expect(StatusCode::OK);
+        assert_eq!(grown.spec.disk_mib(), Mib(20));
+        for smaller in [&[15, 4][..], &[16], &[]] {
+            (body.generation, body.spec.disks) = (3, disks(smaller));
+            let response = agent.create(id, &body).await;
+            response.expect_error(StatusCode::CONFLICT, ErrorCode::ConflictingSpec);
+        }
+
+        agent.start_instance(id).await;
+        agent.wait_until_ready(id).await;
+        let mut console = Console::open_shell(&agent, id).await;
         let partitions = console.run("cat /proc/partitions").await;
-        let is_resized = partitions.contains("24576 vda")
-            && partitions.contains("6144 vdb")
-            && !partitions.contains("vdc");
-        is_resized.then_some(())
-    })
-    .await;
-    // A disk that is not attached yet can be snapshotted and grown like the others.
-    let snapshot = format!("/v1/instances/{id}/snapshots/{id}");
-    let response = agent.call(Method::PUT, &snapshot, r#"{"name": "x"}"#).await;
-    response.expect::<Instance>(StatusCode::ACCEPTED);
-    eventually("the snapshot is taken", DEFAULT_TIMEOUT, async || {
-        let taken = agent.instance(id).await.snapshots.remove(0);
-        assert_eq!(taken.failure, None);
-        taken.consistency
-    })
-    .await;
-    (body.generation, body.spec.disks) = (4, disks(&[24, 6, 3]));
-    let grown: Instance = agent.create(id, &body).await.expect(StatusCode::OK);
-    assert_eq!(grown.spec.disk_mib(), Mib(33));
-    agent.stop_instance(id, &StopInstance::force()).await;
-    agent.start_instance(id).await;
-    agent.wait_until_ready(id).await;
-    let mut console = Console::open_shell(&agent, id).await;
-    let partitions = console.run("cat /proc/partitions").await;
-    assert!(
-        partitions.contains("24576 vda") && partitions.contains("3072 vdc"),
-        "{partitions}"
-    );
+        assert!(
+            partitions.contains("16384 vda") && partitions.contains("4096 vdb"),
+            "{partitions}"
+        );
+        // The guest sees the third disk only after its next start.
+        body.spec.disks = disks(&[24, 6, 2]);
+        let grown: Instance = agent.create(id, &body).await.expect(StatusCode::OK);
+        assert_eq!(grown.state, RunState::Running);
+        eventually("the guest sees the larger disks", DEFAULT_TIMEOUT, async || {
+            let partitions = console.run("cat /proc/partitions").await;
+            let is_resized = partitions.contains("24576 vda")
+                && partitions.contains("6144 vdb")
+                && !partitions.contains("vdc");
+            is_resized.then_some(())
+        })
+        .await;
+        // A disk that is not attached yet can be snapshotted and grown like the others.
+        let snapshot = format!("/v1/instances/{id}/snapshots/{id}");
+        let response = agent.call(Method::PUT, &snapshot, r#"{"name": "x"}"#).await;
+        response.expect::<Instance>(StatusCode::ACCEPTED);
+        eventually("the snapshot is taken", DEFAULT_TIMEOUT, async || {
+            let taken = agent.instance(id).await.snapshots.remove(0);
+            assert_eq!(taken.failure, None);
+            taken.consistency
+        })
+        .await;
+        (body.generation, body.spec.disks) = (4, disks(&[24, 6, 3]));
+        let grown: Instance = agent.create(id, &body).await.expect(StatusCode::OK);
+        assert_eq!(grown.spec.disk_mib(), Mib(33));
+        agent.stop_instance(id, &StopInstance::force()).await;
+        agent.start_instance(id).await;
+        agent.wait_until_ready(id).await;
+        let mut console = Console::open_shell(&agent, id).await;
+        let partitions = console.run("cat /proc/partitions").await;
+        assert!(
+            partitions.contains("24576 vda") && partitions.contains("3072 vdc"),
+            "{partitions}"
+        );
+    }
 }

@@ -200,37 +200,6 @@ const TRACE: &str =
     "time_s,instance,cpu_percent\n0,web-1,12.5\n0,db,40\n300,web-1,14\n600,web-1,80.5\n900,web-1,17.25\n";
 
 #[test]
-fn file_encodings_do_not_affect_the_simulation() {
-    let scenario = scenario().to_string();
-    let (_, output) = run_simulation(scenario.as_bytes(), TRACE.as_bytes());
-    let energy = parse_report(&output)["runs"][0]["energy_kwh"].clone();
-    assert!(energy.as_f64().unwrap() > 0.0);
-    let excel = TRACE
-        .replace('.', "\u{0}")
-        .replace(',', ";")
-        .replace('\u{0}', ",");
-    let traces: [(&str, Vec<u8>); 5] = [
-        ("a byte-order mark", format!("\u{feff}{TRACE}").into_bytes()),
-        ("UTF-16", utf16(TRACE)),
-        ("German Excel separators", format!("sep=;\r\n{}", excel.replace('\n', "\r\n")).into_bytes()),
-        ("quotes", TRACE.replace("web-1", "\"web-1\"").into_bytes()),
-        (
-            "reordered tab-separated columns",
-            b"cpu_percent\tinstance\ttime_s\n12.5\tweb-1\t0\n14\tweb-1\t300\n80.5\tweb-1\t600\n17.25\tweb-1\t900\n".to_vec(),
-        ),
-    ];
-    // Pair the variants instead of trying every combination, because each run also renders charts.
-    for ((variant, scenario), (trace_variant, trace)) in json_variants(&scenario).into_iter().zip(traces) {
-        let (_, output) = run_simulation(&scenario, &trace);
-        assert_eq!(
-            parse_report(&output)["runs"][0]["energy_kwh"],
-            energy,
-            "{variant}, and a trace with {trace_variant}"
-        );
-    }
-}
-
-#[test]
 fn unknown_trace_instance_error_lists_known_names() {
     let trace = TRACE.replace("web-1", "web-2");
     let (_, output) = run_simulation(scenario().to_string().as_bytes(), trace.as_bytes());
@@ -253,5 +222,41 @@ fn recovery_report_lists_lost_disks_and_unrecoverable_instances() {
         "disks lost if their host did not return",
     ] {
         assert!(report.contains(expected), "expected {expected:?} in:\n{report}");
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn file_encodings_do_not_affect_the_simulation() {
+        let scenario = scenario().to_string();
+        let (_, output) = run_simulation(scenario.as_bytes(), TRACE.as_bytes());
+        let energy = parse_report(&output)["runs"][0]["energy_kwh"].clone();
+        assert!(energy.as_f64().unwrap() > 0.0);
+        let excel = TRACE
+            .replace('.', "\u{0}")
+            .replace(',', ";")
+            .replace('\u{0}', ",");
+        let traces: [(&str, Vec<u8>); 5] = [
+            ("a byte-order mark", format!("\u{feff}{TRACE}").into_bytes()),
+            ("UTF-16", utf16(TRACE)),
+            ("German Excel separators", format!("sep=;\r\n{}", excel.replace('\n', "\r\n")).into_bytes()),
+            ("quotes", TRACE.replace("web-1", "\"web-1\"").into_bytes()),
+            (
+                "reordered tab-separated columns",
+                b"cpu_percent\tinstance\ttime_s\n12.5\tweb-1\t0\n14\tweb-1\t300\n80.5\tweb-1\t600\n17.25\tweb-1\t900\n".to_vec(),
+            ),
+        ];
+        // Pair the variants instead of trying every combination, because each run also renders charts.
+        for ((variant, scenario), (trace_variant, trace)) in json_variants(&scenario).into_iter().zip(traces)
+        {
+            let (_, output) = run_simulation(&scenario, &trace);
+            assert_eq!(
+                parse_report(&output)["runs"][0]["energy_kwh"],
+                energy,
+                "{variant}, and a trace with {trace_variant}"
+            );
+        }
     }
 }

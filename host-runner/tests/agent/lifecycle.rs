@@ -139,12 +139,6 @@ async fn crash_agent_during_launches(delays_ms: impl IntoIterator<Item = u64>) {
     }
 }
 
-/// A stop or delete that was accepted is completed by the next agent.
-#[tokio::test]
-async fn stop_and_delete_complete_after_agent_crash() {
-    crash_agent_during_stops_and_deletes([0, 1, 2, 4, 8, 15]).await;
-}
-
 mod long {
     use super::*;
 
@@ -243,6 +237,99 @@ mod long {
         assert!(restarted.wanted_running && restarted.failure.is_none());
         assert!(restarted.started_at > original.started_at);
     }
+
+    /// A stop or delete that was accepted is completed by the next agent.
+    #[tokio::test]
+    async fn stop_and_delete_complete_after_agent_crash() {
+        crash_agent_during_stops_and_deletes([0, 1, 2, 4, 8, 15]).await;
+    }
+
+    #[tokio::test]
+    async fn killed_hypervisor_fails_instance_which_can_start_again() {
+        let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+        let instance = agent.boot("victim").await;
+        send_signal(guest_pid(instance.id).unwrap(), Signal::KILL);
+        let failed = agent.wait_for_state(instance.id, RunState::Failed).await;
+        let failure = failed.failure.unwrap();
+        assert_eq!(failure.code, ErrorCode::EngineFailed);
+        assert!(failure.message.contains("SIGKILL"), "{}", failure.message);
+        assert!(!failed.wanted_running && failed.ports.is_empty());
+        agent.start_instance(instance.id).await;
+        let restarted = agent.wait_until_ready(instance.id).await;
+        assert!(restarted.failure.is_none());
+    }
+
+    #[tokio::test]
+    async fn kernel_panic_during_boot_is_reported() {
+        let agent = TestAgent::start(AgentOptions {
+            qemu_script: Some(
+                "#!/bin/sh\ncase \"$*\" in *-uuid*) set -- \"$@\" -append 'console=ttyS0 quiet rdinit=/none';; esac\nexec /usr/bin/qemu-system-x86_64 \"$@\"\n",
+            ),
+            ..AgentOptions::with_tiny_image()
+        })
+        .await;
+        let id = Uuid::now_v7();
+        agent
+            .create(id, &tiny_request("rootless"))
+            .await
+            .expect::<Instance>(StatusCode::CREATED);
+        let failure = eventually("the panic is reported", BOOT_TIMEOUT, async || {
+            agent.instance(id).await.failure
+        })
+        .await;
+        assert_eq!(failure.code, ErrorCode::GuestPanicked, "{failure:?}");
+        agent.stop_instance(id, &StopInstance::force()).await;
+        assert_eq!(agent.instance(id).await.failure, None);
+    }
+
+    #[tokio::test]
+    async fn forced_restart_replaces_guest_and_forced_stop_succeeds() {
+        let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+        let first = agent.boot("twice").await;
+        let pid = guest_pid(first.id).unwrap();
+        agent
+            .post_action(first.id, "restart", r#"{"mode":"force"}"#)
+            .await
+            .expect::<Instance>(StatusCode::ACCEPTED);
+        eventually("a new guest is running", BOOT_TIMEOUT, async || {
+            guest_pid(first.id).filter(|current| *current != pid)
+        })
+        .await;
+        let second = agent.wait_until_ready(first.id).await;
+        assert!(second.started_at > first.started_at);
+        agent
+            .post_action(first.id, "stop", r#"{"mode":"force"}"#)
+            .await
+            .expect::<Instance>(StatusCode::ACCEPTED);
+        let stopped = agent.wait_for_state(first.id, RunState::Stopped).await;
+        assert!(stopped.failure.is_none());
+    }
+
+    #[tokio::test]
+    async fn running_instances_restart_after_host_reboot() {
+        let mut agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+        let original = agent.boot("meant").await;
+        let id = agent.create_stopped("still").await;
+        agent.wait_for_state(id, RunState::Stopped).await;
+        agent.sigkill();
+        // Simulate a reboot: no guest process, an empty runtime directory and a different boot ID in the
+        // database.
+        send_signal(guest_pid(original.id).unwrap(), Signal::KILL);
+        eventually("the guest has exited", DEFAULT_TIMEOUT, async || {
+            guest_pid(original.id).is_none().then_some(())
+        })
+        .await;
+        std::fs::remove_dir_all(agent.runtime_dir()).unwrap();
+        backdate_boot_id(&agent, original.id).await;
+        agent.launch().await;
+        let restarted = eventually("a new guest shows a login prompt", BOOT_TIMEOUT, async || {
+            let restarted = agent.instance(original.id).await;
+            (restarted.started_at > original.started_at && restarted.boot_ms.is_some()).then_some(restarted)
+        })
+        .await;
+        assert!(restarted.wanted_running && restarted.failure.is_none());
+        assert_eq!(agent.instance(id).await.state, RunState::Stopped);
+    }
 }
 
 async fn crash_agent_during_stops_and_deletes(delays_ms: impl IntoIterator<Item = u64>) {
@@ -285,44 +372,6 @@ async fn graceful_agent_shutdown_leaves_guests_running() {
         agent.wait_for_state(instance.id, RunState::Running).await.id,
         instance.id
     );
-}
-
-#[tokio::test]
-async fn killed_hypervisor_fails_instance_which_can_start_again() {
-    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
-    let instance = agent.boot("victim").await;
-    send_signal(guest_pid(instance.id).unwrap(), Signal::KILL);
-    let failed = agent.wait_for_state(instance.id, RunState::Failed).await;
-    let failure = failed.failure.unwrap();
-    assert_eq!(failure.code, ErrorCode::EngineFailed);
-    assert!(failure.message.contains("SIGKILL"), "{}", failure.message);
-    assert!(!failed.wanted_running && failed.ports.is_empty());
-    agent.start_instance(instance.id).await;
-    let restarted = agent.wait_until_ready(instance.id).await;
-    assert!(restarted.failure.is_none());
-}
-
-#[tokio::test]
-async fn kernel_panic_during_boot_is_reported() {
-    let agent = TestAgent::start(AgentOptions {
-        qemu_script: Some(
-            "#!/bin/sh\ncase \"$*\" in *-uuid*) set -- \"$@\" -append 'console=ttyS0 quiet rdinit=/none';; esac\nexec /usr/bin/qemu-system-x86_64 \"$@\"\n",
-        ),
-        ..AgentOptions::with_tiny_image()
-    })
-    .await;
-    let id = Uuid::now_v7();
-    agent
-        .create(id, &tiny_request("rootless"))
-        .await
-        .expect::<Instance>(StatusCode::CREATED);
-    let failure = eventually("the panic is reported", BOOT_TIMEOUT, async || {
-        agent.instance(id).await.failure
-    })
-    .await;
-    assert_eq!(failure.code, ErrorCode::GuestPanicked, "{failure:?}");
-    agent.stop_instance(id, &StopInstance::force()).await;
-    assert_eq!(agent.instance(id).await.failure, None);
 }
 
 #[tokio::test]
@@ -450,29 +499,6 @@ async fn is_powered_off(runtime_dir: &std::path::Path) -> bool {
 }
 
 #[tokio::test]
-async fn forced_restart_replaces_guest_and_forced_stop_succeeds() {
-    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
-    let first = agent.boot("twice").await;
-    let pid = guest_pid(first.id).unwrap();
-    agent
-        .post_action(first.id, "restart", r#"{"mode":"force"}"#)
-        .await
-        .expect::<Instance>(StatusCode::ACCEPTED);
-    eventually("a new guest is running", BOOT_TIMEOUT, async || {
-        guest_pid(first.id).filter(|current| *current != pid)
-    })
-    .await;
-    let second = agent.wait_until_ready(first.id).await;
-    assert!(second.started_at > first.started_at);
-    agent
-        .post_action(first.id, "stop", r#"{"mode":"force"}"#)
-        .await
-        .expect::<Instance>(StatusCode::ACCEPTED);
-    let stopped = agent.wait_for_state(first.id, RunState::Stopped).await;
-    assert!(stopped.failure.is_none());
-}
-
-#[tokio::test]
 async fn host_port_in_use_fails_start_and_is_named() {
     let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
     let listener = std::net::TcpListener::bind(("127.0.0.1", 0)).unwrap();
@@ -530,32 +556,6 @@ async fn host_port_is_reserved_until_its_instance_stops() {
 fn assert_port_taken_by_second(response: &crate::support::ApiResponse) {
     let error = response.expect_error(StatusCode::CONFLICT, ErrorCode::PortTaken);
     assert!(error.message.contains("second"), "{}", error.message);
-}
-
-#[tokio::test]
-async fn running_instances_restart_after_host_reboot() {
-    let mut agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
-    let original = agent.boot("meant").await;
-    let id = agent.create_stopped("still").await;
-    agent.wait_for_state(id, RunState::Stopped).await;
-    agent.sigkill();
-    // Simulate a reboot: no guest process, an empty runtime directory and a different boot ID in the
-    // database.
-    send_signal(guest_pid(original.id).unwrap(), Signal::KILL);
-    eventually("the guest has exited", DEFAULT_TIMEOUT, async || {
-        guest_pid(original.id).is_none().then_some(())
-    })
-    .await;
-    std::fs::remove_dir_all(agent.runtime_dir()).unwrap();
-    backdate_boot_id(&agent, original.id).await;
-    agent.launch().await;
-    let restarted = eventually("a new guest shows a login prompt", BOOT_TIMEOUT, async || {
-        let restarted = agent.instance(original.id).await;
-        (restarted.started_at > original.started_at && restarted.boot_ms.is_some()).then_some(restarted)
-    })
-    .await;
-    assert!(restarted.wanted_running && restarted.failure.is_none());
-    assert_eq!(agent.instance(id).await.state, RunState::Stopped);
 }
 
 async fn backdate_boot_id(agent: &TestAgent, id: Uuid) {

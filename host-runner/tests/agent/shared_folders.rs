@@ -60,78 +60,6 @@ fn mount(name: &str, read_only: bool) -> SharedFolderMount {
 }
 
 #[tokio::test]
-async fn guest_uses_shared_folders_across_an_agent_restart_and_cannot_write_to_a_read_only_one() {
-    if !rustix::process::geteuid().is_root() {
-        // Only root can share folders.
-        return;
-    }
-    let modules = fuse_modules();
-    let mut agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
-    let [work, media] = ["work", "media"].map(|name| {
-        let dir = tempfile::Builder::new().prefix("a, b").tempdir().unwrap();
-        let path = dir.path().to_str().unwrap();
-        assert!(
-            agent
-                .command(&["folder", "add", name, path])
-                .status()
-                .unwrap()
-                .success()
-        );
-        dir
-    });
-    std::fs::write(media.path().join("film"), "moving pictures").unwrap();
-    let id = Uuid::now_v7();
-    let mut body = tiny_request("sharing");
-    body.spec.disks = vec![DiskSpec::new(Mib(16))];
-    body.spec.hardware_mut().shared_folders = vec![mount("work", false), mount("media", true)];
-    agent
-        .create(id, &body)
-        .await
-        .expect::<Instance>(StatusCode::CREATED);
-    agent.wait_until_ready(id).await;
-
-    agent.sigkill();
-    agent.launch().await;
-    agent.wait_until_ready(id).await;
-    let mut console = Console::open_shell(&agent, id).await;
-    for module in ["fuse.ko", "virtiofs.ko"] {
-        load_module(&mut console, &modules.join(module)).await;
-    }
-    console
-        .run("mkdir /w /m; mount -t virtiofs work /w; mount -t virtiofs media /m")
-        .await;
-    let output = console
-        .run("cp /m/film /w/copy; busybox mknod /w/null c 1 3; echo x > /m/film")
-        .await;
-    assert!(output.contains("Read-only file system"), "{output}");
-    for file in [work.path().join("copy"), media.path().join("film")] {
-        assert_eq!(
-            std::fs::read_to_string(file).unwrap(),
-            "moving pictures",
-            "{output}"
-        );
-    }
-    assert!(!work.path().join("null").exists());
-
-    let snapshot = format!("/v1/instances/{id}/snapshots/{}", Uuid::now_v7());
-    let refused = agent
-        .call(Method::PUT, &snapshot, r#"{"name":"all","memory":true}"#)
-        .await;
-    let error = refused.expect_error(StatusCode::CONFLICT, ErrorCode::WrongState);
-    assert!(error.message.contains("shared folder"), "{error}");
-
-    assert!(daemon_count(id) >= 2);
-    agent.sigkill();
-    send_signal(guest_pid(id).unwrap(), rustix::process::Signal::KILL);
-    eventually("the daemons end with the guest", DEFAULT_TIMEOUT, async || {
-        (daemon_count(id) == 0).then_some(())
-    })
-    .await;
-    agent.launch().await;
-    agent.wait_for_state(id, RunState::Failed).await;
-}
-
-#[tokio::test]
 async fn folder_or_device_that_the_host_lacks_is_refused() {
     let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
     let (mut with_folder, mut with_device) = (tiny_request("folder"), tiny_request("device"));
@@ -149,5 +77,81 @@ async fn folder_or_device_that_the_host_lacks_is_refused() {
         let response = agent.create(Uuid::now_v7(), &body).await;
         let error = response.expect_error(StatusCode::CONFLICT, ErrorCode::PlacementRule);
         assert!(error.message.contains(cause), "{error}");
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn guest_uses_shared_folders_across_an_agent_restart_and_cannot_write_to_a_read_only_one() {
+        if !rustix::process::geteuid().is_root() {
+            // Only root can share folders.
+            return;
+        }
+        let modules = fuse_modules();
+        let mut agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+        let [work, media] = ["work", "media"].map(|name| {
+            let dir = tempfile::Builder::new().prefix("a, b").tempdir().unwrap();
+            let path = dir.path().to_str().unwrap();
+            assert!(
+                agent
+                    .command(&["folder", "add", name, path])
+                    .status()
+                    .unwrap()
+                    .success()
+            );
+            dir
+        });
+        std::fs::write(media.path().join("film"), "moving pictures").unwrap();
+        let id = Uuid::now_v7();
+        let mut body = tiny_request("sharing");
+        body.spec.disks = vec![DiskSpec::new(Mib(16))];
+        body.spec.hardware_mut().shared_folders = vec![mount("work", false), mount("media", true)];
+        agent
+            .create(id, &body)
+            .await
+            .expect::<Instance>(StatusCode::CREATED);
+        agent.wait_until_ready(id).await;
+
+        agent.sigkill();
+        agent.launch().await;
+        agent.wait_until_ready(id).await;
+        let mut console = Console::open_shell(&agent, id).await;
+        for module in ["fuse.ko", "virtiofs.ko"] {
+            load_module(&mut console, &modules.join(module)).await;
+        }
+        console
+            .run("mkdir /w /m; mount -t virtiofs work /w; mount -t virtiofs media /m")
+            .await;
+        let output = console
+            .run("cp /m/film /w/copy; busybox mknod /w/null c 1 3; echo x > /m/film")
+            .await;
+        assert!(output.contains("Read-only file system"), "{output}");
+        for file in [work.path().join("copy"), media.path().join("film")] {
+            assert_eq!(
+                std::fs::read_to_string(file).unwrap(),
+                "moving pictures",
+                "{output}"
+            );
+        }
+        assert!(!work.path().join("null").exists());
+
+        let snapshot = format!("/v1/instances/{id}/snapshots/{}", Uuid::now_v7());
+        let refused = agent
+            .call(Method::PUT, &snapshot, r#"{"name":"all","memory":true}"#)
+            .await;
+        let error = refused.expect_error(StatusCode::CONFLICT, ErrorCode::WrongState);
+        assert!(error.message.contains("shared folder"), "{error}");
+
+        assert!(daemon_count(id) >= 2);
+        agent.sigkill();
+        send_signal(guest_pid(id).unwrap(), rustix::process::Signal::KILL);
+        eventually("the daemons end with the guest", DEFAULT_TIMEOUT, async || {
+            (daemon_count(id) == 0).then_some(())
+        })
+        .await;
+        agent.launch().await;
+        agent.wait_for_state(id, RunState::Failed).await;
     }
 }

@@ -54,30 +54,6 @@ async fn host_shutdown_stops_guests_gracefully_and_restarts_them() {
 }
 
 #[tokio::test]
-async fn guests_stop_command_works_only_while_agent_is_down() {
-    let mut agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
-    let busy = agent.command(&["guests", "stop"]).output().unwrap();
-    let stderr = String::from_utf8_lossy(&busy.stderr).into_owned();
-    assert!(
-        !busy.status.success() && stderr.contains("the agent is running"),
-        "{stderr}"
-    );
-
-    let id = agent.boot("orphan").await.id;
-    agent.sigkill();
-    let stopped = agent.command(&["guests", "stop"]).output().unwrap();
-    let stderr = String::from_utf8_lossy(&stopped.stderr).into_owned();
-    assert!(stopped.status.success(), "{stderr}");
-    assert!(
-        stderr.contains("the guest has shut down") && stderr.contains("orphan"),
-        "{stderr}"
-    );
-    assert_eq!(guest_pid(id), None);
-    agent.launch().await;
-    agent.wait_for_state(id, RunState::Running).await;
-}
-
-#[tokio::test]
 async fn guest_that_misses_shutdown_deadline_is_named() {
     let mut agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
     // The guest has not booted far enough to handle the power button.
@@ -205,4 +181,32 @@ async fn instance_that_no_longer_fits_after_reboot_waits_for_memory() {
     agent.stop_instance(running, &StopInstance::force()).await;
     let started = agent.wait_for_state(waiting.id, RunState::Running).await;
     assert_eq!(started.failure, None);
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn guests_stop_command_works_only_while_agent_is_down() {
+        let mut agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+        let busy = agent.command(&["guests", "stop"]).output().unwrap();
+        let stderr = String::from_utf8_lossy(&busy.stderr).into_owned();
+        assert!(
+            !busy.status.success() && stderr.contains("the agent is running"),
+            "{stderr}"
+        );
+
+        let id = agent.boot("orphan").await.id;
+        agent.sigkill();
+        let stopped = agent.command(&["guests", "stop"]).output().unwrap();
+        let stderr = String::from_utf8_lossy(&stopped.stderr).into_owned();
+        assert!(stopped.status.success(), "{stderr}");
+        assert!(
+            stderr.contains("the guest has shut down") && stderr.contains("orphan"),
+            "{stderr}"
+        );
+        assert_eq!(guest_pid(id), None);
+        agent.launch().await;
+        agent.wait_for_state(id, RunState::Running).await;
+    }
 }

@@ -249,29 +249,6 @@ fn run_tuning(dir: &Path, arguments: &[&str]) -> Output {
 }
 
 #[test]
-fn tuning_cross_validates_on_held_out_days() {
-    let days = write_days(&[
-        ("monday", &[("a", &[10, 90, 20]), ("b", &[80, 5]), ("c", &[30])]),
-        ("tuesday", &[("a", &[95, 15]), ("b", &[40, 60, 5])]),
-    ]);
-    let output = run_tuning(days.path(), &["--json"]);
-    assert!(output.status.success(), "{}", stderr_of(&output));
-    let tuning: Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert_eq!(tuning["days"], serde_json::json!(["monday", "tuesday"]));
-    let folds = tuning["folds"].as_array().unwrap();
-    let held_out: Vec<&Value> = folds.iter().map(|fold| &fold["left_out"]).collect();
-    assert_eq!(held_out, [&serde_json::json!([0]), &serde_json::json!([1])]);
-    for fold in folds {
-        assert_eq!(fold["judged"].as_array().unwrap().len(), 1, "{fold}");
-        assert!(
-            fold["judged"][0]["energy_vs_floor"].as_f64().unwrap() >= 1.0,
-            "{fold}"
-        );
-    }
-    assert_eq!(tuning["chosen"]["days"].as_array().unwrap().len(), 2);
-}
-
-#[test]
 fn tuning_rejects_single_day_and_malformed_trace() {
     let single_day = write_days(&[("monday", &[("a", &[10])])]);
     let output = run_tuning(single_day.path(), &[]);
@@ -345,5 +322,32 @@ fn invalid_recording_errors_name_the_cause() {
         let output = simulate(&[&[file.to_str().unwrap()], options].concat());
         assert_eq!(output.status.code(), Some(1));
         assert!(stderr_of(&output).contains(expected), "{}", stderr_of(&output));
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn tuning_cross_validates_on_held_out_days() {
+        let days = write_days(&[
+            ("monday", &[("a", &[10, 90, 20]), ("b", &[80, 5]), ("c", &[30])]),
+            ("tuesday", &[("a", &[95, 15]), ("b", &[40, 60, 5])]),
+        ]);
+        let output = run_tuning(days.path(), &["--json"]);
+        assert!(output.status.success(), "{}", stderr_of(&output));
+        let tuning: Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!(tuning["days"], serde_json::json!(["monday", "tuesday"]));
+        let folds = tuning["folds"].as_array().unwrap();
+        let held_out: Vec<&Value> = folds.iter().map(|fold| &fold["left_out"]).collect();
+        assert_eq!(held_out, [&serde_json::json!([0]), &serde_json::json!([1])]);
+        for fold in folds {
+            assert_eq!(fold["judged"].as_array().unwrap().len(), 1, "{fold}");
+            assert!(
+                fold["judged"][0]["energy_vs_floor"].as_f64().unwrap() >= 1.0,
+                "{fold}"
+            );
+        }
+        assert_eq!(tuning["chosen"]["days"].as_array().unwrap().len(), 2);
     }
 }

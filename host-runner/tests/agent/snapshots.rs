@@ -141,107 +141,6 @@ async fn check_snapshot_rotation(disks: Vec<DiskSpec>, rounds: usize) {
 }
 
 #[tokio::test]
-async fn rotating_snapshots_keep_the_open_chain_short_and_the_data_intact() {
-    check_snapshot_rotation(vec![DiskSpec::new(Mib(64))], 24).await;
-}
-
-#[tokio::test]
-async fn running_guest_can_be_snapshotted_and_rolled_back() {
-    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
-    let (id, mut console) = boot_with_disk(&agent, "traveller").await;
-    let mut snapshots = Vec::new();
-    for word in ["first", "second"] {
-        console
-            .run(&format!("echo {word} moment >/data/note; sync"))
-            .await;
-        snapshots.push(take_snapshot(&agent, id, word).await);
-        assert_eq!(snapshots.last().unwrap().consistency, Some(Consistency::PowerCut));
-    }
-    let written = console
-        .run("echo a third moment >/data/note; sync; cat /data/note")
-        .await;
-    assert!(
-        written.contains("a third moment"),
-        "the disk should remain writable: {written}"
-    );
-    // Writes since the last snapshot survive a restart.
-    agent.stop_instance(id, &StopInstance::graceful()).await;
-    agent.start_instance(id).await;
-    agent.wait_until_ready(id).await;
-    assert!(read_note(&agent, id).await.contains("a third moment"));
-
-    // Roll back to the older snapshot, then forward to the newer one.
-    for (snapshot, word) in snapshots.iter().zip(["first moment", "second moment"]) {
-        roll_back(&agent, id, snapshot).await;
-        let note = read_note(&agent, id).await;
-        assert!(note.contains(word), "{note}");
-    }
-
-    for snapshot in &snapshots {
-        let deleted = call_snapshot_api(&agent, Method::DELETE, id, snapshot.id, "", "").await;
-        deleted.expect::<Instance>(StatusCode::ACCEPTED);
-    }
-    agent.stop_instance(id, &StopInstance::graceful()).await;
-    let instance_dir = agent.state_dir().join("instances").join(id.to_string());
-    eventually(
-        "the disk layers are merged into one file",
-        DEFAULT_TIMEOUT,
-        async || {
-            let names = std::fs::read_dir(&instance_dir).unwrap();
-            let names = names.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-            let disks: Vec<String> = names
-                .filter(|name| ["disk", "layer"].iter().any(|kind| name.starts_with(kind)))
-                .collect();
-            (disks == ["disk.raw"]).then_some(())
-        },
-    )
-    .await;
-    agent.start_instance(id).await;
-    agent.wait_until_ready(id).await;
-    assert!(read_note(&agent, id).await.contains("second moment"));
-}
-
-#[tokio::test]
-async fn memory_snapshot_can_be_resumed_repeatedly() {
-    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
-    let (id, mut console) = boot_with_disk(&agent, "thinker").await;
-    // `/thought` exists only in memory, so it would not survive a boot.
-    let output = console
-        .run("echo in mind >/thought; echo on paper >/data/note; sync")
-        .await;
-    let snapshot = take_snapshot_with(&agent, id, json!({ "name": "then", "memory": true })).await;
-    assert!(snapshot.memory_mib > Some(Mib::ZERO), "{snapshot:?}: {output}");
-    let second = take_snapshot_with(&agent, id, json!({ "name": "again", "memory": true })).await;
-    assert!(second.memory_mib > Some(Mib::ZERO), "{second:?}");
-    assert!(
-        console.run("cat /thought").await.contains("in mind"),
-        "the guest should keep running"
-    );
-    for _ in 0..2 {
-        let mut console = Console::open_shell(&agent, id).await;
-        let contents = console.run("cat /thought /data/note").await;
-        assert!(
-            contents.contains("in mind") && contents.contains("on paper"),
-            "{contents}"
-        );
-        console.run("rm /thought; echo burnt >/data/note; sync").await;
-        roll_back(&agent, id, &snapshot).await;
-    }
-    // If the memory file is missing, the rollback fails with a remedy, and the next start boots from the
-    // snapshot's disk.
-    let instance_dir = agent.state_dir().join("instances").join(id.to_string());
-    std::fs::remove_file(instance_dir.join(format!("memory-{}", snapshot.id))).unwrap();
-    let response = call_snapshot_api(&agent, Method::POST, id, snapshot.id, "/revert", "").await;
-    response.expect::<Instance>(StatusCode::ACCEPTED);
-    agent.wait_for_state(id, RunState::Failed).await;
-    let failure = agent.instance(id).await.failure.unwrap();
-    assert!(failure.message.contains("start it again"), "{failure:?}");
-    agent.start_instance(id).await;
-    agent.wait_until_ready(id).await;
-    assert!(read_note(&agent, id).await.contains("on paper"));
-}
-
-#[tokio::test]
 async fn clone_starts_from_snapshot_and_outlives_its_source() {
     let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
     let (id, mut console) = boot_with_disk(&agent, "original").await;
@@ -374,5 +273,106 @@ mod long {
             parse_checksum(&console.run("md5sum </data/mixed | cut -c1-32").await),
             written
         );
+    }
+
+    #[tokio::test]
+    async fn rotating_snapshots_keep_the_open_chain_short_and_the_data_intact() {
+        check_snapshot_rotation(vec![DiskSpec::new(Mib(64))], 24).await;
+    }
+
+    #[tokio::test]
+    async fn running_guest_can_be_snapshotted_and_rolled_back() {
+        let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+        let (id, mut console) = boot_with_disk(&agent, "traveller").await;
+        let mut snapshots = Vec::new();
+        for word in ["first", "second"] {
+            console
+                .run(&format!("echo {word} moment >/data/note; sync"))
+                .await;
+            snapshots.push(take_snapshot(&agent, id, word).await);
+            assert_eq!(snapshots.last().unwrap().consistency, Some(Consistency::PowerCut));
+        }
+        let written = console
+            .run("echo a third moment >/data/note; sync; cat /data/note")
+            .await;
+        assert!(
+            written.contains("a third moment"),
+            "the disk should remain writable: {written}"
+        );
+        // Writes since the last snapshot survive a restart.
+        agent.stop_instance(id, &StopInstance::graceful()).await;
+        agent.start_instance(id).await;
+        agent.wait_until_ready(id).await;
+        assert!(read_note(&agent, id).await.contains("a third moment"));
+
+        // Roll back to the older snapshot, then forward to the newer one.
+        for (snapshot, word) in snapshots.iter().zip(["first moment", "second moment"]) {
+            roll_back(&agent, id, snapshot).await;
+            let note = read_note(&agent, id).await;
+            assert!(note.contains(word), "{note}");
+        }
+
+        for snapshot in &snapshots {
+            let deleted = call_snapshot_api(&agent, Method::DELETE, id, snapshot.id, "", "").await;
+            deleted.expect::<Instance>(StatusCode::ACCEPTED);
+        }
+        agent.stop_instance(id, &StopInstance::graceful()).await;
+        let instance_dir = agent.state_dir().join("instances").join(id.to_string());
+        eventually(
+            "the disk layers are merged into one file",
+            DEFAULT_TIMEOUT,
+            async || {
+                let names = std::fs::read_dir(&instance_dir).unwrap();
+                let names = names.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+                let disks: Vec<String> = names
+                    .filter(|name| ["disk", "layer"].iter().any(|kind| name.starts_with(kind)))
+                    .collect();
+                (disks == ["disk.raw"]).then_some(())
+            },
+        )
+        .await;
+        agent.start_instance(id).await;
+        agent.wait_until_ready(id).await;
+        assert!(read_note(&agent, id).await.contains("second moment"));
+    }
+
+    #[tokio::test]
+    async fn memory_snapshot_can_be_resumed_repeatedly() {
+        let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+        let (id, mut console) = boot_with_disk(&agent, "thinker").await;
+        // `/thought` exists only in memory, so it would not survive a boot.
+        let output = console
+            .run("echo in mind >/thought; echo on paper >/data/note; sync")
+            .await;
+        let snapshot = take_snapshot_with(&agent, id, json!({ "name": "then", "memory": true })).await;
+        assert!(snapshot.memory_mib > Some(Mib::ZERO), "{snapshot:?}: {output}");
+        let second = take_snapshot_with(&agent, id, json!({ "name": "again", "memory": true })).await;
+        assert!(second.memory_mib > Some(Mib::ZERO), "{second:?}");
+        assert!(
+            console.run("cat /thought").await.contains("in mind"),
+            "the guest should keep running"
+        );
+        for _ in 0..2 {
+            let mut console = Console::open_shell(&agent, id).await;
+            let contents = console.run("cat /thought /data/note").await;
+            assert!(
+                contents.contains("in mind") && contents.contains("on paper"),
+                "{contents}"
+            );
+            console.run("rm /thought; echo burnt >/data/note; sync").await;
+            roll_back(&agent, id, &snapshot).await;
+        }
+        // If the memory file is missing, the rollback fails with a remedy, and the next start boots from the
+        // snapshot's disk.
+        let instance_dir = agent.state_dir().join("instances").join(id.to_string());
+        std::fs::remove_file(instance_dir.join(format!("memory-{}", snapshot.id))).unwrap();
+        let response = call_snapshot_api(&agent, Method::POST, id, snapshot.id, "/revert", "").await;
+        response.expect::<Instance>(StatusCode::ACCEPTED);
+        agent.wait_for_state(id, RunState::Failed).await;
+        let failure = agent.instance(id).await.failure.unwrap();
+        assert!(failure.message.contains("start it again"), "{failure:?}");
+        agent.start_instance(id).await;
+        agent.wait_until_ready(id).await;
+        assert!(read_note(&agent, id).await.contains("on paper"));
     }
 }

@@ -20,69 +20,6 @@ async fn boot_with_disk(agent: &TestAgent, name: &str) -> (Uuid, Console) {
     (id, Console::open_shell(agent, id).await)
 }
 
-#[tokio::test]
-async fn files_persist_and_graceful_stop_unmounts_cleanly() {
-    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
-    let (id, mut console) = boot_with_disk(&agent, "keeper").await;
-    let mounts = console.run("grep /data /proc/mounts").await;
-    assert!(mounts.contains("/dev/vda /data"), "{mounts}");
-    console
-        .run("echo still-here >/data/note; echo my own page >/data/www/index.html")
-        .await;
-
-    agent.stop_instance(id, &StopInstance::graceful()).await;
-    agent.start_instance(id).await;
-    agent.wait_until_ready(id).await;
-
-    let mut console = Console::open_shell(&agent, id).await;
-    let note = console.run("cat /data/note").await;
-    assert!(note.contains("still-here"), "{note}");
-    let page = console.run("wget -qO- http://localhost/").await;
-    assert!(page.contains("my own page"), "{page}");
-    // The kernel logs these words for a file system that was not unmounted cleanly.
-    let warning_count = console.run("dmesg | grep -c -i 'unchecked\\|recover'").await;
-    assert!(warning_count.contains("\n0\r\n"), "{warning_count}");
-}
-
-#[tokio::test]
-async fn network_and_hostname_are_configured_automatically() {
-    let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
-    let instance = agent.boot("named-so").await;
-    let mut console = Console::open_shell(&agent, instance.id).await;
-    // The login prompt does not wait for the network, so poll for an address as a guest script would.
-    let address = console
-        .run("until ip addr show eth0 | grep 'inet '; do sleep 0.1; done; ip route; cat /etc/resolv.conf")
-        .await;
-    assert!(
-        address.contains("inet 10.") && address.contains("default via"),
-        "{address}"
-    );
-    assert!(address.contains("nameserver"), "{address}");
-    let name = console
-        .run("hostname; wget -qO- http://localhost/ | grep '<h1>'")
-        .await;
-    assert!(
-        name.contains("\nnamed-so\r\n") && name.contains("<h1>named-so</h1>"),
-        "{name}"
-    );
-}
-
-#[tokio::test]
-async fn image_is_built_on_first_use() {
-    let agent = TestAgent::start(AgentOptions::default()).await;
-    let snapshot: HostSnapshot = agent.get("/v1/snapshot").await;
-    assert_eq!(
-        (snapshot.images.len(), snapshot.makes),
-        (0, vec!["tiny-linux".to_owned()])
-    );
-    let id = Uuid::now_v7();
-    agent
-        .create(id, &tiny_request("first"))
-        .await
-        .expect::<Instance>(StatusCode::CREATED);
-    agent.wait_until_ready(id).await;
-}
-
 mod long {
     use super::*;
 
@@ -119,5 +56,68 @@ mod long {
             output.contains("Read-only file system") && output.contains("has no disk"),
             "{output}"
         );
+    }
+
+    #[tokio::test]
+    async fn files_persist_and_graceful_stop_unmounts_cleanly() {
+        let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+        let (id, mut console) = boot_with_disk(&agent, "keeper").await;
+        let mounts = console.run("grep /data /proc/mounts").await;
+        assert!(mounts.contains("/dev/vda /data"), "{mounts}");
+        console
+            .run("echo still-here >/data/note; echo my own page >/data/www/index.html")
+            .await;
+
+        agent.stop_instance(id, &StopInstance::graceful()).await;
+        agent.start_instance(id).await;
+        agent.wait_until_ready(id).await;
+
+        let mut console = Console::open_shell(&agent, id).await;
+        let note = console.run("cat /data/note").await;
+        assert!(note.contains("still-here"), "{note}");
+        let page = console.run("wget -qO- http://localhost/").await;
+        assert!(page.contains("my own page"), "{page}");
+        // The kernel logs these words for a file system that was not unmounted cleanly.
+        let warning_count = console.run("dmesg | grep -c -i 'unchecked\\|recover'").await;
+        assert!(warning_count.contains("\n0\r\n"), "{warning_count}");
+    }
+
+    #[tokio::test]
+    async fn network_and_hostname_are_configured_automatically() {
+        let agent = TestAgent::start(AgentOptions::with_tiny_image()).await;
+        let instance = agent.boot("named-so").await;
+        let mut console = Console::open_shell(&agent, instance.id).await;
+        // The login prompt does not wait for the network, so poll for an address as a guest script would.
+        let address = console
+            .run("until ip addr show eth0 | grep 'inet '; do sleep 0.1; done; ip route; cat /etc/resolv.conf")
+            .await;
+        assert!(
+            address.contains("inet 10.") && address.contains("default via"),
+            "{address}"
+        );
+        assert!(address.contains("nameserver"), "{address}");
+        let name = console
+            .run("hostname; wget -qO- http://localhost/ | grep '<h1>'")
+            .await;
+        assert!(
+            name.contains("\nnamed-so\r\n") && name.contains("<h1>named-so</h1>"),
+            "{name}"
+        );
+    }
+
+    #[tokio::test]
+    async fn image_is_built_on_first_use() {
+        let agent = TestAgent::start(AgentOptions::default()).await;
+        let snapshot: HostSnapshot = agent.get("/v1/snapshot").await;
+        assert_eq!(
+            (snapshot.images.len(), snapshot.makes),
+            (0, vec!["tiny-linux".to_owned()])
+        );
+        let id = Uuid::now_v7();
+        agent
+            .create(id, &tiny_request("first"))
+            .await
+            .expect::<Instance>(StatusCode::CREATED);
+        agent.wait_until_ready(id).await;
     }
 }

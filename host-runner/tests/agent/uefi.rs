@@ -109,38 +109,6 @@ pub fn uefi_disk(prologue: &[u8]) -> Vec<u8> {
     disk
 }
 
-#[tokio::test]
-async fn imported_vmdk_boots_with_uefi() {
-    let dir = tempfile::tempdir().unwrap();
-    let (raw, vmdk) = (dir.path().join("disk"), dir.path().join("disk.vmdk"));
-    std::fs::File::create(&raw)
-        .unwrap()
-        .write_all(&uefi_disk(&[]))
-        .unwrap();
-    let converted = Command::new("qemu-img")
-        .args(["convert", "-O", "vmdk"])
-        .args([&raw, &vmdk])
-        .output()
-        .unwrap();
-    assert!(converted.status.success(), "{converted:?}");
-    let agent = TestAgent::start(AgentOptions::default()).await;
-    import_image(&vmdk, &agent.state_dir());
-
-    let mut body = tiny_request("uefi-1");
-    body.spec.image = "by-itself".into();
-    body.spec.memory_mib = Mib(256);
-    body.spec.disks = vec![DiskSpec::new(Mib(1))];
-    let id = Uuid::now_v7();
-    agent
-        .create(id, &body)
-        .await
-        .expect::<Instance>(StatusCode::CREATED);
-    Console::open(&agent, id)
-        .await
-        .read_until("STARTED BY UEFI")
-        .await;
-}
-
 mod long {
     use super::*;
 
@@ -176,5 +144,37 @@ mod long {
             .await;
         let instance = serde_json::to_string(&agent.instance(id).await).unwrap();
         assert!(instance.contains("Secure Boot was turned off"), "{instance}");
+    }
+
+    #[tokio::test]
+    async fn imported_vmdk_boots_with_uefi() {
+        let dir = tempfile::tempdir().unwrap();
+        let (raw, vmdk) = (dir.path().join("disk"), dir.path().join("disk.vmdk"));
+        std::fs::File::create(&raw)
+            .unwrap()
+            .write_all(&uefi_disk(&[]))
+            .unwrap();
+        let converted = Command::new("qemu-img")
+            .args(["convert", "-O", "vmdk"])
+            .args([&raw, &vmdk])
+            .output()
+            .unwrap();
+        assert!(converted.status.success(), "{converted:?}");
+        let agent = TestAgent::start(AgentOptions::default()).await;
+        import_image(&vmdk, &agent.state_dir());
+
+        let mut body = tiny_request("uefi-1");
+        body.spec.image = "by-itself".into();
+        body.spec.memory_mib = Mib(256);
+        body.spec.disks = vec![DiskSpec::new(Mib(1))];
+        let id = Uuid::now_v7();
+        agent
+            .create(id, &body)
+            .await
+            .expect::<Instance>(StatusCode::CREATED);
+        Console::open(&agent, id)
+            .await
+            .read_until("STARTED BY UEFI")
+            .await;
     }
 }

@@ -53,43 +53,47 @@ fn target_dir() -> PathBuf {
     tmp.parent().unwrap().to_owned()
 }
 
-#[test]
-fn guest_lifecycle_works_on_debian_13() {
-    if !rustix::process::geteuid().is_root() {
-        eprintln!("skipped: building and entering a Debian 13 chroot requires root");
-        return;
+mod long {
+    use super::*;
+
+    #[test]
+    fn guest_lifecycle_works_on_debian_13() {
+        if !rustix::process::geteuid().is_root() {
+            eprintln!("skipped: building and entering a Debian 13 chroot requires root");
+            return;
+        }
+        let test_sources = ["drives", "lifecycle", "privileges", "snapshots", "support"]
+            .map(|name| format!("host-runner/tests/agent/{name}.rs"));
+        let inputs = TestInputs::default()
+            .programs(["host-runner"])
+            .files([file!()])
+            .files(test_sources)
+            .computed("Debian 13", || debian_release_of(DEBIAN.suite));
+        let Some(record) = PassRecord::unless_passed(inputs) else {
+            return;
+        };
+        // Build the image outside the chroot, which lacks the packages for it.
+        build_tiny_image();
+        let target = target_dir();
+        let root = DEBIAN
+            .ensure_built(&target)
+            .expect("cannot build the Debian 13 root file system");
+        assert!(
+            Path::new(AGENT_BINARY).starts_with(&target),
+            "{AGENT_BINARY} is not inside {}",
+            target.display()
+        );
+        let output = in_mount_namespace(
+            CHROOT_SCRIPT,
+            &[&root, &target, &std::env::current_exe().unwrap()],
+        )
+        .args(["--exact", "--nocapture"])
+        .args(CHROOT_TESTS)
+        .output()
+        .expect("cannot run unshare");
+        let text = combined_output(&output);
+        assert!(output.status.success(), "{text}");
+        assert!(text.contains(&format!("{} passed", CHROOT_TESTS.len())), "{text}");
+        record.mark_passed();
     }
-    let test_sources = ["drives", "lifecycle", "privileges", "snapshots", "support"]
-        .map(|name| format!("host-runner/tests/agent/{name}.rs"));
-    let inputs = TestInputs::default()
-        .programs(["host-runner"])
-        .files([file!()])
-        .files(test_sources)
-        .computed("Debian 13", || debian_release_of(DEBIAN.suite));
-    let Some(record) = PassRecord::unless_passed(inputs) else {
-        return;
-    };
-    // Build the image outside the chroot, which lacks the packages for it.
-    build_tiny_image();
-    let target = target_dir();
-    let root = DEBIAN
-        .ensure_built(&target)
-        .expect("cannot build the Debian 13 root file system");
-    assert!(
-        Path::new(AGENT_BINARY).starts_with(&target),
-        "{AGENT_BINARY} is not inside {}",
-        target.display()
-    );
-    let output = in_mount_namespace(
-        CHROOT_SCRIPT,
-        &[&root, &target, &std::env::current_exe().unwrap()],
-    )
-    .args(["--exact", "--nocapture"])
-    .args(CHROOT_TESTS)
-    .output()
-    .expect("cannot run unshare");
-    let text = combined_output(&output);
-    assert!(output.status.success(), "{text}");
-    assert!(text.contains(&format!("{} passed", CHROOT_TESTS.len())), "{text}");
-    record.mark_passed();
 }

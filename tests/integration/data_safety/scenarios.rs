@@ -101,94 +101,6 @@ async fn freshly_booted_host_does_not_promote_a_running_instances_replica() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn migration_to_the_replica_host_turns_source_disks_into_the_replica() {
-    const PAYLOAD_MIB: u64 = 24;
-    let mut cluster = Cluster::start(false).await;
-    cluster.create(vec![DiskSpec::new(Mib(32))]).await;
-    cluster.append(0).await;
-    cluster.stop(0).await;
-    journal::fill(&cluster.instance_dir(0), PAYLOAD_MIB);
-    cluster.replicate(0, 1).await;
-    // The first migration is offline and the second is live.
-    for (source, target, journal) in [(0, 1, "0"), (1, 0, "01")] {
-        let before = received_mib(&cluster.hosts[source]);
-        cluster.migrate(source, target).await;
-        assert_eq!(cluster.replica_journal(source).as_deref(), Some(journal));
-        let agent_host = &cluster.hosts[target];
-        agent_host
-            .client
-            .start(&agent_host.context, cluster.id)
-            .await
-            .expect("instance starts");
-        cluster.append(target).await;
-        cluster.replicate(target, source).await;
-        assert!(received_mib(&cluster.hosts[source]) - before < PAYLOAD_MIB / 2);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn previous_replica_stays_current_until_the_new_one_is_complete() {
-    let mut cluster = Cluster::with_replica(false).await;
-    cluster.power_off(2);
-    cluster.append(0).await;
-    cluster.set_replica_host(0, 2).await;
-    let is_refreshed = async || cluster.replica_journal(1).filter(|journal| journal == "01");
-    cluster
-        .wait("the previous replica is refreshed", is_refreshed)
-        .await;
-    cluster
-        .wait("the replication failure raises an alert", async || {
-            replication_alert(&cluster).await
-        })
-        .await;
-    cluster
-        .change_disks(0, |disks| disks.push(DiskSpec::new(Mib(4))))
-        .await;
-
-    cluster.power_on(2);
-    let has_switched = async || {
-        (cluster
-            .replica(2)
-            .await
-            .zip(cluster.replica(1).await.is_none().then_some(())))
-        .map(|(new, ())| new)
-    };
-    assert_eq!(
-        cluster
-            .wait("only the new replica is left", has_switched)
-            .await
-            .spec
-            .disks
-            .len(),
-        2
-    );
-    cluster
-        .wait("the alert is cleared", async || {
-            replication_alert(&cluster).await.is_none().then_some(())
-        })
-        .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn migration_keeps_a_shared_disk_on_its_storage_beside_a_local_disk() {
-    let mut cluster = Cluster::start(false).await;
-    let (_nas, nas) = add_shared_storage(&[&cluster.hosts[0], &cluster.hosts[1]]).await;
-    cluster
-        .create(vec![DiskSpec::new(Mib(8)), disk_on_storage(&nas, 4)])
-        .await;
-    cluster.append(0).await;
-    for (source, target, expected) in [(0, 1, Some(&nas)), (1, 0, Some(&nas)), (0, 2, None)] {
-        cluster.migrate(source, target).await;
-        let disks = cluster.wait_until_running(target).await.spec.disks;
-        assert_eq!(
-            [disks[0].storage.as_ref(), disks[1].storage.as_ref()],
-            [None, expected]
-        );
-    }
-    assert_eq!(journal::read(&cluster.instance_dir(2)).as_deref(), Some("0"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn ha_without_a_cluster_store_raises_an_alert() {
     let mut cluster = Cluster::with_replica(false).await;
     cluster.has_ha = true;
@@ -333,5 +245,93 @@ mod long {
         cluster.replicate(0, 1).await;
         cluster.hosts[0].agent.kill();
         assert_eq!(refusal_reason(&cluster, 1).await, Some("owner_alive".into()));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn migration_to_the_replica_host_turns_source_disks_into_the_replica() {
+        const PAYLOAD_MIB: u64 = 24;
+        let mut cluster = Cluster::start(false).await;
+        cluster.create(vec![DiskSpec::new(Mib(32))]).await;
+        cluster.append(0).await;
+        cluster.stop(0).await;
+        journal::fill(&cluster.instance_dir(0), PAYLOAD_MIB);
+        cluster.replicate(0, 1).await;
+        // The first migration is offline and the second is live.
+        for (source, target, journal) in [(0, 1, "0"), (1, 0, "01")] {
+            let before = received_mib(&cluster.hosts[source]);
+            cluster.migrate(source, target).await;
+            assert_eq!(cluster.replica_journal(source).as_deref(), Some(journal));
+            let agent_host = &cluster.hosts[target];
+            agent_host
+                .client
+                .start(&agent_host.context, cluster.id)
+                .await
+                .expect("instance starts");
+            cluster.append(target).await;
+            cluster.replicate(target, source).await;
+            assert!(received_mib(&cluster.hosts[source]) - before < PAYLOAD_MIB / 2);
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn previous_replica_stays_current_until_the_new_one_is_complete() {
+        let mut cluster = Cluster::with_replica(false).await;
+        cluster.power_off(2);
+        cluster.append(0).await;
+        cluster.set_replica_host(0, 2).await;
+        let is_refreshed = async || cluster.replica_journal(1).filter(|journal| journal == "01");
+        cluster
+            .wait("the previous replica is refreshed", is_refreshed)
+            .await;
+        cluster
+            .wait("the replication failure raises an alert", async || {
+                replication_alert(&cluster).await
+            })
+            .await;
+        cluster
+            .change_disks(0, |disks| disks.push(DiskSpec::new(Mib(4))))
+            .await;
+
+        cluster.power_on(2);
+        let has_switched = async || {
+            (cluster
+                .replica(2)
+                .await
+                .zip(cluster.replica(1).await.is_none().then_some(())))
+            .map(|(new, ())| new)
+        };
+        assert_eq!(
+            cluster
+                .wait("only the new replica is left", has_switched)
+                .await
+                .spec
+                .disks
+                .len(),
+            2
+        );
+        cluster
+            .wait("the alert is cleared", async || {
+                replication_alert(&cluster).await.is_none().then_some(())
+            })
+            .await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn migration_keeps_a_shared_disk_on_its_storage_beside_a_local_disk() {
+        let mut cluster = Cluster::start(false).await;
+        let (_nas, nas) = add_shared_storage(&[&cluster.hosts[0], &cluster.hosts[1]]).await;
+        cluster
+            .create(vec![DiskSpec::new(Mib(8)), disk_on_storage(&nas, 4)])
+            .await;
+        cluster.append(0).await;
+        for (source, target, expected) in [(0, 1, Some(&nas)), (1, 0, Some(&nas)), (0, 2, None)] {
+            cluster.migrate(source, target).await;
+            let disks = cluster.wait_until_running(target).await.spec.disks;
+            assert_eq!(
+                [disks[0].storage.as_ref(), disks[1].storage.as_ref()],
+                [None, expected]
+            );
+        }
+        assert_eq!(journal::read(&cluster.instance_dir(2)).as_deref(), Some("0"));
     }
 }

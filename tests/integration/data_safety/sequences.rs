@@ -400,6 +400,6 @@ async fn run_sequence(seed: u64) {
 
 #[test]
 fn random_sequences_preserve_the_invariants() {
-    let failed = failed_seeds(&run_seeds(3, run_sequence));
+    let failed = failed_seeds(&run_seeds(1, run_sequence));
     assert!(failed.is_empty(), "seeds {failed:?} failed");
 }

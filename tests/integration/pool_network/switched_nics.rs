@@ -91,63 +91,6 @@ async fn set_link(host: &AgentHost, id: Uuid, guest: &mut GuestStream, is_connec
     run_in_guest(guest, &wait).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn lan_only_instance_keeps_its_identity_and_is_silent_while_disconnected() {
-    // Differs from `MAC` only in the first two bytes.
-    const SIMILAR_MAC: &str = "00:50:11:a3:da:b1";
-    let mut host = AgentHost::new();
-    let lan = connect_to_lan(&[&host]);
-    let customize = |spec: &mut InstanceSpec| {
-        spec.vcpus = 2;
-        set_nics(spec, [lan_nic(&MAC.to_uppercase()), lan_nic(SIMILAR_MAC)]);
-        let nics = &mut spec.hardware_mut().nics;
-        nics[0].disconnected = true;
-        // As on Proxmox with q35, and as on VMware.
-        for (nic, (bus, slot, physical_slot)) in nics.iter_mut().zip([(6, 18, None), (0, 0, Some(192))]) {
-            nic.pci_address = Some(NicPciAddress {
-                bus,
-                slot,
-                physical_slot,
-            });
-        }
-    };
-    let id = host.create_instance_with("server-1", customize).await;
-    let mut guest = configure(&host, id, &[GUEST_LAN_ADDRESS]).await;
-
-    let inspect = "cd /sys/class/net/eth0; cat address; readlink -f device; ls queues; cd; cat /sys/bus/pci/slots/192/address";
-    let hardware = run_in_guest(&mut guest, inspect).await;
-    for expected in [MAC, "0000:06:12.0", "tx-1", "0000:07:00"] {
-        assert!(hardware.contains(expected), "{expected}: {hardware}");
-    }
-
-    // Both NICs have been asking for a DHCP lease since the guest booted.
-    let has_heard = |mac: &str| shell(&lan, "bridge fdb show").contains(mac);
-    let heard = wait_until_async("the LAN hears the second NIC", SETTLE_TIMEOUT, async || {
-        has_heard(SIMILAR_MAC).then_some(())
-    });
-    heard.await.expect("the second NIC is connected");
-    assert!(!can_ping(&mut guest, ROUTER).await);
-    assert!(!has_heard(MAC));
-
-    set_link(&host, id, &mut guest, true).await;
-    wait_for_ping(&host, &mut guest, ROUTER).await;
-    assert!(has_heard(MAC));
-    let instance = wait_for_instance(&host, id, "the LAN address is reported", |instance| {
-        instance.lan_address == GUEST_LAN_ADDRESS.parse().ok()
-    })
-    .await;
-    assert_eq!((instance.address, instance.failure), (None, None));
-
-    drop(guest);
-    (host.agent.restart(ExecTarget::TestHost(&host.netns))).expect("agent restarts");
-    host.wait_until_ready(id).await;
-    let mut guest = host.shell(id).await;
-    assert!(can_ping(&mut guest, ROUTER).await);
-    set_link(&host, id, &mut guest, false).await;
-    assert!(!can_ping(&mut guest, ROUTER).await);
-    check_stop_removes_interfaces_and_rules(&host, id).await;
-}
-
 /// Starts two hosts on one LAN and one cluster network. Also returns the LAN.
 async fn start_two_hosts() -> (AgentHost, AgentHost, TestHost) {
     let (atlas, borea) = (AgentHost::new(), AgentHost::new());
@@ -157,52 +100,6 @@ async fn start_two_hosts() -> (AgentHost, AgentHost, TestHost) {
         wait_for_peers(host, 1).await;
     }
     (atlas, borea, lan)
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn isolated_network_spans_hosts_and_admits_only_its_group() {
-    let (atlas, borea, _lan) = start_two_hosts().await;
-    // Mimic Docker, whose firewall also sees bridged frames.
-    shell(
-        &borea.netns,
-        "iptables -N DOCKER-USER; iptables -I FORWARD -j DOCKER-USER; iptables -P FORWARD DROP",
-    );
-    let on_lab = |group: &'static str| {
-        move |spec: &mut InstanceSpec| {
-            spec.placement.group = Some(group.to_owned());
-            set_nics(spec, [isolated_nic("lab")]);
-        }
-    };
-    let near = atlas.create_instance_with("near", on_lab("red")).await;
-    let far = borea.create_instance_with("far", on_lab("red")).await;
-    let stranger = atlas.create_instance_with("stranger", on_lab("blue")).await;
-    let mut near = configure(&atlas, near, &["192.0.2.1"]).await;
-    let mut far = configure(&borea, far, &["192.0.2.2"]).await;
-    let mut stranger = configure(&atlas, stranger, &["192.0.2.3"]).await;
-
-    wait_for_ping(&atlas, &mut near, "192.0.2.2").await;
-    // Full-size frames exceed the cluster network's MTU. Each guest learns that from its first one.
-    wait_for_ping(&borea, &mut far, "-s 1472 192.0.2.1").await;
-    let serve = "dd if=/dev/zero of=/tmp/large bs=1000 count=300; httpd -p 81 -h /tmp";
-    run_in_guest(&mut far, serve).await;
-    let size = run_in_guest(
-        &mut near,
-        "timeout 30 wget -q -O - http://192.0.2.2:81/large | wc -c",
-    )
-    .await;
-    assert!(size.contains("300000"), "{size}");
-
-    // Redundant routers share a virtual MAC address.
-    let use_vrrp_mac =
-        "ip link set eth0 down; ip link set eth0 address 00:00:5e:00:01:01; ip link set eth0 up";
-    run_in_guest(&mut far, use_vrrp_mac).await;
-    wait_for_ping(&borea, &mut far, "192.0.2.1").await;
-
-    for address in ["192.0.2.1", "192.0.2.2"] {
-        assert!(!can_ping(&mut stranger, address).await, "{address}");
-    }
-    check_host_receives_nothing(&atlas, &mut near).await;
-    check_only_peers_send_vxlan(&atlas, &borea).await;
 }
 
 /// Checks that not even a broadcast reaches the host through a bridge.
@@ -306,5 +203,108 @@ mod long {
         });
         (fenced.await).unwrap_or_else(|err| panic!("{err}\n{}", borea.agent.log()));
         wait_for_ping(&atlas, &mut guest, ROUTER).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn lan_only_instance_keeps_its_identity_and_is_silent_while_disconnected() {
+        // Differs from `MAC` only in the first two bytes.
+        const SIMILAR_MAC: &str = "00:50:11:a3:da:b1";
+        let mut host = AgentHost::new();
+        let lan = connect_to_lan(&[&host]);
+        let customize = |spec: &mut InstanceSpec| {
+            spec.vcpus = 2;
+            set_nics(spec, [lan_nic(&MAC.to_uppercase()), lan_nic(SIMILAR_MAC)]);
+            let nics = &mut spec.hardware_mut().nics;
+            nics[0].disconnected = true;
+            // As on Proxmox with q35, and as on VMware.
+            for (nic, (bus, slot, physical_slot)) in nics.iter_mut().zip([(6, 18, None), (0, 0, Some(192))]) {
+                nic.pci_address = Some(NicPciAddress {
+                    bus,
+                    slot,
+                    physical_slot,
+                });
+            }
+        };
+        let id = host.create_instance_with("server-1", customize).await;
+        let mut guest = configure(&host, id, &[GUEST_LAN_ADDRESS]).await;
+
+        let inspect = "cd /sys/class/net/eth0; cat address; readlink -f device; ls queues; cd; cat /sys/bus/pci/slots/192/address";
+        let hardware = run_in_guest(&mut guest, inspect).await;
+        for expected in [MAC, "0000:06:12.0", "tx-1", "0000:07:00"] {
+            assert!(hardware.contains(expected), "{expected}: {hardware}");
+        }
+
+        // Both NICs have been asking for a DHCP lease since the guest booted.
+        let has_heard = |mac: &str| shell(&lan, "bridge fdb show").contains(mac);
+        let heard = wait_until_async("the LAN hears the second NIC", SETTLE_TIMEOUT, async || {
+            has_heard(SIMILAR_MAC).then_some(())
+        });
+        heard.await.expect("the second NIC is connected");
+        assert!(!can_ping(&mut guest, ROUTER).await);
+        assert!(!has_heard(MAC));
+
+        set_link(&host, id, &mut guest, true).await;
+        wait_for_ping(&host, &mut guest, ROUTER).await;
+        assert!(has_heard(MAC));
+        let instance = wait_for_instance(&host, id, "the LAN address is reported", |instance| {
+            instance.lan_address == GUEST_LAN_ADDRESS.parse().ok()
+        })
+        .await;
+        assert_eq!((instance.address, instance.failure), (None, None));
+
+        drop(guest);
+        (host.agent.restart(ExecTarget::TestHost(&host.netns))).expect("agent restarts");
+        host.wait_until_ready(id).await;
+        let mut guest = host.shell(id).await;
+        assert!(can_ping(&mut guest, ROUTER).await);
+        set_link(&host, id, &mut guest, false).await;
+        assert!(!can_ping(&mut guest, ROUTER).await);
+        check_stop_removes_interfaces_and_rules(&host, id).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn isolated_network_spans_hosts_and_admits_only_its_group() {
+        let (atlas, borea, _lan) = start_two_hosts().await;
+        // Mimic Docker, whose firewall also sees bridged frames.
+        shell(
+            &borea.netns,
+            "iptables -N DOCKER-USER; iptables -I FORWARD -j DOCKER-USER; iptables -P FORWARD DROP",
+        );
+        let on_lab = |group: &'static str| {
+            move |spec: &mut InstanceSpec| {
+                spec.placement.group = Some(group.to_owned());
+                set_nics(spec, [isolated_nic("lab")]);
+            }
+        };
+        let near = atlas.create_instance_with("near", on_lab("red")).await;
+        let far = borea.create_instance_with("far", on_lab("red")).await;
+        let stranger = atlas.create_instance_with("stranger", on_lab("blue")).await;
+        let mut near = configure(&atlas, near, &["192.0.2.1"]).await;
+        let mut far = configure(&borea, far, &["192.0.2.2"]).await;
+        let mut stranger = configure(&atlas, stranger, &["192.0.2.3"]).await;
+
+        wait_for_ping(&atlas, &mut near, "192.0.2.2").await;
+        // Full-size frames exceed the cluster network's MTU. Each guest learns that from its first one.
+        wait_for_ping(&borea, &mut far, "-s 1472 192.0.2.1").await;
+        let serve = "dd if=/dev/zero of=/tmp/large bs=1000 count=300; httpd -p 81 -h /tmp";
+        run_in_guest(&mut far, serve).await;
+        let size = run_in_guest(
+            &mut near,
+            "timeout 30 wget -q -O - http://192.0.2.2:81/large | wc -c",
+        )
+        .await;
+        assert!(size.contains("300000"), "{size}");
+
+        // Redundant routers share a virtual MAC address.
+        let use_vrrp_mac =
+            "ip link set eth0 down; ip link set eth0 address 00:00:5e:00:01:01; ip link set eth0 up";
+        run_in_guest(&mut far, use_vrrp_mac).await;
+        wait_for_ping(&borea, &mut far, "192.0.2.1").await;
+
+        for address in ["192.0.2.1", "192.0.2.2"] {
+            assert!(!can_ping(&mut stranger, address).await, "{address}");
+        }
+        check_host_receives_nothing(&atlas, &mut near).await;
+        check_only_peers_send_vxlan(&atlas, &borea).await;
     }
 }

@@ -44,7 +44,7 @@ impl TestRun {
         let mut lines: Vec<String> = others.into_iter().map(str::to_owned).collect();
         if !skipped.is_empty() {
             lines.push(format!(
-                "long tests skipped: {} (inputs unchanged); run them with `make test LAB=all`",
+                "long tests skipped: {} (inputs unchanged); run them with `make test-long LAB=all`",
                 skipped.len()
             ));
         }

@@ -47,6 +47,6 @@ fn record_reports_are_summarized() {
     assert_eq!(
         stdout_of(&output),
         "\nran b.second: no record\n\
-         long tests skipped: 2 (inputs unchanged); run them with `make test LAB=all`\n"
+         long tests skipped: 2 (inputs unchanged); run them with `make test-long LAB=all`\n"
     );
 }

@@ -44,44 +44,6 @@ fn start_time(hours: i64) -> String {
 }
 
 #[tokio::test]
-async fn retention_of_a_job_prunes_only_its_own_scheduled_backups() {
-    let mut host = BackupHost::start().await;
-    let (deleted, active) = (Uuid::now_v7(), Uuid::now_v7());
-    for job in [deleted, active] {
-        // Each new start time is a missed run, which is caught up once.
-        for (count, hours) in [(1, 3), (2, 2)] {
-            host.merge_job(&host.overdue_job(job, &start_time(hours))).await;
-            assert!(host.wait_for_runs(job, count).await[0].results[0].has_succeeded());
-        }
-    }
-    let response = host
-        .agent
-        .call(Method::POST, &format!("/v1/backup-jobs/{active}/runs"), "")
-        .await;
-    response.expect::<BackupStatus>(StatusCode::ACCEPTED);
-    assert!(host.wait_for_runs(active, 3).await[0].is_manual);
-    let response = host
-        .agent
-        .call(Method::DELETE, &format!("/v1/backup-jobs/{deleted}"), "")
-        .await;
-    response.expect::<BackupStatus>(StatusCode::OK);
-    let mut expected = host.list_backups().await;
-    assert_eq!(expected.len(), 6);
-
-    let mut settings = host.settings();
-    settings["tidied_at"] = json!(LONG_AGO);
-    host.restart_with_settings(&settings.to_string()).await;
-    eventually("the repository is pruned", BOOT_TIMEOUT, async || {
-        (host.settings()["tidied_at"] != LONG_AGO).then_some(())
-    })
-    .await;
-    // Newest first: the manual backup, then the two of the active job.
-    expected.remove(2);
-    assert_eq!(host.list_backups().await, expected);
-    host.assert_restores_data().await;
-}
-
-#[tokio::test]
 async fn job_with_another_target_fails_until_the_host_settings_are_removed() {
     let host = BackupHost::start().await;
     let info: HostInfo = host.agent.get("/v1/host").await;
@@ -185,4 +147,46 @@ async fn manual_run_that_was_requested_under_a_slow_clock_is_made() {
     host.merge_job(&job).await;
     let run = host.wait_for_runs(id, 1).await.remove(0);
     assert!(run.is_manual && run.results[0].has_succeeded(), "{run:?}");
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn retention_of_a_job_prunes_only_its_own_scheduled_backups() {
+        let mut host = BackupHost::start().await;
+        let (deleted, active) = (Uuid::now_v7(), Uuid::now_v7());
+        for job in [deleted, active] {
+            // Each new start time is a missed run, which is caught up once.
+            for (count, hours) in [(1, 3), (2, 2)] {
+                host.merge_job(&host.overdue_job(job, &start_time(hours))).await;
+                assert!(host.wait_for_runs(job, count).await[0].results[0].has_succeeded());
+            }
+        }
+        let response = host
+            .agent
+            .call(Method::POST, &format!("/v1/backup-jobs/{active}/runs"), "")
+            .await;
+        response.expect::<BackupStatus>(StatusCode::ACCEPTED);
+        assert!(host.wait_for_runs(active, 3).await[0].is_manual);
+        let response = host
+            .agent
+            .call(Method::DELETE, &format!("/v1/backup-jobs/{deleted}"), "")
+            .await;
+        response.expect::<BackupStatus>(StatusCode::OK);
+        let mut expected = host.list_backups().await;
+        assert_eq!(expected.len(), 6);
+
+        let mut settings = host.settings();
+        settings["tidied_at"] = json!(LONG_AGO);
+        host.restart_with_settings(&settings.to_string()).await;
+        eventually("the repository is pruned", BOOT_TIMEOUT, async || {
+            (host.settings()["tidied_at"] != LONG_AGO).then_some(())
+        })
+        .await;
+        // Newest first: the manual backup, then the two of the active job.
+        expected.remove(2);
+        assert_eq!(host.list_backups().await, expected);
+        host.assert_restores_data().await;
+    }
 }

@@ -167,21 +167,6 @@ async fn copy_resumes_after_a_cut_link() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn copy_is_kept_while_the_hypervisor_cannot_be_queried() {
-    // The listing fails, or only the batch that dumps the definition.
-    for command in ["list", "echo"] {
-        let importer = Importer::start().await;
-        let (_sshd, relay, task) = importer.stall_halfway().await;
-        importer.write("failing", command);
-        relay.release();
-        let waiting = importer.task_when(&task, |task| task.error.is_some()).await;
-        assert_eq!(waiting.state, TaskState::Running, "{waiting:?}");
-        importer.shell("rm failing");
-        importer.assert_resumes(&relay).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn copy_resumes_after_the_agent_is_killed() {
     let mut importer = Importer::start().await;
     let (_sshd, relay, _) = importer.stall_halfway().await;
@@ -216,25 +201,6 @@ async fn cancelled_import_leaves_nothing_and_can_be_retried() {
         "web.raw",
         &importer.instance_file(task.target.instance.unwrap(), "disk.raw"),
     );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn source_that_changes_during_the_copy_fails_the_import() {
-    const WRITE: &str = "printf x | dd of=web.raw conv=notrunc";
-    for (change, is_cut, cause) in [
-        (WRITE, false, "web.raw was written to"),
-        (WRITE, true, "differ from the part that was copied"),
-        ("mkdir active; touch active/1a", false, "started"),
-    ] {
-        let importer = Importer::start().await;
-        let (_sshd, relay, task) = importer.stall_halfway().await;
-        importer.shell(change);
-        if is_cut {
-            relay.cuts.send_replace(());
-        }
-        relay.release();
-        importer.assert_fails(&task, cause).await;
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -276,4 +242,42 @@ async fn full_disk_fails_the_import_and_frees_its_space() {
         ErrorCode::DiskFull
     );
     assert_eq!(state_dir.join("imports/jobs").read_dir().unwrap().count(), 0);
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn copy_is_kept_while_the_hypervisor_cannot_be_queried() {
+        // The listing fails, or only the batch that dumps the definition.
+        for command in ["list", "echo"] {
+            let importer = Importer::start().await;
+            let (_sshd, relay, task) = importer.stall_halfway().await;
+            importer.write("failing", command);
+            relay.release();
+            let waiting = importer.task_when(&task, |task| task.error.is_some()).await;
+            assert_eq!(waiting.state, TaskState::Running, "{waiting:?}");
+            importer.shell("rm failing");
+            importer.assert_resumes(&relay).await;
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn source_that_changes_during_the_copy_fails_the_import() {
+        const WRITE: &str = "printf x | dd of=web.raw conv=notrunc";
+        for (change, is_cut, cause) in [
+            (WRITE, false, "web.raw was written to"),
+            (WRITE, true, "differ from the part that was copied"),
+            ("mkdir active; touch active/1a", false, "started"),
+        ] {
+            let importer = Importer::start().await;
+            let (_sshd, relay, task) = importer.stall_halfway().await;
+            importer.shell(change);
+            if is_cut {
+                relay.cuts.send_replace(());
+            }
+            relay.release();
+            importer.assert_fails(&task, cause).await;
+        }
+    }
 }
