@@ -5,6 +5,9 @@ import { defineConfig } from 'vitest/config';
 import { PRACTICE_DIR, practiceWasm } from './plugins/practiceWasm';
 import { singleFile } from './plugins/singleFile';
 
+/** Tests of pure functions. Setting up a DOM for each file would take far longer than running them. */
+const LOGIC_TESTS = ['src/{domain,styles}/**/*.test.ts', 'src/features/!(console)/**/*.test.ts'];
+
 /**
  * Makes the first painted frame the final one. Blocks rendering until the script has run, and preloads the fonts so
  * that the first layout does not search for fallbacks.
@@ -56,10 +59,15 @@ export default defineConfig(({ mode }) => ({
   // Dependency pre-bundling for `make dev` defaults to an older browser target, with which noVNC cannot start.
   optimizeDeps: { esbuildOptions: { target: 'es2022' } },
   test: {
-    environment: 'jsdom',
-    include: ['src/**/*.test.{ts,tsx}'],
-    setupFiles: ['src/testing/setup.ts'],
+    projects: [
+      { extends: true, test: { name: 'logic', include: LOGIC_TESTS, environment: 'node' } },
+      {
+        extends: true,
+        test: { name: 'dom', include: ['src/**/*.test.{ts,tsx}'], exclude: LOGIC_TESTS, environment: 'jsdom', setupFiles: ['src/testing/setup.ts'] },
+      },
+    ],
     css: false,
+    testTimeout: 60_000,
     // By default Vitest leaves one core idle, which is half of a two-core computer.
     maxWorkers: '100%',
     // The report marks a test that passes only on its retry.

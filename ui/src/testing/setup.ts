@@ -2,14 +2,29 @@
 
 import '@testing-library/jest-dom/vitest';
 import { cleanup, configure } from '@testing-library/react';
-import { afterEach, vi } from 'vitest';
+import { afterEach } from 'vitest';
 
 afterEach(cleanup);
 afterEach(() => sessionStorage.clear());
 
-// Panels are loaded lazily, which can be slow on a busy computer.
-configure({ asyncUtilTimeout: 20_000 });
-vi.setConfig({ testTimeout: 60_000 });
+configure({
+  // Panels are loaded lazily, which can be slow on a busy computer.
+  asyncUtilTimeout: 20_000,
+  // The default appends the whole DOM, which is then printed for every failed attempt of `findBy` and `waitFor`.
+  getElementError: (message) => new Error(message ?? undefined),
+});
+
+// Queries by role ask for the style of every element, which jsdom is slow to compute. No style sheet is loaded, so an element's
+// own tag and attributes determine its style.
+const STYLING_ATTRIBUTES = ['style', 'hidden', 'open', 'popover', 'type'];
+const computeStyle = window.getComputedStyle.bind(window);
+const computedStyles = new Map<string, CSSStyleDeclaration>();
+window.getComputedStyle = (element) => {
+  const key = JSON.stringify([element.tagName, ...STYLING_ATTRIBUTES.map((name) => element.getAttribute(name))]);
+  const style = computedStyles.get(key) ?? computeStyle(element.cloneNode() as Element);
+  computedStyles.set(key, style);
+  return style;
+};
 
 // jsdom implements none of these.
 window.matchMedia = (query) =>
