@@ -25,13 +25,16 @@ export default tseslint.config(
       '@typescript-eslint/restrict-template-expressions': ['error', { allowNumber: true }],
       '@typescript-eslint/no-confusing-void-expression': ['error', { ignoreArrowShorthand: true }],
       'no-restricted-imports': ['error', { patterns: [tauri] }],
+      // Each of these walks the full type of every assignment, which takes minutes. The UI has no enums and few classes.
+      '@typescript-eslint/no-unsafe-class-instance-assignment': 'off',
+      '@typescript-eslint/no-unsafe-enum-assignment': 'off',
     },
   },
   {
     files: ['**/*.tsx'],
     plugins: { 'react-hooks': reactHooks, 'jsx-a11y': jsxA11y },
     rules: {
-      ...reactHooks.configs.recommended.rules,
+      'react-hooks/rules-of-hooks': 'error',
       ...jsxA11y.flatConfigs.strict.rules,
       'no-restricted-syntax': [
         'error',
@@ -42,6 +45,8 @@ export default tseslint.config(
       ],
     },
   },
+  // These rules run the React Compiler on each file, and the tests define hardly any components.
+  { files: ['**/*.tsx'], ignores: ['**/*.test.tsx'], rules: reactHooks.configs.recommended.rules },
   { files: ['src/platform/**'], rules: { 'no-restricted-imports': 'off' } },
   { files: ['eslint.config.js', 'dev.js'], ...tseslint.configs.disableTypeChecked },
 );
