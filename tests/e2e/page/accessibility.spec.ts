@@ -6,7 +6,7 @@ import { COLOUR_RULES, findViolations } from '../support/axe.ts';
 import { inspectEveryPage } from '../support/pages.ts';
 
 for (const theme of ['light', 'dark'] as const) {
-  test(`no page has accessibility violations: ${theme}`, async ({ page }) => {
+  test(`no page has accessibility violations: ${theme}`, { tag: theme === 'dark' ? ['@long'] : [] }, async ({ page }) => {
     test.setTimeout(300_000);
     // The themes differ only in colour, so the other rules run once.
     const rules = theme === 'dark' ? COLOUR_RULES : undefined;

@@ -41,7 +41,7 @@ for (const { name, width, height, isSmallest } of VIEWPORTS) {
   }
 }
 
-test('every page fits a window that is 800 px wide', async ({ page }) => {
+test('every page fits a window that is 800 px wide', { tag: '@long' }, async ({ page }) => {
   test.setTimeout(300_000);
   await page.setViewportSize({ width: 800, height: 600 });
   const problems = await inspectEveryPage(page, 'light', async () => {

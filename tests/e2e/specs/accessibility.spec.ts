@@ -4,7 +4,7 @@ import { findViolations } from '../support/axe.ts';
 import { expect, test } from '../support/fixtures.ts';
 
 for (const theme of ['Light', 'Dark'] as const) {
-  test(`the main views have no accessibility violations: ${theme.toLowerCase()}`, async ({ app, page }) => {
+  test(`the main views have no accessibility violations: ${theme.toLowerCase()}`, { tag: '@long' }, async ({ app, page }) => {
     await page.emulateMedia({ reducedMotion: 'reduce' });
     await app.openPage('Settings');
     await page.getByRole('radiogroup', { name: 'Theme' }).getByText(theme).click();

@@ -7,7 +7,7 @@ import { expect as baseExpect, test } from '../support/fixtures.ts';
 /** The guest is emulated, and restic derives its keys slowly by design. */
 const expect = baseExpect.configure({ timeout: 120_000 });
 
-test('creates and runs a backup job, and shows the backup of an instance and its restore point', async ({ app, page, backend }) => {
+test('creates and runs a backup job, and shows the backup of an instance and its restore point', { tag: '@long' }, async ({ app, page, backend }) => {
   test.setTimeout(400_000);
   await app.createInstanceWithDisk('ledger');
 

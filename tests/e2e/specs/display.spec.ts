@@ -1,6 +1,6 @@
 import { expect, test } from '../support/fixtures.ts';
 
-test('the display shows a CD’s boot menu and forwards key presses to the guest', async ({ app, page }) => {
+test('the display shows a CD’s boot menu and forwards key presses to the guest', { tag: '@long' }, async ({ app, page }) => {
   const form = await app.openNewInstanceForm();
   await form.getByLabel('Image').selectOption('A system on a CD');
   await expect(form.getByLabel('Disk, MiB')).toHaveValue('32768');

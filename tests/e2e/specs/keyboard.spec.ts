@@ -3,7 +3,7 @@
 import { expect, test } from '../support/fixtures.ts';
 import { tabTo } from '../support/keyboard.ts';
 
-test('starts, uses, stops and deletes an instance with the keyboard only', async ({ app, page }) => {
+test('starts, uses, stops and deletes an instance with the keyboard only', { tag: '@long' }, async ({ app, page }) => {
   await tabTo(app.templateCard('Tiny Linux'));
   await page.keyboard.press('Enter');
   await expect(page.getByRole('status').filter({ hasText: 'Automatic placement: this computer is the best host.' })).toBeAttached();

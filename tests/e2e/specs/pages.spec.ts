@@ -32,7 +32,7 @@ test.afterAll(({ browser, backend }) =>
   }),
 );
 
-test('Hosts adds a host, and High availability reports what a failure would lose', async ({ app, page, backend }) => {
+test('Hosts adds a host, and High availability reports what a failure would lose', { tag: '@long' }, async ({ app, page, backend }) => {
   const agent = await Agent.start(join(backend.dir, 'standby'), 300);
   const server = await SshServer.start(join(backend.dir, 'standby-ssh'), agent.socket);
   try {
@@ -54,7 +54,7 @@ test('Hosts adds a host, and High availability reports what a failure would lose
   }
 });
 
-test('Services creates a service that answers on its port, and deletes it', async ({ app, page, request }) => {
+test('Services creates a service that answers on its port, and deletes it', { tag: '@long' }, async ({ app, page, request }) => {
   const port = await findFreePort();
   await app.openPage('Services');
   await page.getByRole('button', { name: 'Create service…' }).click();
@@ -74,7 +74,7 @@ test('Services creates a service that answers on its port, and deletes it', asyn
   await expect(app.instanceBlocks()).toHaveCount(1, { timeout: 60_000 });
 });
 
-test('Storage shows what uses a location, and adds and removes a folder', async ({ app, page, backend }) => {
+test('Storage shows what uses a location, and adds and removes a folder', { tag: '@long' }, async ({ app, page, backend }) => {
   await app.openPage('Storage');
   await expect(app.row('Storage', 'Local disk').getByRole('meter', { name: 'Usage' })).toHaveAttribute('aria-valuetext', /^\d+%$/);
   await expect(app.row('Contents', INSTANCE)).toContainText('64 MiB');
@@ -92,7 +92,7 @@ test('Storage shows what uses a location, and adds and removes a folder', async 
   await expect(row).toBeHidden();
 });
 
-test('Images adds an image from a file, and deletes only an unused one', async ({ app, page }) => {
+test('Images adds an image from a file, and deletes only an unused one', { tag: '@long' }, async ({ app, page }) => {
   await app.openPage('Images');
   await page.getByRole('button', { name: 'Add image…' }).click();
   await page.getByRole('dialog').getByLabel('URL or file').fill(GRUB_RESCUE_ISO);
@@ -111,7 +111,7 @@ test('Images adds an image from a file, and deletes only an unused one', async (
   await expect(row).toBeHidden();
 });
 
-test('Network removes a port forward, and adds one that reaches the guest', async ({ app, page, request }) => {
+test('Network removes a port forward, and adds one that reaches the guest', { tag: '@long' }, async ({ app, page, request }) => {
   const port = await findFreePort();
   await app.openPage('Network');
   // The template forwards the guest's web server from a port that the host chooses.
@@ -132,7 +132,7 @@ test('Network removes a port forward, and adds one that reaches the guest', asyn
   await expectWebServer(request, port);
 });
 
-test('Settings keeps a preference, and creates and revokes an API token', async ({ app, page }) => {
+test('Settings keeps a preference, and creates and revokes an API token', { tag: '@long' }, async ({ app, page }) => {
   await app.openPage('Settings');
   const policy = page.getByRole('radiogroup', { name: 'Placement policy' });
   await policy.getByRole('radio', { name: /^Pack/ }).click();
@@ -150,7 +150,7 @@ test('Settings keeps a preference, and creates and revokes an API token', async 
   await expect(page.getByText('No tokens yet.')).toBeVisible();
 });
 
-test('the Metrics tab draws what the agent recorded while no page showed it', async ({ app, page }) => {
+test('the Metrics tab draws what the agent recorded while no page showed it', { tag: '@long' }, async ({ app, page }) => {
   await openInstance(app);
   await app.openTab('Metrics');
   for (const range of ['1 hour', '24 hours']) {
@@ -161,7 +161,7 @@ test('the Metrics tab draws what the agent recorded while no page showed it', as
   }
 });
 
-test('Instances filters by state and stops the selection', async ({ app, page }) => {
+test('Instances filters by state and stops the selection', { tag: '@long' }, async ({ app, page }) => {
   await app.openPage('Instances');
   const row = app.row('Instances', INSTANCE);
   await expect(row).toContainText('running');

@@ -6,7 +6,7 @@ import { Agent } from '../support/agent.ts';
 import { SshServer } from '../support/sshd.ts';
 import { expect, test } from '../support/fixtures.ts';
 
-test('with two hosts, anti-affinity for three instances is refused and a drain plan goes out of date', async ({
+test('with two hosts, anti-affinity for three instances is refused and a drain plan goes out of date', { tag: '@long' }, async ({
   app,
   page,
   backend,

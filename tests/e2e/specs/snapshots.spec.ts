@@ -20,7 +20,7 @@ async function runInGuest(app: AppPage, page: Page, command: string, expectedOut
   await app.openTab('Snapshots');
 }
 
-test('rolls an instance back to a snapshot and forward again, and saves it as an image while it runs', async ({ app, page }) => {
+test('rolls an instance back to a snapshot and forward again, and saves it as an image while it runs', { tag: '@long' }, async ({ app, page }) => {
   test.setTimeout(600_000);
   await app.createInstanceWithDisk('traveller');
 

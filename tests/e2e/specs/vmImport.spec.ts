@@ -21,7 +21,7 @@ ethernet0.addressType = "static"
 ethernet0.address = "00:50:56:12:34:56"
 `;
 
-test('uploads a VMware VM, imports it by dragging and boots it', async ({ app, page, backend }) => {
+test('uploads a VMware VM, imports it by dragging and boots it', { tag: '@long' }, async ({ app, page, backend }) => {
   const folder = join(backend.dir, 'Old Shop');
   mkdirSync(folder);
   writeFileSync(join(folder, 'shop.vmx'), VMX);
