@@ -31,7 +31,7 @@ FROM ?=
 # For `make fuzz`: one target (default: all) and the duration.
 TARGET ?=
 SECONDS ?= 60
-# For `make test`: `all` also reruns slow tests whose inputs are unchanged since they last passed.
+# For `make test-long`: `all` also reruns the tests whose inputs are unchanged since they last passed.
 LAB ?=
 $(if $(filter-out all,$(LAB)),$(error LAB must be empty or all; got $(LAB)))
 # For `make lab`: the command to run on the lab host.
@@ -58,7 +58,7 @@ endef
 
 # Lints and builds all targets together, so that the agent and the app that the tests start come from the same build as the tests.
 # The wrapper stays exported, because later cargo commands would otherwise build everything again.
-BUILD_TESTED = export RUSTC_WORKSPACE_WRAPPER='$(CURDIR)/tests/rustc-with-clippy' && $(CARGO) build $(TESTED) --all-targets
+BUILD_TESTED = export RUSTC_WORKSPACE_WRAPPER='$(CURDIR)/tests/rustc-wrapper' && $(CARGO) build $(TESTED) --all-targets
 
 # Checks formatting, lints and types. The argument is the command that lints the Rust code. It handles the workspace's crates mostly
 # one after the other, which leaves a core for the UI's checks.
@@ -152,9 +152,12 @@ gallery: ## Screenshot every UI view in both sizes, languages and themes: target
 	tests/setup.sh test
 	npm --prefix tests/e2e run --silent gallery
 
-test: ## Run all checks and tests as CI does; slow tests run only if their inputs changed, or with LAB=all: make test [LAB=all]
+test: ## Run the checks and all tests except the long ones, as CI does
+	tests/setup.sh practice
+	# The module comes first, because the app's build script builds the UI again whenever it changes. It builds while apt runs.
+	$(BUILD_WASM) &
 	tests/setup.sh test
-	# First, because the app's build script builds the UI again whenever the module changes.
+	wait $$!
 	$(MAKE) --no-print-directory practice
 	$(call CHECK_WITH,$(BUILD_TESTED))
 	echo '== UI: unit tests'
@@ -164,7 +167,7 @@ test: ## Run all checks and tests as CI does; slow tests run only if their input
 	echo '== Rust: unit and integration tests, and drift checks of generated files'
 	$(RUN_TESTS) $(NEXTEST) $(TESTED)
 
-test-long: practice ## Run the tests that `make test` omits (about an hour): large matrices, the optimal solver, and guests on an emulated KVM host
+test-long: practice ## Run the tests that `make test` omits (hours): most tests with guests, large matrices, the optimal solver and the lab: make test-long [LAB=all]
 	tests/setup.sh test-long
 	$(CARGO) build --locked --workspace --all-targets
 	CARGO='$(CARGO)' tests/build-released-agent.sh $(BUILT)/debug/released-agent
