@@ -33,6 +33,8 @@ async fn guest_pauses_on_full_disk_and_resumes_when_space_is_freed() {
         "{}",
         failure.message
     );
+    let log = agent.log();
+    assert!(log.contains(r#"reason="No space left on device""#), "{log}");
 
     std::fs::remove_file(&filler).unwrap();
     let running = agent.wait_for_state(id, RunState::Running).await;

@@ -30,7 +30,7 @@ use crate::hypervisor::cgroups::CgroupTracker;
 use crate::hypervisor::console::replay::ReplayBuffer;
 use crate::hypervisor::console::{BootObservation, ConsoleHub};
 use crate::hypervisor::{Guest, GuestExitReason, GuestStatus, Hypervisor, HypervisorError};
-use crate::state::db::{GuestCapabilities, InstanceRecord, MirrorPhase};
+use crate::state::db::{GuestCapabilities, InstanceRecord};
 use crate::state::manifest::InstanceManifest;
 use crate::sys::clock;
 
@@ -823,11 +823,6 @@ impl InstanceWorker {
 
     /// Resumes a guest that was paused for a migration or restored from saved memory.
     async fn resume(&mut self, record: &InstanceRecord) -> Result<(), ApiError> {
-        let latest = self.context.registry.get(self.id).await;
-        if latest.is_some_and(|latest| latest.runtime.mirror_phase == MirrorPhase::Copying) {
-            let message = "the guest is paused while its mirror starts";
-            return Err(ApiError::new(ErrorCode::WrongState, message));
-        }
         self.arm_fencing(record).await?;
         let has_migrated = record.intent.incoming_migration.is_some();
         if has_migrated && let Err(error) = self.context.network.connect(self.id).await {

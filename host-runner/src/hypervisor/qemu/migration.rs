@@ -31,7 +31,7 @@ use uuid::Uuid;
 use super::block_nodes::{active_layer, root_node};
 use super::command_line::MIGRATION_QMP_SOCKET;
 use super::disk_tuning::DiskTuning;
-use super::mirror_start::PauseMarker;
+use super::guest_pause::PauseMarker;
 use super::precopy::PrecopyMode;
 use super::qmp::{Qmp, require_node};
 use super::verify_identity;

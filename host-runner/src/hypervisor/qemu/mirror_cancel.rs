@@ -1,20 +1,29 @@
-//! Ends a write-blocking mirror job without corrupting QEMU's heap.
+//! Ends a write-blocking mirror job without crashing QEMU.
 //!
 //! A job that fails or is cancelled by force frees its `in_flight_bitmap` without waiting for the guest's
 //! writes, and each write still in flight then modifies the freed memory (`mirror_run` and
 //! `active_write_settle` in `block/mirror.c` of QEMU 7.2 and 10.0). Such a job must therefore stop on errors
 //! instead of failing, and end only while its disk is drained.
+//!
+//! The guest must be neither paused nor resumed while a job is ending. Either moves the disk between QEMU's main
+//! loop and its I/O thread, and QEMU 7.2 then aborts in `job_set_aio_context`.
+
+use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::json;
+use tokio::time::{Instant, sleep};
 
-use super::mirror_start::PauseMarker;
-use super::qmp::{DISK_COMMAND_TIMEOUT, QemuRunState, Qmp};
-use crate::hypervisor::{GuestStatus, HypervisorError};
+use super::guest_pause::PauseMarker;
+use super::migration::command_error;
+use super::qmp::{DISK_COMMAND_TIMEOUT, Qmp};
+use crate::hypervisor::HypervisorError;
 
 const OPERATION: &str = "stop synchronous replication";
 /// The value of `on-source-error` and `on-target-error` with which a job never ends by itself.
 pub const ON_ERROR: &str = "stop";
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
+const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// An entry of `query-block-jobs`.
 #[derive(Debug, Deserialize)]
@@ -40,32 +49,49 @@ impl BlockJob {
 }
 
 impl Qmp {
-    /// Takes the next step towards removing `job`. Its target must be completing requests.
-    pub(super) async fn cancel_write_blocking_mirror(
+    /// Cancels `job`, waits for its end and dismisses it. Its target must be completing requests.
+    ///
+    /// # Errors
+    /// `CommandFailed` if the job has moved on since it was queried, or takes too long to end. Try again then.
+    pub(super) async fn remove_write_blocking_mirror(
         &mut self,
         job: &BlockJob,
         marker: &PauseMarker,
     ) -> Result<(), HypervisorError> {
-        let cancel = |force: bool| json!({ "device": job.id, "force": force });
-        match job.status.as_str() {
-            "concluded" => {
-                return self
-                    .execute(OPERATION, "job-dismiss", json!({ "id": job.id }))
-                    .await;
-            }
-            "waiting" | "pending" | "aborting" => return Ok(()),
-            _ => {}
-        }
-        if job.ready && !job.has_stopped_on_error() {
+        if matches!(
+            job.status.as_str(),
+            "waiting" | "pending" | "aborting" | "concluded"
+        ) {
+            self.wait_until_concluded(&job.id).await?;
+        } else if job.ready && !job.has_stopped_on_error() {
             // The job drains the disk before it exits.
-            return self.execute(OPERATION, "block-job-cancel", cancel(false)).await;
-        }
-        // Any other job can only be cancelled by force. From then on, new writes bypass it.
-        let force = async |qmp: &mut Self| qmp.execute(OPERATION, "block-job-cancel", cancel(true)).await;
-        if self.status().await? == QemuRunState::Healthy(GuestStatus::Running) {
-            self.with_guest_paused(marker, DISK_COMMAND_TIMEOUT, force).await
+            self.cancel_and_wait(&job.id, false).await?;
         } else {
-            force(self).await
+            // Any other job can only be cancelled by force.
+            let force = async |qmp: &mut Self| qmp.cancel_and_wait(&job.id, true).await;
+            (self.with_guest_paused(OPERATION, (marker, DISK_COMMAND_TIMEOUT), force)).await?;
+        }
+        self.execute(OPERATION, "job-dismiss", json!({ "id": job.id }))
+            .await
+    }
+
+    pub(super) async fn cancel_and_wait(&mut self, id: &str, force: bool) -> Result<(), HypervisorError> {
+        let cancel = json!({ "device": id, "force": force });
+        self.execute(OPERATION, "block-job-cancel", cancel).await?;
+        self.wait_until_concluded(id).await
+    }
+
+    async fn wait_until_concluded(&mut self, id: &str) -> Result<(), HypervisorError> {
+        let deadline = Instant::now() + CANCEL_TIMEOUT;
+        loop {
+            let jobs: Vec<BlockJob> = self.query(OPERATION, "query-block-jobs").await?;
+            if jobs.iter().all(|job| job.id != id || job.status == "concluded") {
+                return Ok(());
+            }
+            if Instant::now() > deadline {
+                return Err(command_error(OPERATION, "timed out"));
+            }
+            sleep(CANCEL_POLL_INTERVAL).await;
         }
     }
 }
@@ -74,11 +100,12 @@ impl Qmp {
 mod tests {
     mod long {
         use std::process::Stdio;
-        use std::time::Duration;
 
         use tokio::process::Command;
 
         use super::super::*;
+        use crate::hypervisor::GuestStatus;
+        use crate::hypervisor::qemu::qmp::QemuRunState;
 
         /// QEMU is slow under Valgrind.
         const TIMEOUT: Duration = Duration::from_secs(120);
@@ -130,19 +157,24 @@ mod tests {
                 "auto-dismiss": false,
             });
             qmp.execute(OPERATION, "blockdev-mirror", mirror).await.unwrap();
-            while !jobs(&mut qmp).await.iter().all(is_prepared) {}
+            let deadline = Instant::now() + TIMEOUT;
+            while !jobs(&mut qmp).await.iter().all(is_prepared) {
+                assert!(Instant::now() < deadline, "the job makes no progress");
+            }
 
             start_write(&mut qmp, DISK_BYTES / 2).await;
             let marker = PauseMarker::new(dir.path());
+            let deadline = Instant::now() + TIMEOUT;
             while let [job] = &jobs(&mut qmp).await[..] {
+                assert!(Instant::now() < deadline, "the job does not end: {job:?}");
                 // QEMU refuses if the job has moved on since the query.
-                let _refused = qmp.cancel_write_blocking_mirror(job, &marker).await;
+                let _refused = qmp.remove_write_blocking_mirror(job, &marker).await;
             }
             assert_eq!(
                 qmp.status().await.unwrap(),
                 QemuRunState::Healthy(GuestStatus::Running)
             );
-            assert!(!marker.is_set());
+            assert_eq!(marker.classify_pause(false), GuestStatus::Paused);
             qmp.quit().await.unwrap();
             qemu.wait().await.unwrap();
             std::fs::read_to_string(report).unwrap()

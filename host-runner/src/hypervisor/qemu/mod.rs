@@ -19,11 +19,15 @@ mod drives;
 mod fd_sets;
 mod guest_agent;
 mod guest_os;
+mod guest_pause;
 mod hardware;
 mod host_devices;
 mod host_forwards;
 mod hotplug;
+mod io_error_log;
 mod links;
+#[cfg(test)]
+mod live_disk_tests;
 mod machine_type;
 mod migration;
 mod mirror_cancel;
@@ -64,11 +68,11 @@ use self::disk_tuning::DiskTuning;
 use self::drive_ports::DrivePorts;
 use self::fd_sets::ActiveLayers;
 use self::guest_agent::{FrozenFileSystems, GuestAgent};
+use self::guest_pause::PauseMarker;
 use self::hardware::{AvailableHardware, PinnedHardware};
 use self::hotplug::root_port_id;
 use self::machine_type::Chipset;
 pub use self::migration::{MigrationDestination, MigrationSource, PhaseProgress};
-use self::mirror_start::PauseMarker;
 pub use self::nbd_export::{NbdExport, QEMU_NBD};
 use self::platform::PlatformDevices;
 use self::probe::QemuCapabilities;
@@ -609,6 +613,7 @@ impl Guest for QemuGuest {
         process::cap_log(&self.stderr_path);
         process::cap_log(&self.runtime_dir.join(tpm::LOG_FILE));
         virtiofs::cap_logs(&self.runtime_dir);
+        let was_pause_held = self.pause_marker.is_held();
         let result = match self.qmp().await {
             Ok(qmp) => qmp.status().await,
             Err(error) => Err(error),
@@ -625,12 +630,9 @@ impl Guest for QemuGuest {
                 if status == GuestStatus::Running {
                     self.guest_agent.thaw_if_left_frozen().await;
                 }
-                // The reconciler resumes such a guest unless its migration is still in progress.
-                let is_migrating = status == GuestStatus::Paused && self.pause_marker.is_set();
-                Some(if is_migrating {
-                    GuestStatus::Migrating
-                } else {
-                    status
+                Some(match status {
+                    GuestStatus::Paused => self.pause_marker.classify_pause(was_pause_held),
+                    status => status,
                 })
             }
             // An exiting process closes its sockets first.
@@ -787,11 +789,8 @@ impl Guest for QemuGuest {
     }
 
     async fn grow_disk(&mut self, index: usize, size: Mib) -> Result<(), HypervisorError> {
-        let result = self
-            .qmp()
-            .await?
-            .grow_disk(&device_name("disk", index), size)
-            .await;
+        let (disk, marker) = (device_name("disk", index), PauseMarker::new(&self.runtime_dir));
+        let result = self.qmp().await?.grow_disk(&disk, size, &marker).await;
         self.disconnect_on_timeout(result)
     }
 

@@ -1,6 +1,6 @@
 //! QMP (QEMU Machine Protocol) client. Runs one command at a time, each with a timeout.
 //!
-//! Only the required members of a response are parsed. Other members and the contents of events are ignored,
+//! Only the required members of a response are parsed. Other members and most events are ignored,
 //! for compatibility with older and newer QEMU releases.
 
 use std::io::{self, IoSlice};
@@ -20,12 +20,15 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::codec::{FramedRead, LinesCodec};
+use tracing::Instrument as _;
 
 use super::block_nodes::{self, BlockNode};
 use super::disk_tuning::{DiskTuning, IoMode};
 use super::drives::IOTHREAD_ID;
+use super::guest_pause::PauseMarker;
+use super::io_error_log::IoErrorLog;
 use super::{fd_sets, rbd_nodes};
 use crate::hypervisor::{GuestDisk, GuestStatus, HypervisorError};
 use crate::storage::disks::DiskFile;
@@ -59,6 +62,9 @@ struct QmpMessage {
     #[serde(rename = "return")]
     response: Option<Value>,
     error: Option<QmpError>,
+    event: Option<String>,
+    #[serde(default)]
+    data: Value,
 }
 
 #[derive(Debug, Deserialize)]
@@ -154,7 +160,7 @@ impl Qmp {
             responses,
             pending: 0,
             wake_up: Arc::clone(&wake_up),
-            reader: tokio::spawn(read_messages(lines, sender, wake_up)).abort_handle(),
+            reader: tokio::spawn(read_messages(lines, sender, wake_up).in_current_span()).abort_handle(),
             command_timeout,
         };
         qmp.execute_simple("negotiate QMP capabilities", "qmp_capabilities")
@@ -351,7 +357,12 @@ impl Qmp {
     }
 
     /// Grows a disk to `size` if it is smaller.
-    pub async fn grow_disk(&mut self, disk: &str, size: Mib) -> Result<(), HypervisorError> {
+    pub async fn grow_disk(
+        &mut self,
+        disk: &str,
+        size: Mib,
+        marker: &PauseMarker,
+    ) -> Result<(), HypervisorError> {
         const OPERATION: &str = "grow the guest's disk";
         let nodes = self.nodes_in_use(OPERATION, &[disk]).await?;
         let node = require_node(OPERATION, disk, block_nodes::root_node(&nodes, disk))?;
@@ -360,7 +371,7 @@ impl Qmp {
         }
         let resize = json!({ "node-name": node.name, "size": size.bytes() });
         let resized = async |qmp: &mut Self| qmp.execute(OPERATION, "block_resize", resize).await;
-        self.with_timeout(DISK_COMMAND_TIMEOUT, resized).await
+        self.change_node_permissions(OPERATION, marker, resized).await
     }
 
     /// Returns whether the disk has a writable block node.
@@ -612,6 +623,7 @@ async fn read_messages(
     responses: mpsc::Sender<Result<Value, QmpError>>,
     wake_up: Arc<Notify>,
 ) {
+    let mut io_errors = IoErrorLog::default();
     while let Some(line) = lines.next().await {
         let parsed = line
             .map_err(|error| error.to_string())
@@ -624,7 +636,10 @@ async fn read_messages(
                 response: Some(response),
                 ..
             }) => Ok(response),
-            Ok(_event) => {
+            Ok(QmpMessage { event, data, .. }) => {
+                if event.as_deref() == Some("BLOCK_IO_ERROR") {
+                    io_errors.record(&data, Instant::now());
+                }
                 wake_up.notify_one();
                 continue;
             }

@@ -9,22 +9,21 @@
 //! throttle filter gets one that does nothing, and keeps it until the guest exits.
 
 use std::os::fd::BorrowedFd;
-use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::json;
-use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::block_nodes::{FILTER_DRIVER, active_layer, filter_name, root_node};
+use super::guest_pause::PauseMarker;
 use super::migration::{PhaseProgress, command_error, connect, percent};
 use super::mirror_cancel::{BlockJob, ON_ERROR};
-use super::mirror_start::PauseMarker;
 use super::qmp::{DISK_COMMAND_TIMEOUT, QemuRunState, Qmp};
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::hypervisor::{GuestStatus, HypervisorError};
 use crate::state::device_name::device_name;
 
+const PREPARE: &str = "prepare the guest's disk for synchronous replication";
 /// Prefix of the job IDs and of the descriptors' names.
 const JOB_PREFIX: &str = "replica-";
 /// Prefix of the NBD client nodes. Jobs and nodes have separate names so that messages are unambiguous.
@@ -36,8 +35,6 @@ const VERSION_MIN: (u32, u32) = (6, 2);
 const RECONNECT_FOREVER_S: i32 = i32::MAX;
 /// Limit on the data in flight while the job catches up. The guest's writes queue behind it.
 const COPY_BUFFER_BYTES: u32 = 4 << 20;
-const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
-const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// An entry of `query-block`.
 #[derive(Debug, Deserialize)]
@@ -50,6 +47,48 @@ struct BlockDevice {
 struct InsertedNode {
     #[serde(rename = "node-name")]
     name: String,
+}
+
+impl Qmp {
+    /// Returns the filter between the disk's device and its active layer, after adding one if necessary. Returns
+    /// `None` if the guest lacks the disk.
+    pub(super) async fn ensure_filter(
+        &mut self,
+        disk: &str,
+        marker: &PauseMarker,
+    ) -> Result<Option<String>, HypervisorError> {
+        let filter = filter_name(disk);
+        // An interrupted attempt may have left a filter that the device does not use.
+        self.delete_nodes([filter.as_str()]).await;
+        let nodes = self.nodes_in_use(PREPARE, &[disk]).await?;
+        let (Some(root), Some((layer, _))) = (root_node(&nodes, disk), active_layer(&nodes, disk)) else {
+            return Ok(None);
+        };
+        let devices: Vec<BlockDevice> = self.query(PREPARE, "query-block").await?;
+        let device = devices
+            .into_iter()
+            .find(|device| {
+                device
+                    .inserted
+                    .as_ref()
+                    .is_some_and(|node| node.name == root.name)
+            })
+            .and_then(|device| device.qdev)
+            .ok_or_else(|| command_error(PREPARE, format!("no device uses {disk}")))?;
+        if root.name != layer.name {
+            return Ok(Some(root.name.clone()));
+        }
+        let node = json!({
+            "driver": FILTER_DRIVER, "node-name": filter, "discard": "unmap", "detect-zeroes": "unmap",
+            "image": layer.name,
+        });
+        let attach = json!({ "path": device, "property": "drive", "value": filter });
+        let inserted = self.change_node_permissions(PREPARE, marker, async |qmp| {
+            qmp.execute(PREPARE, "blockdev-add", node).await?;
+            qmp.execute(PREPARE, "qom-set", attach).await
+        });
+        inserted.await.map(|()| Some(filter))
+    }
 }
 
 /// A connection for controlling a guest's mirror jobs. Hold it only briefly: a live migration needs the same
@@ -78,44 +117,13 @@ impl MirrorJobs {
     /// Prepares a disk for [`start`](Self::start), and returns the node to mirror. Returns `None` for a disk
     /// that the guest will only get at its next start.
     pub async fn prepare_disk(&mut self, index: usize) -> Result<Option<String>, HypervisorError> {
-        const OPERATION: &str = "prepare the guest's disk for synchronous replication";
         let version = self.qmp.version().await?;
         if (version.major, version.minor) < VERSION_MIN {
             let reason = "this needs QEMU 6.2 or later; upgrade QEMU and restart the instance";
-            return Err(command_error(OPERATION, reason));
+            return Err(command_error(PREPARE, reason));
         }
         let disk = device_name("disk", index);
-        let filter = filter_name(&disk);
-        // An interrupted attempt may have left a filter that the device does not use.
-        self.qmp.delete_nodes([filter.as_str()]).await;
-        let nodes = self.qmp.nodes_in_use(OPERATION, &[&disk]).await?;
-        let (Some(root), Some((layer, _))) = (root_node(&nodes, &disk), active_layer(&nodes, &disk)) else {
-            return Ok(None);
-        };
-        let devices: Vec<BlockDevice> = self.qmp.query(OPERATION, "query-block").await?;
-        let device = devices
-            .into_iter()
-            .find(|device| {
-                device
-                    .inserted
-                    .as_ref()
-                    .is_some_and(|node| node.name == root.name)
-            })
-            .and_then(|device| device.qdev)
-            .ok_or_else(|| command_error(OPERATION, format!("no device uses {disk}")))?;
-        if root.name != layer.name {
-            return Ok(Some(root.name.clone()));
-        }
-        let node = json!({
-            "driver": FILTER_DRIVER, "node-name": filter, "discard": "unmap", "detect-zeroes": "unmap",
-            "image": layer.name,
-        });
-        let attach = json!({ "path": device, "property": "drive", "value": filter });
-        let inserted = self.qmp.with_timeout(DISK_COMMAND_TIMEOUT, async |qmp| {
-            qmp.execute(OPERATION, "blockdev-add", node).await?;
-            qmp.execute(OPERATION, "qom-set", attach).await
-        });
-        inserted.await.map(|()| Some(filter))
+        self.qmp.ensure_filter(&disk, &self.pause_marker).await
     }
 
     /// Starts mirroring `node`, the prepared disk `index`, to the NBD server that accepts on `listener`, whose
@@ -185,7 +193,7 @@ impl MirrorJobs {
     }
 
     /// Cancels the jobs, and removes what [`start`](Self::start) added. The NBD servers must be completing
-    /// writes. Idempotent.
+    /// writes. Idempotent, so call it again after an error.
     pub async fn remove(&mut self, disk_count: usize) -> Result<(), HypervisorError> {
         const OPERATION: &str = "stop synchronous replication";
         let is_migrating = self.qmp.status().await? == QemuRunState::Healthy(GuestStatus::Migrating);
@@ -193,23 +201,8 @@ impl MirrorJobs {
             // QEMU has deactivated the disks, and must not change their graph until the guest resumes.
             return Err(command_error(OPERATION, "the guest is migrating"));
         }
-        let deadline = Instant::now() + CANCEL_TIMEOUT;
-        loop {
-            let jobs = self.jobs().await?;
-            if jobs.is_empty() {
-                break;
-            }
-            if Instant::now() > deadline {
-                return Err(command_error(OPERATION, "timed out"));
-            }
-            for job in jobs {
-                // The job may have moved on since the query.
-                match (self.qmp.cancel_write_blocking_mirror(&job, &self.pause_marker)).await {
-                    Ok(()) | Err(HypervisorError::CommandFailed { .. }) => {}
-                    Err(error) => return Err(error),
-                }
-            }
-            sleep(CANCEL_POLL_INTERVAL).await;
+        for job in self.jobs().await? {
+            (self.qmp.remove_write_blocking_mirror(&job, &self.pause_marker)).await?;
         }
         for index in 0..disk_count {
             let disk = device_name("disk", index);

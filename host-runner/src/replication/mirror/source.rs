@@ -12,6 +12,7 @@ use api::client::RequestContext;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
+use tracing::Instrument as _;
 use uuid::Uuid;
 
 use super::gate::{self, GateControl, GateFault};
@@ -107,7 +108,8 @@ impl ReplicationManager {
                         mirror,
                         control,
                     };
-                    Box::pin(session.run(&cancel)).await;
+                    let span = tracing::info_span!("instance", %id);
+                    Box::pin(session.run(&cancel).instrument(span)).await;
                 }
                 manager.mirrors.controls().remove(&id);
                 manager.wake.notify_one();
@@ -145,10 +147,10 @@ impl MirrorSession<'_> {
         match outcome {
             Err(ReplicationError::MirrorBroken(GateFault::GuestClosed)) => {}
             Err(error) if !is_expected => {
-                tracing::warn!(instance = %self.id, error = %error.to_api(), "synchronous replica is stale; the guest continues without it");
+                tracing::warn!(error = %error.to_api(), "synchronous replica is stale; the guest continues without it");
                 self.manager.record_failure(self.id, &error).await;
             }
-            _ => tracing::info!(instance = %self.id, "mirror ended"),
+            _ => tracing::info!("mirror ended"),
         }
         self.remove_jobs(gates).await;
         let finish = |record: &mut InstanceRecord| {
@@ -260,10 +262,10 @@ impl MirrorSession<'_> {
         self.update(|record| record.runtime.sent_percent = None).await;
         self.complete_on_replica().await?;
         while let Err(error) = self.record_in_sync().await {
-            tracing::debug!(instance = %self.id, %error, "cannot record the replica as in sync yet");
+            tracing::debug!(%error, "cannot record the replica as in sync yet");
             sleep(CONFIRM_INTERVAL / 4).await;
         }
-        tracing::info!(instance = %self.id, "synchronous replica is in sync");
+        tracing::info!("synchronous replica is in sync");
         self.manager.statuses().entry(self.id).or_default().failure = None;
         let activate = |record: &mut InstanceRecord| {
             if record.runtime.mirror_phase == MirrorPhase::Copying {
@@ -276,7 +278,7 @@ impl MirrorSession<'_> {
             sleep(CONFIRM_INTERVAL).await;
             // The HA entry is created anew when HA is disabled and enabled again.
             if let Err(error) = self.record_in_sync().await {
-                tracing::debug!(instance = %self.id, %error, "cannot confirm that the replica is in sync");
+                tracing::debug!(%error, "cannot confirm that the replica is in sync");
             }
             if verified_at.elapsed() >= VERIFY_INTERVAL {
                 self.verify(job_count).await?;
@@ -346,7 +348,7 @@ impl MirrorSession<'_> {
                     return;
                 };
                 if !std::mem::replace(&mut has_warned, true) {
-                    tracing::warn!(instance = %self.id, %error, "cannot record the replica as stale yet; holding the guest's writes");
+                    tracing::warn!(%error, "cannot record the replica as stale yet; holding the guest's writes");
                 }
             }
             sleep(POLL_INTERVAL).await;
@@ -373,7 +375,7 @@ impl MirrorSession<'_> {
                 jobs.remove(disk_count).await
             };
             let Err(error) = removed.await else { return };
-            tracing::debug!(instance = %self.id, %error, "cannot remove the mirror jobs yet");
+            tracing::debug!(%error, "cannot remove the mirror jobs yet");
             sleep(POLL_INTERVAL).await;
         }
     }
