@@ -12,6 +12,7 @@ mod long {
         name: "firewalls",
         suite: "bookworm",
         packages: "busybox-static,curl,dnsmasq-base,iproute2,iptables,nftables,passt,procps,qemu-system-x86,ufw",
+        apt_packages: "",
         cached_packages: "firewalld",
     };
 

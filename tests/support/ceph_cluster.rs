@@ -199,7 +199,10 @@ impl CephCluster {
     fn start_daemon(&mut self, kind: &str, id: &str) -> Result<(), TestError> {
         let program = format!("ceph-{kind}");
         let log = self.dir.path().join(format!("{kind}.{id}.out"));
-        let daemon = Process::start(&program, self.command(&program).args(["-f", "-i", id]), &log)?;
+        let mut command = self.command(&program);
+        // Debian 13's OSD looks for its plugins under a relative path.
+        command.args(["-f", "-i", id]).current_dir("/");
+        let daemon = Process::start(&program, &mut command, &log)?;
         self.daemons.push(daemon);
         Ok(())
     }

@@ -13,14 +13,21 @@ const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sb
 const BUILD_SCRIPT: &str = r#"set -eu
 mount -t tmpfs -o size=3g,mode=755 debian /mnt
 debootstrap --variant=minbase --include="$PACKAGES" "$SUITE" /mnt "$2"
-if [ -n "$AT_HAND" ]; then
+if [ -n "$APT_PACKAGES$CACHED_PACKAGES" ]; then
   for folder in /dev /proc /sys; do mount --rbind "$folder" "/mnt$folder"; done
+  install='chroot /mnt apt-get -qq install -y --no-install-recommends'
   chroot /mnt apt-get -qq update
-  chroot /mnt apt-get -qq install -y --no-install-recommends --download-only $AT_HAND
+  if [ -n "$APT_PACKAGES" ]; then
+    # Keeps the packages from starting their daemons.
+    printf '#!/bin/sh\nexit 101\n' >/mnt/usr/sbin/policy-rc.d
+    chmod +x /mnt/usr/sbin/policy-rc.d
+    DEBIAN_FRONTEND=noninteractive $install $APT_PACKAGES
+    rm /mnt/usr/sbin/policy-rc.d
+  fi
+  [ -z "$CACHED_PACKAGES" ] || $install --download-only $CACHED_PACKAGES
   umount -l /mnt/dev /mnt/proc /mnt/sys
-else
-  rm -rf /mnt/var/lib/apt/lists/* /mnt/var/cache/apt/*
 fi
+[ -n "$CACHED_PACKAGES" ] || rm -rf /mnt/var/lib/apt/lists/* /mnt/var/cache/apt/*
 rm -rf /mnt/usr/share/doc/* /mnt/usr/share/locale/* /mnt/usr/share/man/*
 cp -a /mnt/. "$1"
 "#;
@@ -34,12 +41,23 @@ pub struct DebianRootfs {
     pub suite: &'static str,
     /// Comma-separated packages to install on top of the minimal system.
     pub packages: &'static str,
+    /// Space-separated packages whose dependencies `debootstrap` cannot resolve, so that apt must install them.
+    pub apt_packages: &'static str,
     /// Space-separated packages to download into apt's cache, so that they can be installed offline. If
     /// empty, apt's package lists are removed too.
     pub cached_packages: &'static str,
 }
 
 impl DebianRootfs {
+    /// Debian 13 with the packages needed to run guests.
+    pub const DEBIAN_13_QEMU: Self = Self {
+        name: "userland",
+        suite: "trixie",
+        packages: "qemu-system-x86,qemu-utils,passt",
+        apt_packages: "",
+        cached_packages: "",
+    };
+
     /// Returns a freshly installed Debian. The agent's dependencies are in apt's cache, because test hosts
     /// cannot reach a mirror.
     pub const fn clean(suite: &'static str) -> Self {
@@ -47,6 +65,7 @@ impl DebianRootfs {
             name: "clean",
             suite,
             packages: "openssh-server,sudo,iproute2,ca-certificates",
+            apt_packages: "",
             cached_packages: "busybox-static dnsmasq-base nftables passt qemu-system-x86 qemu-utils ovmf restic swtpm xz-utils zstd",
         }
     }
@@ -63,6 +82,7 @@ impl DebianRootfs {
             name,
             suite,
             packages,
+            apt_packages,
             cached_packages,
         } = self;
         let rootfs = target.join(format!("tests/debian-{suite}-{name}"));
@@ -70,7 +90,7 @@ impl DebianRootfs {
         std::fs::create_dir_all(target.join("tests")).map_err(io("create the parent directory of"))?;
         let lock = std::fs::File::create(rootfs.with_extension("lock")).map_err(io("lock"))?;
         lock.lock().map_err(io("lock"))?;
-        let recipe = format!("{suite} {packages} {cached_packages}\n{BUILD_SCRIPT}");
+        let recipe = format!("{suite} {packages} {apt_packages} {cached_packages}\n{BUILD_SCRIPT}");
         let stamp = rootfs.with_extension("recipe");
         let stamp_text = std::fs::read_to_string(&stamp).unwrap_or_default();
         // The stamp holds the recipe followed by the Debian release. If the current release cannot be
@@ -90,7 +110,8 @@ impl DebianRootfs {
         run(build
             .env("SUITE", suite)
             .env("PACKAGES", packages)
-            .env("AT_HAND", cached_packages))?;
+            .env("APT_PACKAGES", apt_packages)
+            .env("CACHED_PACKAGES", cached_packages))?;
         std::fs::rename(&partial, &rootfs).map_err(io("rename the new build to"))?;
         std::fs::write(stamp, recipe + &release.unwrap_or_default()).map_err(io("write the stamp of"))?;
         Ok(rootfs)

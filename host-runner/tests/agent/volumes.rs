@@ -237,6 +237,13 @@ mod long {
         assert_eq!(ceph.remaining_images(), [name.as_str()]);
         assert_eq!((read(&new, None), read(&new, Some(&layer))), (vec![5], vec![0]));
 
+        // A failover that went no further is forgotten once the owner's guest runs again.
+        new.fence(3).unwrap();
+        for (is_open, failover_epoch) in [(false, 3), (true, 0)] {
+            new.secure(Uuid::nil(), 2, is_open).unwrap();
+            assert_eq!(new.epochs().unwrap().failover, failover_epoch);
+        }
+
         // A rollback that its host did not finish is completed before the next start.
         new.grow(bytes(2)).unwrap();
         new.prepare_rollback(&layer).unwrap();

@@ -30,6 +30,7 @@ const fn debian_root(suite: &'static str) -> DebianRootfs {
         name: "stacks",
         suite,
         packages: "systemd-sysv,dbus,ca-certificates,curl,iproute2,procps,python3",
+        apt_packages: "",
         cached_packages: "default-jre-headless etcd-client etcd-server jq patroni postgresql python3-etcd python3-venv",
     }
 }
