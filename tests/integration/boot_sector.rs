@@ -7,11 +7,20 @@ use crate::agent_host::AgentHost;
 
 /// Imports an image that boots `code`.
 pub fn import_image(host: &AgentHost, name: &str, code: &[u8]) {
+    import_disk(host, name, &build_disk(code));
+}
+
+/// Returns the contents of a disk that boots `code`.
+pub fn build_disk(code: &[u8]) -> Vec<u8> {
     let mut disk = code.to_vec();
     assert!(disk.len() <= 510, "the code does not fit into a boot sector");
     disk.resize(510, 0);
     disk.extend([0x55, 0xaa]);
     disk.resize(1 << 20, 0);
+    disk
+}
+
+pub fn import_disk(host: &AgentHost, name: &str, disk: &[u8]) {
     let file = host.netns.dir().join(format!("{name}.raw"));
     std::fs::write(&file, disk).expect("the disk is written");
     let mut import = host.netns.command(host_runner().expect("the agent is built"));

@@ -5,6 +5,7 @@
 
 pub mod report;
 
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -41,6 +42,13 @@ pub struct Ledger {
     disk_count: usize,
 }
 
+#[derive(Default)]
+struct PoolOptions {
+    replica_disk: Option<FillableDisk>,
+    has_tiny_linux: bool,
+    debian: Option<PathBuf>,
+}
+
 /// Three hosts with HA, whose guests have a [report](Report) port.
 pub struct LedgerPool {
     pub hosts: [AgentHost; 3],
@@ -51,23 +59,45 @@ pub struct LedgerPool {
 
 impl LedgerPool {
     pub async fn start() -> Self {
-        Self::start_with(None, false).await
+        Self::start_with(PoolOptions::default()).await
     }
 
     /// Starts a pool in which [`Fault::DiskFull`] can be injected on [`REPLICA`].
     pub async fn start_with_fillable_replica() -> Self {
-        Self::start_with(Some(FillableDisk::mount()), false).await
+        Self::start_with(PoolOptions {
+            replica_disk: Some(FillableDisk::mount()),
+            ..PoolOptions::default()
+        })
+        .await
     }
 
     /// Starts a pool whose [`OWNER`] has the Tiny Linux image.
     pub async fn start_with_tiny_linux() -> Self {
-        Self::start_with(None, true).await
+        Self::start_with(PoolOptions {
+            has_tiny_linux: true,
+            ..PoolOptions::default()
+        })
+        .await
     }
 
-    async fn start_with(replica_disk: Option<FillableDisk>, has_tiny_linux: bool) -> Self {
+    /// Starts a pool with the QEMU of the Debian root file system `debian`.
+    pub async fn start_with_qemu_of(debian: PathBuf) -> Self {
+        Self::start_with(PoolOptions {
+            debian: Some(debian),
+            ..PoolOptions::default()
+        })
+        .await
+    }
+
+    async fn start_with(options: PoolOptions) -> Self {
+        let PoolOptions {
+            replica_disk,
+            has_tiny_linux,
+            debian,
+        } = options;
         let start_host = |host| {
             let netns = TestHost::new().expect("host namespace is created");
-            report::add_report_port(&netns);
+            report::add_report_port(&netns, debian.as_deref());
             let disk = replica_disk.as_ref().filter(|_| host == REPLICA);
             let options = AgentOptions {
                 state_dir: disk.map(FillableDisk::state_dir),
@@ -91,15 +121,29 @@ impl LedgerPool {
 
     /// Creates a ledger on [`OWNER`] and waits until it is writing. Without `storage`, its disks are local.
     pub async fn create_ledger(&self, name: &str, disk_count: usize, storage: Option<&str>) -> Ledger {
-        let owner = &self.hosts[OWNER];
-        boot_sector::import_image(owner, name, &assemble_guest(disk_count));
         let disk = DiskSpec {
             storage: storage.map(str::to_owned),
             ..DiskSpec::new(DISK_SIZE)
         };
+        boot_sector::import_image(&self.hosts[OWNER], name, &assemble_guest(disk_count));
+        self.create_from_image(name, vec![disk; disk_count]).await
+    }
+
+    /// Creates a ledger with one `disk` whose second half is full, so that its first replication takes a while.
+    pub async fn create_half_full_ledger(&self, name: &str, disk: DiskSpec) -> Ledger {
+        let size = usize::try_from(disk.size_mib.bytes()).expect("the disk fits into memory");
+        let mut contents = boot_sector::build_disk(&assemble_guest(1));
+        contents.resize(size / 2, 0);
+        contents.resize(size, 0xaa);
+        boot_sector::import_disk(&self.hosts[OWNER], name, &contents);
+        self.create_from_image(name, vec![disk]).await
+    }
+
+    async fn create_from_image(&self, name: &str, disks: Vec<DiskSpec>) -> Ledger {
+        let (owner, disk_count) = (&self.hosts[OWNER], disks.len());
         let created = owner.create_instance_with(name, |spec| {
             (spec.image, spec.first_boot) = (name.to_owned(), Some(boot_sector::cloud_init_settings()));
-            (spec.memory_mib, spec.disks, spec.ports) = (Mib(64), vec![disk; disk_count], Vec::new());
+            (spec.memory_mib, spec.disks, spec.ports) = (Mib(64), disks, Vec::new());
         });
         let id = created.await;
         let ledger = Ledger { id, disk_count };
@@ -117,6 +161,12 @@ impl LedgerPool {
 
     /// Enables replication with HA from [`OWNER`] to [`REPLICA`], and waits until a failover is possible.
     pub async fn protect(&self, id: Uuid, every_minutes: u32) {
+        self.enable_replication(id, every_minutes).await;
+        self.wait_for(OWNER, id, "HA protects the instance", can_fail_over)
+            .await;
+    }
+
+    pub async fn enable_replication(&self, id: Uuid, every_minutes: u32) {
         let config = ReplicationConfig {
             machine: self.host_ids[REPLICA],
             every_minutes,
@@ -125,8 +175,6 @@ impl LedgerPool {
         let owner = &self.hosts[OWNER];
         let enabled = owner.client.enable_replication(&owner.context, id, &config).await;
         enabled.expect("replication is enabled");
-        self.wait_for(OWNER, id, "HA protects the instance", can_fail_over)
-            .await;
     }
 
     /// Returns the logs of all agents, for a failure message.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use support::{TestHost, run};
@@ -17,21 +17,44 @@ const QEMU: &str = "qemu-system-x86_64";
 /// Length of a line of the ledger guest, including the line break.
 const LINE_BYTES: u64 = 14;
 
-/// Gives all guests of the host the second serial port. Call it before the agent starts.
-pub fn add_report_port(netns: &TestHost) {
-    let qemu = run(Command::new("which").arg(QEMU)).expect("QEMU is installed");
+/// Gives all guests of the host the second serial port. Call it before the agent starts. With `debian`, the host
+/// uses the QEMU in that root file system instead of this computer's.
+pub fn add_report_port(netns: &TestHost, debian: Option<&Path>) {
+    let qemu = if let Some(debian) = debian {
+        for tool in ["qemu-img", "qemu-nbd"] {
+            install_script(netns, tool, &format!(r#"exec {} "$@""#, command_in(debian, tool)));
+        }
+        let firmware = ["share/qemu", "share/seabios", "lib/ipxe/qemu"];
+        let firmware = firmware.map(|dir| format!(" -L {}/usr/{dir}", debian.display()));
+        command_in(debian, QEMU) + &firmware.concat()
+    } else {
+        run(Command::new("which").arg(QEMU)).expect("QEMU is installed")
+    };
     let (qemu, dir) = (qemu.trim(), netns.dir().display());
     let script = format!(
-        r#"#!/bin/sh
-for argument; do [ "$previous" = -uuid ] && id=$argument; previous=$argument; done
+        r#"for argument; do [ "$previous" = -uuid ] && id=$argument; previous=$argument; done
 case "$*" in *chardev:console*)
   set -- "$@" -chardev "file,id=report,append=on,path={dir}/$id.report" -serial chardev:report
 esac
 exec {qemu} "$@"
 "#
     );
-    let wrapper = netns.dir().join(QEMU);
-    fs::write(&wrapper, script).expect("wrapper is written");
+    install_script(netns, QEMU, &script);
+}
+
+/// Returns a shell command that runs `program` from the root file system `debian`, with that system's libraries.
+fn command_in(debian: &Path, program: &str) -> String {
+    let debian = debian.display();
+    let libraries = format!("{debian}/usr/lib/x86_64-linux-gnu");
+    format!(
+        "env QEMU_MODULE_DIR={libraries}/qemu {libraries}/ld-linux-x86-64.so.2 --library-path {libraries} \
+         {debian}/usr/bin/{program}"
+    )
+}
+
+fn install_script(netns: &TestHost, name: &str, script: &str) {
+    let wrapper = netns.dir().join(name);
+    fs::write(&wrapper, format!("#!/bin/sh\n{script}")).expect("wrapper is written");
     fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755)).expect("wrapper is made executable");
     netns.install_binary(&wrapper).expect("wrapper is installed");
 }

@@ -2,14 +2,16 @@
 
 mod database;
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use api::{
-    CreateInstance, DiskSpec, Instance, Mib, MigrateInstance, MigrationPhase, PromoteReplica, StopInstance,
+    CreateInstance, DiskSpec, Instance, Mib, MigrateInstance, MigrationPhase, PromoteReplica,
+    REPLICATION_SYNCHRONOUS, StopInstance,
 };
 use planner::ha::FAILOVER_DELAY;
 use rustix::process::Signal;
-use support::run;
+use support::{DebianRootfs, run};
 
 use super::{assert_stays_in_sync, lose_replica, take_snapshot};
 use crate::backups::{daily_backup_config, wait_for_backup};
@@ -280,6 +282,16 @@ async fn migrate(pool: &LedgerPool, ledger: Ledger, target: usize) {
     .await;
 }
 
+/// Limits the rate at which the owner's host sends, or removes the limit.
+fn limit_link(pool: &LedgerPool, mbit_per_s: Option<u32>) {
+    let arguments = match mbit_per_s {
+        Some(rate) => format!("qdisc add dev to-switch root tbf rate {rate}mbit burst 32k latency 200ms"),
+        None => "qdisc del dev to-switch root".to_owned(),
+    };
+    let mut tc = pool.hosts[OWNER].netns.command("tc");
+    run(tc.args(arguments.split(' '))).expect("the link is shaped");
+}
+
 /// Returns the bytes that a host has sent to the others.
 fn sent_bytes(pool: &LedgerPool, host: usize) -> u64 {
     let count = pool.hosts[host].exec("ip", &["-json", "-stats", "link", "show", "to-switch"]);
@@ -327,12 +339,8 @@ async fn replica_catches_up_after_a_live_migration_to_the_third_host() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cancelled_live_migration_leaves_a_replica_with_every_write() {
     let (mut pool, ledger) = start_in_sync().await;
-    let shape_link = |arguments: &str| {
-        let mut tc = pool.hosts[OWNER].netns.command("tc");
-        run(tc.args(arguments.split(' '))).expect("the link is shaped");
-    };
     // At this rate the guest's memory takes seconds to transfer.
-    shape_link("qdisc add dev to-switch root tbf rate 1mbit burst 32k latency 200ms");
+    limit_link(&pool, Some(1));
     start_migration(&pool, ledger, REPLICA).await;
     let is_live = |state: &Instance| {
         let phase = state.moving.as_ref().map(|migration| migration.step);
@@ -346,11 +354,62 @@ async fn cancelled_live_migration_leaves_a_replica_with_every_write() {
     let owner = &pool.hosts[OWNER];
     let cancelled = owner.client.cancel_migration(&owner.context, ledger.id).await;
     cancelled.expect("migration is cancelled");
-    shape_link("qdisc del dev to-switch root");
+    limit_link(&pool, None);
 
     let is_gone = async || pool.instance(REPLICA, ledger.id).await.is_none().then_some(());
     pool.wait("the incoming instance is gone", is_gone).await;
     pool.wait_until_protected(OWNER, ledger).await;
     assert_never_restarted(&pool, ledger, OWNER);
     assert_lossless_failover(&mut pool, ledger, OWNER, REPLICA).await;
+}
+
+/// A job that is not in sync yet can only be cancelled by force, during a pause that nothing else may end.
+#[tokio::test(flavor = "multi_thread")]
+async fn guest_outlives_a_mirror_that_is_cancelled_while_it_copies() {
+    let mut pool = LedgerPool::start().await;
+    let mut disk = DiskSpec::new(DISK_SIZE);
+    // The limit also applies to the job, which therefore needs seconds for what it has to copy.
+    disk.limit.mib_per_second = Some(1);
+    let ledger = pool.create_half_full_ledger("ledger", disk).await;
+
+    // What the guest writes while the first checkpoint is on its way is left for the job to copy.
+    limit_link(&pool, Some(3));
+    let before = sent_bytes(&pool, OWNER);
+    pool.enable_replication(ledger.id, REPLICATION_SYNCHRONOUS).await;
+    let is_under_way = async || (sent_bytes(&pool, OWNER) > before + 1_000_000).then_some(());
+    pool.wait("the checkpoint is being transferred", is_under_way)
+        .await;
+    for _ in 0..4 {
+        pool.write_burst(OWNER, ledger).await;
+    }
+    limit_link(&pool, None);
+    let owner = &pool.hosts[OWNER];
+    let has_mirror = || owner.exec("ss", &["-x", "-a"]).contains("@millpond-mirror-");
+    (pool.wait("the mirror starts", async || has_mirror().then_some(()))).await;
+    let disabled = owner.client.disable_replication(&owner.context, ledger.id).await;
+    disabled.expect("replication is disabled");
+    (pool.wait("the mirror ends", async || (!has_mirror()).then_some(()))).await;
+
+    let log = owner.agent.log();
+    assert!(log.contains(r#"purpose="stop synchronous replication""#), "{log}");
+    assert!(!log.contains("resumed the guest"), "{log}");
+    pool.protect(ledger.id, REPLICATION_SYNCHRONOUS).await;
+    assert_never_restarted(&pool, ledger, OWNER);
+    assert_lossless_failover(&mut pool, ledger, OWNER, REPLICA).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn qemu_of_debian_13_loses_no_write_through_a_snapshot_a_stale_replica_and_a_migration() {
+    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent();
+    let debian = DebianRootfs::DEBIAN_13_QEMU.ensure_built(target.expect("the target directory exists"));
+    let mut pool = LedgerPool::start_with_qemu_of(debian.expect("Debian 13 is built")).await;
+    let ledger = pool.create_synchronous_ledger("ledger", 2).await;
+    assert_stays_in_sync(&pool, ledger, Box::pin(take_snapshot(&pool, ledger, false))).await;
+    lose_replica(&mut pool, ledger, Fault::AgentKilled).await;
+    Fault::AgentKilled.clear(&mut pool.hosts[REPLICA], None);
+    pool.wait_until_protected(OWNER, ledger).await;
+    migrate(&pool, ledger, REPLICA).await;
+    pool.wait_until_protected(REPLICA, ledger).await;
+    assert_never_restarted(&pool, ledger, REPLICA);
+    assert_lossless_failover(&mut pool, ledger, REPLICA, OWNER).await;
 }
