@@ -5,35 +5,47 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use api::client::Retry;
 use serde_json::json;
 
 use super::qmp::{DISK_COMMAND_TIMEOUT, QemuRunState, Qmp};
 use crate::hypervisor::{GuestStatus, HypervisorError};
-use crate::sys::fs::{FileError, file_error, remove_file_if_exists};
+use crate::sys::fs::{FileError, file_error, remove_file_if_exists, write_private};
 use crate::sys::lockfile;
 
-/// A file that exists while the guest may be paused by [`Qmp::with_guest_paused`], which holds a lock on it.
-/// Without the lock, the pause was abandoned, for example by a killed agent, and the reconciler ends it.
+/// Waits a second for the lock. Callers retry the whole operation later.
+const LOCK_RETRY: Retry = Retry::attempts(100, Duration::from_millis(10));
+
+/// Coordinates [`Qmp::with_guest_paused`] with the reconciler, which has its own QMP connection.
 #[derive(Debug)]
-pub struct PauseMarker(PathBuf);
+pub struct PauseMarker {
+    /// Exists while the guest may be paused by `with_guest_paused`. Without the lock, that pause was abandoned,
+    /// for example by a killed agent, and the reconciler ends it.
+    marker: PathBuf,
+    /// Locked while commands rely on a paused guest, and while the reconciler resumes one.
+    lock: PathBuf,
+}
 
 impl PauseMarker {
     pub fn new(runtime_dir: &Path) -> Self {
-        // Agents of earlier releases leave this name behind.
-        Self(runtime_dir.join("paused-for-mirror"))
+        Self {
+            // The name is kept for compatibility with earlier agents.
+            marker: runtime_dir.join("paused-for-mirror"),
+            lock: runtime_dir.join("pause.lock"),
+        }
     }
 
     /// Returns whether a task has paused the guest, and will resume it.
     pub fn is_held(&self) -> bool {
-        lockfile::is_held(&self.0).unwrap_or(false)
+        self.marker.exists() && lockfile::is_held(&self.lock).unwrap_or(false)
     }
 
-    /// Returns what the reconciler must make of a guest that QEMU reports as paused. `was_held` is the result of
+    /// Returns the status to report for a guest that QEMU says is paused. `was_held` is the result of
     /// [`is_held`](Self::is_held) before that query, because the pause may have ended since.
     pub fn classify_pause(&self, was_held: bool) -> GuestStatus {
         if was_held || self.is_held() {
             GuestStatus::Running
-        } else if self.0.exists() {
+        } else if self.marker.exists() {
             // The reconciler resumes such a guest unless its migration is still in progress.
             GuestStatus::Migrating
         } else {
@@ -41,49 +53,50 @@ impl PauseMarker {
         }
     }
 
-    /// Creates the marker, which is held for as long as the returned file is open.
-    fn hold(&self) -> Result<File, FileError> {
+    /// Keeps other tasks from resuming the guest for as long as the returned file is open. The file stays empty,
+    /// so that this works on a full disk.
+    pub async fn lock(&self) -> Result<File, FileError> {
         let mut options = File::options();
         let options = options.read(true).write(true).create(true).mode(0o600);
-        let file = options.open(&self.0).map_err(file_error("create", &self.0))?;
-        // This waits only for `is_held`, which releases its own lock at once.
-        file.lock_shared().map_err(file_error("lock", &self.0))?;
+        let file = (options.open(&self.lock)).map_err(file_error("create", &self.lock))?;
+        let locked = LOCK_RETRY.run(|| std::future::ready(file.try_lock()), |_| true);
+        (locked.await).map_err(|error| file_error("lock", &self.lock)(error.into()))?;
         Ok(file)
     }
 
     pub fn clear(&self) -> Result<(), FileError> {
-        remove_file_if_exists(&self.0)
+        remove_file_if_exists(&self.marker)
     }
 }
 
 impl Qmp {
     /// Runs `commands` while the guest is paused and has no disk request in flight, and then resumes it if it was
-    /// running. `timeout` applies to each command.
+    /// running. `timeout` applies to pausing, and to each of the commands.
     pub(super) async fn with_guest_paused(
         &mut self,
         purpose: &'static str,
         (marker, timeout): (&PauseMarker, Duration),
         commands: impl AsyncFnOnce(&mut Self) -> Result<(), HypervisorError>,
     ) -> Result<(), HypervisorError> {
-        let pause = async |qmp: &mut Self| {
-            if qmp.status().await? != QemuRunState::Healthy(GuestStatus::Running) {
-                return commands(qmp).await;
-            }
-            let _held = marker.hold()?;
-            tracing::info!(purpose, "pausing the guest briefly");
+        let _lock = marker.lock().await?;
+        if self.status().await? != QemuRunState::Healthy(GuestStatus::Running) {
+            return self.with_timeout(timeout, commands).await;
+        }
+        write_private(&marker.marker, b"")?;
+        tracing::info!(purpose, "pausing the guest briefly");
+        let outcome = self.with_timeout(timeout, async |qmp| {
             // `stop` returns only after all requests in flight have completed.
-            let outcome = match qmp.execute("pause the guest", "stop", json!({})).await {
-                Ok(()) => commands(qmp).await,
-                failure => failure,
-            };
-            qmp.cont().await?;
-            marker.clear()?;
-            outcome
-        };
-        self.with_timeout(timeout, pause).await
+            qmp.execute("pause the guest", "stop", json!({})).await?;
+            commands(qmp).await
+        });
+        let outcome = outcome.await;
+        // `cont` waits for the requests that a job has started meanwhile.
+        (self.with_timeout(DISK_COMMAND_TIMEOUT, async |qmp| qmp.cont().await)).await?;
+        marker.clear()?;
+        outcome
     }
 
-    /// Runs `commands` that give a disk's nodes another user, such as a filter or `block_resize`.
+    /// Runs `commands` that attach a new parent to a disk's nodes, as a filter and `block_resize` do.
     ///
     /// After a snapshot or any other reopen, QEMU has forgotten the flags of the layer's descriptor
     /// (`raw_reopen_commit` in `block/file-posix.c`). At the next change of permissions it therefore replaces the
@@ -129,7 +142,7 @@ pub(super) mod tests {
             }
         }
 
-        /// Runs `agent`. Returns its result, what the reconciler would make of a paused guest afterwards, and the
+        /// Runs `agent`. Returns its result, the status that a paused guest would have afterwards, and the
         /// commands other than queries of the version and the status, with `*` where the marker was held.
         pub async fn run(
             self,
@@ -217,16 +230,33 @@ pub(super) mod tests {
         }
     }
 
-    #[test]
-    fn reconciler_ends_only_a_pause_that_was_abandoned() {
+    #[tokio::test]
+    async fn reconciler_ends_only_a_pause_that_was_abandoned() {
         let dir = tempfile::tempdir().unwrap();
         let marker = PauseMarker::new(dir.path());
-        let held = marker.hold().unwrap();
+        let lock = marker.lock().await.unwrap();
+        assert_eq!(marker.classify_pause(false), GuestStatus::Paused);
+        write_private(&marker.marker, b"").unwrap();
         assert_eq!(marker.classify_pause(false), GuestStatus::Running);
-        drop(held);
+        drop(lock);
         assert_eq!(marker.classify_pause(false), GuestStatus::Migrating);
         marker.clear().unwrap();
         assert_eq!(marker.classify_pause(true), GuestStatus::Running);
         assert_eq!(marker.classify_pause(false), GuestStatus::Paused);
+    }
+
+    #[tokio::test]
+    async fn guest_that_was_paused_already_cannot_be_resumed_during_the_commands() {
+        let qemu = FakeQemu {
+            status: "io-error",
+            ..FakeQemu::running([7, 2, 22])
+        };
+        let (result, ..) = qemu
+            .run(async |qmp, marker| {
+                let resume = async |_: &mut Qmp| Ok(marker.lock().await.map(drop)?);
+                qmp.change_node_permissions("resize", marker, resume).await
+            })
+            .await;
+        assert!(matches!(result, Err(HypervisorError::File(_))), "{result:?}");
     }
 }

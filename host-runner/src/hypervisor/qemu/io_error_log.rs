@@ -12,7 +12,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Limit on each text from QEMU, which its guest may have compromised.
 const TEXT_BYTES_MAX: usize = 100;
 
-/// Logs the `BLOCK_IO_ERROR` events of one QMP connection.
+/// Logs the `BLOCK_IO_ERROR` events of one guest.
 #[derive(Debug, Default)]
 pub struct IoErrorLog {
     logged_at: Option<Instant>,

@@ -1,7 +1,7 @@
 //! Changes the block graph of a real QEMU hundreds of times while its guest writes as fast as it can.
 //!
-//! QEMU's races with a guest's requests strike a few times in a hundred, and mostly right after a snapshot. Tests
-//! through the agent make too few changes, under too few writes, to meet them.
+//! QEMU's races with a guest's requests occur a few times in a hundred, and mostly right after a snapshot. Tests
+//! through the agent make too few changes, under too few writes, to trigger them.
 
 mod long {
     use std::path::{Path, PathBuf};

@@ -22,7 +22,6 @@ use crate::hypervisor::HypervisorError;
 const OPERATION: &str = "stop synchronous replication";
 /// The value of `on-source-error` and `on-target-error` with which a job never ends by itself.
 pub const ON_ERROR: &str = "stop";
-const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
 const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// An entry of `query-block-jobs`.
@@ -67,7 +66,11 @@ impl Qmp {
             // The job drains the disk before it exits.
             self.cancel_and_wait(&job.id, false).await?;
         } else {
-            // Any other job can only be cancelled by force.
+            // Any other job can only be cancelled by force. Once paused, it starts no more requests that would
+            // prolong the guest's pause. QEMU refuses if an error has paused it already.
+            let _refused = self
+                .execute(OPERATION, "job-pause", json!({ "id": job.id }))
+                .await;
             let force = async |qmp: &mut Self| qmp.cancel_and_wait(&job.id, true).await;
             (self.with_guest_paused(OPERATION, (marker, DISK_COMMAND_TIMEOUT), force)).await?;
         }
@@ -82,7 +85,7 @@ impl Qmp {
     }
 
     async fn wait_until_concluded(&mut self, id: &str) -> Result<(), HypervisorError> {
-        let deadline = Instant::now() + CANCEL_TIMEOUT;
+        let deadline = Instant::now() + DISK_COMMAND_TIMEOUT;
         loop {
             let jobs: Vec<BlockJob> = self.query(OPERATION, "query-block-jobs").await?;
             if jobs.iter().all(|job| job.id != id || job.status == "concluded") {

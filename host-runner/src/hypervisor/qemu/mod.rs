@@ -71,6 +71,7 @@ use self::guest_agent::{FrozenFileSystems, GuestAgent};
 use self::guest_pause::PauseMarker;
 use self::hardware::{AvailableHardware, PinnedHardware};
 use self::hotplug::root_port_id;
+use self::io_error_log::IoErrorLog;
 use self::machine_type::Chipset;
 pub use self::migration::{MigrationDestination, MigrationSource, PhaseProgress};
 pub use self::nbd_export::{NbdExport, QEMU_NBD};
@@ -494,6 +495,7 @@ struct QemuGuest {
     /// Whether the QMP socket is missing or has no listener.
     control_socket_lost: bool,
     disk_full: DiskFullTracker,
+    io_errors: IoErrorLog,
     guest_agent: GuestAgent,
     pause_marker: PauseMarker,
     runtime_dir: PathBuf,
@@ -523,6 +525,7 @@ impl QemuGuest {
             state_dir: files.state_dir(id),
             control_socket_lost: false,
             disk_full: DiskFullTracker::new(files, id),
+            io_errors: IoErrorLog::default(),
         }
     }
 
@@ -531,7 +534,11 @@ impl QemuGuest {
         if !self.disk_full.should_resume(Instant::now()) {
             return GuestStatus::Paused;
         }
-        let result = self.power_on().await;
+        let result = async {
+            let _lock = self.pause_marker.lock().await?;
+            self.power_on().await
+        };
+        let result = result.await;
         self.disk_full.record_resume(result)
     }
 
@@ -618,6 +625,9 @@ impl Guest for QemuGuest {
             Ok(qmp) => qmp.status().await,
             Err(error) => Err(error),
         };
+        if let Some(event) = self.qmp.as_mut().and_then(Qmp::take_io_error) {
+            self.io_errors.record(&event, Instant::now());
+        }
         let result = self.disconnect_on_timeout(result);
         self.control_socket_lost = result
             .as_ref()
@@ -710,6 +720,8 @@ impl Guest for QemuGuest {
     }
 
     async fn pause(&mut self) -> Result<(), HypervisorError> {
+        // A marker that outlived its pause would make this one look abandoned.
+        self.pause_marker.clear()?;
         let result = self.qmp().await?.stop().await;
         self.disconnect_on_timeout(result)
     }
@@ -719,6 +731,7 @@ impl Guest for QemuGuest {
     }
 
     async fn resume(&mut self) -> Result<(), HypervisorError> {
+        let _lock = self.pause_marker.lock().await?;
         let result = self.qmp().await?.clean_up_and_resume().await;
         self.disconnect_on_timeout(result)?;
         if let Some(qmp) = &mut self.qmp {

@@ -20,15 +20,13 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use tokio_util::codec::{FramedRead, LinesCodec};
-use tracing::Instrument as _;
 
 use super::block_nodes::{self, BlockNode};
 use super::disk_tuning::{DiskTuning, IoMode};
 use super::drives::IOTHREAD_ID;
 use super::guest_pause::PauseMarker;
-use super::io_error_log::IoErrorLog;
 use super::{fd_sets, rbd_nodes};
 use crate::hypervisor::{GuestDisk, GuestStatus, HypervisorError};
 use crate::storage::disks::DiskFile;
@@ -78,6 +76,8 @@ pub struct Qmp {
     /// The underlying socket, for passing file descriptors.
     socket: Option<OwnedFd>,
     responses: mpsc::Receiver<Result<Value, QmpError>>,
+    /// The data of the oldest `BLOCK_IO_ERROR` event that has not been taken.
+    io_errors: mpsc::Receiver<Value>,
     /// Commands awaiting a response. More than one if a caller timed out or was cancelled.
     pending: u32,
     wake_up: Arc<Notify>,
@@ -152,15 +152,17 @@ impl Qmp {
         // Only one response is awaited at a time. Unsolicited ones block the reader until the connection
         // closes.
         let (sender, responses) = mpsc::channel(1);
+        let (io_error_sender, io_errors) = mpsc::channel(1);
         let wake_up = Arc::new(Notify::new());
         let lines = FramedRead::new(read, LinesCodec::new_with_max_length(LINE_BYTES_MAX));
         let mut qmp = Self {
             writer: Box::new(write),
             socket: None,
             responses,
+            io_errors,
             pending: 0,
             wake_up: Arc::clone(&wake_up),
-            reader: tokio::spawn(read_messages(lines, sender, wake_up).in_current_span()).abort_handle(),
+            reader: tokio::spawn(read_messages(lines, sender, io_error_sender, wake_up)).abort_handle(),
             command_timeout,
         };
         qmp.execute_simple("negotiate QMP capabilities", "qmp_capabilities")
@@ -174,6 +176,11 @@ impl Qmp {
             return;
         }
         self.wake_up.notified().await;
+    }
+
+    /// Returns the data of the first `BLOCK_IO_ERROR` event since the last call.
+    pub fn take_io_error(&mut self) -> Option<Value> {
+        self.io_errors.try_recv().ok()
     }
 
     /// Returns whether the connection is still open.
@@ -621,9 +628,9 @@ pub(super) fn require_node<T>(
 async fn read_messages(
     mut lines: FramedRead<impl AsyncRead + Unpin, LinesCodec>,
     responses: mpsc::Sender<Result<Value, QmpError>>,
+    io_errors: mpsc::Sender<Value>,
     wake_up: Arc<Notify>,
 ) {
-    let mut io_errors = IoErrorLog::default();
     while let Some(line) = lines.next().await {
         let parsed = line
             .map_err(|error| error.to_string())
@@ -638,7 +645,7 @@ async fn read_messages(
             }) => Ok(response),
             Ok(QmpMessage { event, data, .. }) => {
                 if event.as_deref() == Some("BLOCK_IO_ERROR") {
-                    io_errors.record(&data, Instant::now());
+                    let _has_earlier_event = io_errors.try_send(data);
                 }
                 wake_up.notify_one();
                 continue;
