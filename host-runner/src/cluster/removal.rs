@@ -13,6 +13,8 @@ const NAMES_MAX: usize = 5;
 pub struct RemovalFacts {
     /// The hosts that respond, including the one that decides.
     reachable: BTreeSet<Uuid>,
+    /// The hosts that vote in the cluster store, as the one that decides sees them.
+    voting: Option<Vec<Uuid>>,
     /// Names of the instances on the host, of those that replicate to it, and of the jobs that back up to it.
     instances: Vec<String>,
     replicas: Vec<String>,
@@ -20,10 +22,13 @@ pub struct RemovalFacts {
 }
 
 impl RemovalFacts {
-    /// Collects the facts about `host` from the snapshots of all reachable hosts.
+    /// Collects the facts about `host` from the snapshots of all reachable hosts, starting with the one that decides.
     pub fn new(host: Uuid, snapshots: &[HostSnapshot], backup_jobs: Vec<String>) -> Self {
         let mut facts = Self {
             backup_jobs,
+            voting: snapshots
+                .first()
+                .and_then(|local| local.host.failover.as_ref()?.voting.clone()),
             ..Self::default()
         };
         for snapshot in snapshots {
@@ -87,11 +92,15 @@ impl RemovalFacts {
             return Ok(());
         }
         let others = || self.reachable.iter().filter(|host| **host != member.machine);
-        if others().filter(|host| voters.contains(host)).count() <= voters.len() / 2 {
+        // A replacement that has not caught up yet responds, but has no vote.
+        let votes = |host: &&Uuid| {
+            voters.contains(host) && self.voting.as_ref().is_none_or(|voting| voting.contains(host))
+        };
+        if others().filter(votes).count() <= voters.len() / 2 {
             return refuse(
                 "needed_for_quorum",
-                "HA would lose its quorum, because another host of the cluster store is unreachable",
-                "bring that host back, or disable HA",
+                "HA would lose its quorum, because too few other hosts vote in the cluster store",
+                "wait for a voting host that is joining, bring back or replace one that is down, or disable HA",
             );
         }
         if others().all(|host| voters.contains(host)) {
@@ -176,6 +185,9 @@ mod tests {
     #[test]
     fn voter_needs_a_remaining_quorum_and_a_replacement() {
         assert_eq!(reason(&reaching(&[1, 2, 3, 4]), true, false), None);
+        let mut joining = reaching(&[1, 2, 3, 4]);
+        joining.voting = Some([1, 2].map(Uuid::from_u128).to_vec());
+        assert_eq!(reason(&joining, true, false).unwrap(), "needed_for_quorum");
         for reachable in [&[1, 2, 3][..], &[1, 2, 4, 5]] {
             assert_eq!(
                 reason(&reaching(reachable), true, true).unwrap(),

@@ -13,17 +13,18 @@ mod cluster_state;
 mod handover;
 mod quorum_heartbeat;
 mod sync_state;
+mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use api::{
-    ClusterConfig, ErrorCode, HaState, HaStatus, PoolMember, ReplicaLocation, ReplicationConfig, Timestamp,
+    ClusterConfig, ErrorCode, HaState, HaStatus, PoolMember, Problem, ReplicaLocation, ReplicationConfig,
+    Timestamp,
 };
 use planner::ha::{
-    FailoverDecision, HEARTBEAT_INTERVAL, HaAction, HaOwner, LocalHaState, Versioned, assess,
-    choose_replacement, next_action,
+    FailoverDecision, HEARTBEAT_INTERVAL, HaAction, HaOwner, LocalHaState, Versioned, assess, next_action,
 };
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -58,6 +59,8 @@ pub struct HaManager {
     heartbeat: watch::Sender<HeartbeatStatus>,
     /// Names of the unreachable hosts. Empty unless this host is the HA leader.
     unreachable_hosts: watch::Sender<Vec<String>>,
+    /// Problems with the voting hosts.
+    problems: watch::Sender<Vec<Problem>>,
     /// The time until which this host sends no heartbeats and protects no instances.
     paused_until: Mutex<Option<Duration>>,
     /// Serializes changes to the set of HA-protected instances.
@@ -85,6 +88,7 @@ impl HaManager {
             leases: Arc::clone(leases),
             heartbeat: watch::Sender::new(HeartbeatStatus::Connecting(None)),
             unreachable_hosts: watch::Sender::default(),
+            problems: watch::Sender::default(),
             paused_until: Mutex::default(),
             update_lock: tokio::sync::Mutex::default(),
         }
@@ -96,6 +100,10 @@ impl HaManager {
     /// Fails if there are too few hosts, or one is not on the cluster network.
     pub fn set_voting_hosts(&self, hosts: Vec<Uuid>) -> Result<ClusterConfig, StoreError> {
         self.store.set_members(hosts)
+    }
+
+    pub fn store(&self) -> &ClusterStore {
+        &self.store
     }
 
     /// Subscribes to the names of unreachable hosts. Only the HA leader reports them.
@@ -150,7 +158,7 @@ impl HaManager {
             HeartbeatStatus::Connecting(problem) => {
                 // A problem with the local etcd, such as its version, is more informative than a connection
                 // error.
-                let problem = self.store.last_error().or_else(|| problem.clone());
+                let problem = self.store.health().error.or_else(|| problem.clone());
                 self.publish_status(HaState::Preparing, &empty, problem);
             }
             HeartbeatStatus::NoQuorum(problem) => {
@@ -217,38 +225,7 @@ impl HaManager {
             prune_former_members(ack, &members).await?;
         }
         self.publish_assessment(&pool, &assessment, start_failures);
-        if assessment.leader == Some(ack.local.host) && !assessment.is_failover_suspended {
-            self.maintain_voting_members(ack, &assessment, &members, &pool)
-                .await?;
-        }
-        Ok(())
-    }
-
-    /// Replaces a missing voting member of the cluster store if another host is available.
-    async fn maintain_voting_members(
-        &self,
-        ack: &HeartbeatAck,
-        assessment: &HaAssessment,
-        members: &BTreeSet<Uuid>,
-        pool: &ClusterConfig,
-    ) -> Result<(), StoreError> {
-        let members = &(members - &ack.state.client_only_hosts);
-        let is_reachable = |host: &&Uuid| members.contains(host) && !assessment.unreachable.contains(host);
-        let reachable: Vec<Uuid> = ack
-            .state
-            .heartbeats
-            .keys()
-            .filter(is_reachable)
-            .copied()
-            .collect();
-        let absence = |host| ack.tracker.absent_for(host, ack.read_at);
-        let swap = (pool.store.as_ref())
-            .and_then(|store| choose_replacement(&store.machines, members, &reachable, absence));
-        if let Some((missing, replacement)) = swap {
-            tracing::warn!(%missing, %replacement, "replacing a missing voting member of the cluster store");
-            self.store.replace_member(missing, replacement)?;
-        }
-        self.store.reconcile_members().await
+        self.maintain_voters(ack, &assessment, &members, &pool).await
     }
 
     /// Determines and applies the HA action for each instance on this host.
@@ -536,7 +513,7 @@ impl HaManager {
                 .values()
                 .next()
                 .cloned()
-                .or_else(|| self.store.last_error())
+                .or_else(|| self.store.health().error)
         };
         self.publish_status(HaState::Ready, assessment, problem);
     }
@@ -548,6 +525,7 @@ impl HaManager {
             .set_ha_status((!hosts.is_empty()).then(|| HaStatus {
                 state,
                 machines: hosts,
+                voting: self.store.health().voting,
                 decides: assessment.leader,
                 silent: assessment.unreachable.clone(),
                 trouble: problem,
@@ -580,6 +558,7 @@ impl HaManager {
     /// another may be about to start them, so their leases must expire first.
     async fn drop_protection(&self, had_lost_quorum: bool) {
         self.set_unreachable_hosts(Vec::new());
+        self.set_problems(Vec::new());
         for record in self.protected_records().await {
             if !had_lost_quorum || !record.may_be_running() {
                 self.set_protected(record.id, false).await;

@@ -24,6 +24,10 @@ pub struct HaStatus {
     pub state: HaState,
     /// IDs of the hosts that run the cluster store (etcd).
     pub machines: Vec<Uuid>,
+    /// IDs of those among them whose etcd this host can reach, and which currently vote. Absent until checked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub voting: Option<Vec<Uuid>>,
     /// ID of the cluster leader. Absent while there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]

@@ -188,6 +188,16 @@ pub enum Problem {
         /// The names of the instances.
         instances: Vec<String>,
     },
+    /// HA has fewer than three voting hosts, and no other host can become one.
+    HaVotersMissing {
+        /// The number of voting hosts.
+        voters: u32,
+    },
+    /// This host should vote in the cluster store, but its etcd does not.
+    HaVoterFailing {
+        /// The cause.
+        reason: String,
+    },
     /// A problem kind added in a newer version.
     #[serde(other)]
     Unknown,
@@ -231,6 +241,8 @@ impl Problem {
             Self::MemoryPressure { .. }
             | Self::ClockUnset
             | Self::RestartPending
+            | Self::HaVotersMissing { .. }
+            | Self::HaVoterFailing { .. }
             | Self::RestoreTestsOverdue { .. }
             | Self::LedgerDamaged { .. }
             | Self::AgentErrors { .. }

@@ -14,6 +14,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use uuid::Uuid;
 
 use super::StoreError;
 use super::members::{EtcdVersion, ListedMember, MemberChange};
@@ -25,18 +26,43 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
 /// Delay before the next member is tried in parallel. A request made while etcd has no leader never
 /// completes.
 const HEDGE_DELAY: Duration = Duration::from_secs(1);
+/// Timeout for a member's status, which it reports from memory.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Limit on the response size. A thousand instances take a third of a megabyte.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
 
 /// A host that is configured to run etcd.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EtcdMember {
+    pub host: Uuid,
     /// The host's member number in the pool.
     pub number: u32,
     /// The host's cluster network address.
     pub address: Ipv4Addr,
     /// The host's etcd certificate in DER format.
     pub certificate: Vec<u8>,
+}
+
+/// What a member reports about itself.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct MemberStatus {
+    leader: Option<String>,
+    is_learner: bool,
+    db_size: String,
+    db_size_in_use: String,
+}
+
+impl MemberStatus {
+    /// Returns whether the member follows a leader, and has a vote.
+    pub fn is_voting(&self) -> bool {
+        self.leader.is_some() && !self.is_learner
+    }
+
+    /// Returns the size of the member's database file, and how much of it holds data, in bytes.
+    pub fn database_bytes(&self) -> Option<(u64, u64)> {
+        self.db_size.parse().ok().zip(self.db_size_in_use.parse().ok())
+    }
 }
 
 /// A precondition of a transaction.
@@ -177,6 +203,23 @@ impl EtcdClient {
         };
         let path = format!("/v3/cluster/member/{path}");
         self.request(&path, Some(&request.to_string())).await.map(drop)
+    }
+
+    /// Returns one member's status, or `None` if it does not respond.
+    pub async fn member_status(&self, member: &EtcdMember) -> Option<MemberStatus> {
+        let request = self.request_member(member, "/v3/maintenance/status", Some("{}"));
+        let response = tokio::time::timeout(STATUS_TIMEOUT, request).await;
+        serde_json::from_slice(&response.ok()?.ok()?).ok()
+    }
+
+    /// Shrinks one member's database file. The member serves no request meanwhile.
+    pub async fn defragment(&self, member: &EtcdMember) -> Result<(), StoreError> {
+        let request = self.request_member(member, "/v3/maintenance/defragment", Some("{}"));
+        let response = tokio::time::timeout(REQUEST_TIMEOUT, request).await;
+        let response = response.unwrap_or_else(|_| Err("the defragmentation is taking long".to_owned()));
+        response
+            .map(drop)
+            .map_err(|reason| StoreError::Unreachable { reason })
     }
 
     /// Returns the cluster version, which is that of the oldest member and never decreases.

@@ -67,6 +67,12 @@ pub enum StoreError {
     /// The etcd process cannot be spawned.
     #[error("cannot start etcd")]
     Start(#[source] io::Error),
+    /// The etcd process has exited.
+    #[error("etcd exited unexpectedly: {output}")]
+    Exited {
+        /// The last line of its log.
+        output: String,
+    },
     /// No member responded successfully.
     #[error("the cluster store is unreachable: {reason}")]
     Unreachable {

@@ -5,12 +5,16 @@
 
 use std::fmt;
 
-use api::ClusterStoreConfig;
+use api::{ClusterStoreConfig, STORE_HOSTS_MIN};
 use serde::Deserialize;
 use uuid::Uuid;
 
 use super::client::EtcdMember;
 use super::server::{member_name, peer_url};
+
+/// How far a recovery advances the generation. The lost majority may have made changes that this host never
+/// learned of, and those must not win a merge if one of its hosts returns.
+const RECOVERY_GENERATION_STEP: u32 = 1_000;
 
 /// An entry in etcd's own member list.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -22,13 +26,16 @@ pub struct ListedMember {
     name: String,
     #[serde(rename = "peerURLs", default)]
     peer_urls: Vec<String>,
+    /// Empty until the member first starts, even if it is one of the initial members.
+    #[serde(rename = "clientURLs", default)]
+    client_urls: Vec<String>,
     #[serde(rename = "isLearner", default)]
     is_learner: bool,
 }
 
 impl ListedMember {
     fn matches(&self, configured: &EtcdMember) -> bool {
-        self.peer_urls.contains(&peer_url(configured))
+        self.peer_urls.contains(&peer_url(configured.address))
     }
 }
 
@@ -78,12 +85,29 @@ pub fn next_change(wanted: &[EtcdMember], current: &[ListedMember]) -> Option<Me
     let missing = wanted
         .iter()
         .find(|configured| !current.iter().any(|member| member.matches(configured)));
-    missing.map(|configured| MemberChange::Add(peer_url(configured)))
+    missing.map(|configured| MemberChange::Add(peer_url(configured.address)))
 }
 
-/// Returns the `--initial-cluster` entries for a joining member, or `None` if etcd has not added it yet.
-pub fn initial_cluster(local: &EtcdMember, current: &[ListedMember]) -> Option<Vec<String>> {
-    current.iter().find(|member| member.matches(local))?;
+/// How a member without data gets into an existing cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum JoinStep {
+    /// The other members have to add it first.
+    Wait,
+    /// It has lost its data, including the votes that it has cast, so it must return under a new member ID.
+    Leave(MemberChange),
+    /// It starts with these `--initial-cluster` entries.
+    Start(Vec<String>),
+}
+
+/// Returns the next step of a member that has no data.
+pub fn join_step(local: &EtcdMember, current: &[ListedMember]) -> JoinStep {
+    match current.iter().find(|member| member.matches(local)) {
+        None => return JoinStep::Wait,
+        Some(listed) if !listed.client_urls.is_empty() => {
+            return JoinStep::Leave(MemberChange::Remove(listed.id.clone()));
+        }
+        Some(_) => {}
+    }
     let entries = current.iter().flat_map(|member| {
         let name = if member.matches(local) {
             member_name(local.number)
@@ -92,7 +116,7 @@ pub fn initial_cluster(local: &EtcdMember, current: &[ListedMember]) -> Option<V
         };
         member.peer_urls.iter().map(move |url| format!("{name}={url}"))
     });
-    Some(entries.collect())
+    JoinStep::Start(entries.collect())
 }
 
 /// Returns the change that removes a member, or `None` if etcd does not list it.
@@ -136,6 +160,36 @@ pub fn with_replaced_member(
     }
 }
 
+/// Returns the configuration in which a store that is too small has grown to three members, if there are enough
+/// `candidates`. Two members would be worse than one: the failure of either would end the quorum.
+pub fn with_added_members(store: &ClusterStoreConfig, candidates: &[Uuid]) -> ClusterStoreConfig {
+    let missing = STORE_HOSTS_MIN.saturating_sub(store.machines.len());
+    let spares = candidates.iter().filter(|host| !store.machines.contains(host));
+    let added: Vec<Uuid> = spares.take(missing).copied().collect();
+    if store.machines.is_empty() || added.is_empty() || added.len() < missing {
+        return store.clone();
+    }
+    ClusterStoreConfig {
+        generation: store.generation.saturating_add(1),
+        since: Some(store.initial_generation()),
+        machines: [store.machines.as_slice(), &added].concat(),
+        joined: [store.joined.as_slice(), &added].concat(),
+    }
+}
+
+/// Returns the configuration of a new, empty store on some of the `survivors`. Former members are preferred,
+/// because they are known to run etcd.
+pub fn recovered_store(lost: &ClusterStoreConfig, mut survivors: Vec<Uuid>) -> ClusterStoreConfig {
+    survivors.sort_by_key(|host| !lost.machines.contains(host));
+    let count = planner::ha::voting_host_count(survivors.len());
+    survivors.truncate(if survivors.len() < count { 1 } else { count });
+    ClusterStoreConfig {
+        generation: lost.generation.saturating_add(RECOVERY_GENERATION_STEP),
+        machines: survivors,
+        ..ClusterStoreConfig::default()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::net::Ipv4Addr;
@@ -144,6 +198,7 @@ mod tests {
 
     fn configured_member(number: u32) -> EtcdMember {
         EtcdMember {
+            host: Uuid::from_u128(number.into()),
             number,
             address: Ipv4Addr::new(10, 77, 0, u8::try_from(number).unwrap()),
             certificate: Vec::new(),
@@ -154,7 +209,8 @@ mod tests {
         ListedMember {
             id: number.to_string(),
             name: member_name(number),
-            peer_urls: vec![peer_url(&configured_member(number))],
+            peer_urls: vec![peer_url(configured_member(number).address)],
+            client_urls: vec!["https://client".to_owned()],
             is_learner,
         }
     }
@@ -191,21 +247,50 @@ mod tests {
     }
 
     #[test]
-    fn initial_cluster_names_joining_member_once_added() {
-        let current = vec![listed_member(1, false), listed_member(2, false)];
-        assert_eq!(initial_cluster(&configured_member(4), &current), None);
-        let unnamed = ListedMember {
+    fn member_without_data_starts_only_under_an_unused_id() {
+        let mut current = vec![listed_member(1, false), listed_member(2, false)];
+        assert_eq!(join_step(&configured_member(4), &current), JoinStep::Wait);
+        let leave = JoinStep::Leave(MemberChange::Remove("2".to_owned()));
+        assert_eq!(join_step(&configured_member(2), &current), leave);
+        current.push(ListedMember {
             name: String::new(),
+            client_urls: Vec::new(),
             ..listed_member(4, true)
+        });
+        let entries = [1, 2, 4].map(|number| format!("machine-{number}=https://10.77.0.{number}:7776"));
+        assert_eq!(
+            join_step(&configured_member(4), &current),
+            JoinStep::Start(entries.to_vec())
+        );
+    }
+
+    fn ids(ids: &[u128]) -> Vec<Uuid> {
+        ids.iter().copied().map(Uuid::from_u128).collect()
+    }
+
+    #[test]
+    fn recovered_store_has_one_member_until_it_can_have_three() {
+        let lost = ClusterStoreConfig {
+            generation: 3,
+            machines: ids(&[1, 2, 3]),
+            ..ClusterStoreConfig::default()
         };
-        let entries = initial_cluster(&configured_member(4), &[current, vec![unnamed]].concat()).unwrap();
-        assert_eq!(entries[0], "machine-1=https://10.77.0.1:7776");
-        assert_eq!(entries[2], "machine-4=https://10.77.0.4:7776");
+        assert_eq!(
+            recovered_store(&lost, ids(&[4, 5, 6, 3])).machines,
+            ids(&[3, 4, 5])
+        );
+        let recovered = recovered_store(&lost, ids(&[4, 3]));
+        assert_eq!(recovered.machines, ids(&[3]));
+        assert!(recovered > with_replaced_member(&lost, Uuid::from_u128(3), Uuid::from_u128(4)));
+        assert_eq!(with_added_members(&recovered, &ids(&[3, 4])), recovered);
+        let grown = with_added_members(&recovered, &ids(&[3, 4, 5, 6]));
+        assert_eq!(grown.machines, ids(&[3, 4, 5]));
+        assert_eq!(grown.initial_generation(), recovered.generation);
+        assert_eq!(with_added_members(&grown, &ids(&[6, 7])), grown);
     }
 
     #[test]
     fn replacement_advances_generation_once() {
-        let ids = |ids: &[u128]| ids.iter().copied().map(Uuid::from_u128).collect::<Vec<_>>();
         let store = ClusterStoreConfig {
             generation: 3,
             machines: ids(&[1, 2, 3]),

@@ -9,27 +9,25 @@
 //! Hosts authenticate with self-signed certificates, as in the cluster network; etcd trusts each one
 //! individually.
 //!
-//! A permanently failed member is [replaced](members) by another host while the store stays available. A
-//! member whose data is missing or corrupt rejoins and copies it from the others.
+//! The cluster configuration says which hosts are members. Each of them [runs its own etcd](local_member)
+//! whatever has become of the others, and the HA leader brings etcd's [member list](members) in line.
 
 mod client;
 mod error;
+mod local_member;
 mod members;
 mod server;
 mod version;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use api::{ClusterConfig, ClusterStoreConfig, PoolMember};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use tokio::sync::Notify;
-use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 pub use self::client::{EtcdClient, StoreContents, TxnCondition, TxnWrite};
@@ -37,27 +35,15 @@ pub use self::error::StoreError;
 pub use self::version::check_installed_etcd;
 
 use self::client::EtcdMember;
-use self::members::{next_change, removal_change, with_rejoined_member, with_replaced_member};
-use self::server::{EtcdConfig, EtcdStatus};
-use crate::cluster::mesh::{ClusterNetwork, EtcdCredentials};
+use self::members::{next_change, recovered_store, with_added_members, with_replaced_member};
+use crate::cluster::mesh::ClusterNetwork;
 use crate::host::HostInfoCache;
 use crate::network::HostSubnet;
-use crate::sys::periodic::Periodic;
 
 /// Subdirectory of the state directory.
 const STORE_DIR: &str = "store";
-const RECONCILE_INTERVAL: Duration = Duration::from_secs(2);
-/// Delay between members' restarts when the trusted certificates change. Restarting all of them together
-/// would lose the quorum.
-const RESTART_STAGGER: Duration = Duration::from_secs(15);
-/// Consecutive exits of the local etcd, while the store is healthy, after which its data is considered
-/// corrupt.
-const EXITS_BEFORE_REJOIN: u32 = 3;
-/// Further exits (about ten minutes) before rejoining again, if the data was not the cause.
-const EXITS_BETWEEN_REJOINS: u32 = 300;
-
-/// How long etcd keeps running after the store is disabled, so that every host receives that change first.
-const DISABLE_GRACE_PERIOD: Duration = Duration::from_secs(10);
+/// Holds the latest generation of the configuration from which etcd's member list was changed.
+const GENERATION_KEY: &str = "generation";
 
 /// This host's view of the cluster store.
 #[derive(Debug, Clone)]
@@ -70,6 +56,17 @@ pub enum StoreStatus {
     Enabled(Arc<EtcdClient>),
 }
 
+/// The state of the store's members, as last checked by this host.
+#[derive(Debug, Clone, Default)]
+pub struct StoreHealth {
+    /// The members that respond and vote. `None` until they have been checked.
+    pub voting: Option<Vec<Uuid>>,
+    /// The current problem with this host's etcd.
+    pub error: Option<String>,
+    /// Whether this host has been a member without a vote for longer than joining takes, while others vote.
+    pub is_failing: bool,
+}
+
 /// Manages this host's etcd member, if any, and its client for the cluster store.
 #[derive(Debug)]
 pub struct ClusterStore {
@@ -77,20 +74,16 @@ pub struct ClusterStore {
     host_info: Arc<HostInfoCache>,
     cluster_network: Arc<ClusterNetwork>,
     status: Mutex<StoreStatus>,
-    /// When the local etcd's arguments became outdated, or when it was last started.
-    pending_since: Mutex<Option<Instant>>,
-    last_error: Mutex<Option<String>>,
-    /// When this host first found the store disabled.
-    disabled_at: Mutex<Option<Instant>>,
-    /// The last generation whose member list etcd has fully applied.
-    applied_generation: AtomicU32,
-    /// Consecutive exits of the local etcd while the store was healthy.
-    exit_count: AtomicU32,
+    health: Mutex<StoreHealth>,
+    /// The members that etcd listed when this host last found nothing to change.
+    applied: Mutex<Vec<EtcdMember>>,
     /// Whether this host's etcd was found to be too old to be a member.
     is_too_old: AtomicBool,
-    /// Whether this host's etcd was found to be at least the minimum version.
-    is_supported: AtomicBool,
     wake: Notify,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl ClusterStore {
@@ -101,24 +94,25 @@ impl ClusterStore {
             host_info: Arc::clone(cluster_network.host_info()),
             cluster_network: Arc::clone(cluster_network),
             status: Mutex::new(StoreStatus::Unknown(None)),
-            pending_since: Mutex::default(),
-            last_error: Mutex::default(),
-            disabled_at: Mutex::default(),
-            applied_generation: AtomicU32::new(0),
-            exit_count: AtomicU32::new(0),
+            health: Mutex::default(),
+            applied: Mutex::default(),
             is_too_old: AtomicBool::new(false),
-            is_supported: AtomicBool::new(false),
             wake: Notify::new(),
         }
     }
 
-    fn lock_status(&self) -> MutexGuard<'_, StoreStatus> {
-        self.status.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the status as of the last pass.
     pub fn current_status(&self) -> StoreStatus {
-        self.lock_status().clone()
+        lock(&self.status).clone()
+    }
+
+    pub fn health(&self) -> StoreHealth {
+        lock(&self.health).clone()
+    }
+
+    /// Returns whether this host's etcd is too old to be a member, so that the host can only be a client.
+    pub fn is_client_only(&self) -> bool {
+        self.is_too_old.load(Ordering::Relaxed)
     }
 
     /// Sets the hosts that run etcd. An empty list disables the store.
@@ -184,6 +178,40 @@ impl ClusterStore {
         Ok(())
     }
 
+    /// Adds some of the `candidates` to a store that a recovery has left with too few members.
+    pub fn add_members(&self, candidates: &[Uuid]) -> Result<(), StoreError> {
+        let pool = self.host_info.cluster_config()?;
+        let mut candidates = candidates.to_vec();
+        candidates.retain(|host| to_etcd_member(&pool, *host).is_ok());
+        self.update_config(|before| with_added_members(before, &candidates))
+            .map(drop)
+    }
+
+    /// Removes the `failed` hosts from the pool, and replaces the store with an empty one on the `survivors`.
+    /// The caller must have made sure that the old store can no longer reach a quorum.
+    ///
+    /// # Errors
+    /// Fails if no survivor is on the cluster network.
+    pub fn recover(&self, failed: &[Uuid], mut survivors: Vec<Uuid>) -> Result<(), StoreError> {
+        let pool = self.host_info.cluster_config()?;
+        to_etcd_member(&pool, self.host_info.current().id)?;
+        survivors.retain(|host| to_etcd_member(&pool, *host).is_ok());
+        self.host_info.update_cluster_config(|current| {
+            let mut pool = current.clone();
+            for member in pool
+                .members
+                .iter_mut()
+                .filter(|member| !member.left && failed.contains(&member.machine))
+            {
+                (member.left, member.generation) = (true, member.generation.saturating_add(1));
+            }
+            pool.store = pool.store.map(|lost| recovered_store(&lost, survivors));
+            pool
+        })?;
+        self.wake.notify_one();
+        Ok(())
+    }
+
     /// Brings etcd's member list in line with the configuration. Makes one change per call, because each
     /// needs a quorum.
     ///
@@ -191,234 +219,48 @@ impl ClusterStore {
     /// Fails if etcd is unreachable or not ready for the next change.
     pub async fn reconcile_members(&self) -> Result<(), StoreError> {
         let pool = self.host_info.cluster_config()?;
-        let changed = pool.store.as_ref().filter(|store| store.since.is_some());
-        let (Some(store), StoreStatus::Enabled(client)) = (changed, self.current_status()) else {
+        let store = pool.store.as_ref().filter(|store| !store.machines.is_empty());
+        let (Some(store), StoreStatus::Enabled(client)) = (store, self.current_status()) else {
             return Ok(());
         };
-        if self.applied_generation.load(Ordering::Relaxed) == store.generation {
+        let wanted = etcd_members(&pool, store);
+        let do_all_vote = self
+            .health()
+            .voting
+            .is_some_and(|voting| voting.len() == wanted.len());
+        if do_all_vote && *lock(&self.applied) == wanted {
             return Ok(());
         }
-        let wanted: Result<Vec<EtcdMember>, StoreError> = (store.machines.iter())
-            .map(|host| to_etcd_member(&pool, *host))
-            .collect();
-        if let Some(change) = next_change(&wanted?, &client.list_members().await?) {
-            return client.change_members(&change).await;
+        match next_change(&wanted, &client.list_members().await?) {
+            Some(change) if claim_generation(&client, store.generation).await? => {
+                client.change_members(&change).await?
+            }
+            Some(_) => {}
+            None => *lock(&self.applied) = wanted,
         }
-        self.applied_generation.store(store.generation, Ordering::Relaxed);
         Ok(())
     }
+}
 
-    /// Reconciles this host's etcd until `cancel` fires. The etcd process outlives the agent.
-    pub async fn run(self: Arc<Self>, cancel: CancellationToken) {
-        let mut schedule = Periodic::fixed_delay(RECONCILE_INTERVAL, &cancel);
-        while schedule.next_pass_or(self.wake.notified()).await
-            && let Some(result) = cancel.run_until_cancelled(self.reconcile()).await
-        {
-            let status = result.unwrap_or_else(|error| StoreStatus::Unknown(Some(error.to_api().message)));
-            if let StoreStatus::Unknown(Some(reason)) = &status {
-                tracing::debug!(reason, "cluster store is not available yet");
-            }
-            *self.lock_status() = status;
-        }
-    }
+/// Records that the member list follows this generation of the configuration. Returns false if it already follows
+/// a later one: a host that has been away would otherwise remove the members that have joined since.
+async fn claim_generation(client: &EtcdClient, generation: u32) -> Result<bool, StoreError> {
+    let (_, contents) = client.transact(&[], &[]).await?;
+    let condition = match contents.get(GENERATION_KEY) {
+        Some(entry) if entry.value.parse().is_ok_and(|latest: u32| latest > generation) => return Ok(false),
+        Some(entry) => TxnCondition::Unchanged(GENERATION_KEY, entry.revision),
+        None => TxnCondition::Absent(GENERATION_KEY),
+    };
+    let write = TxnWrite::Put(GENERATION_KEY, generation.to_string());
+    Ok(client.transact(&[condition], &[write]).await?.0)
+}
 
-    fn disabled_at(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.disabled_at.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    async fn reconcile(&self) -> Result<StoreStatus, StoreError> {
-        let (local_host, pool) = (self.host_info.current().id, self.host_info.cluster_config()?);
-        let wanted = pool.store.as_ref().filter(|store| !store.machines.is_empty());
-        let Some(wanted) = wanted else {
-            self.is_too_old.store(false, Ordering::Relaxed);
-            self.is_supported.store(false, Ordering::Relaxed);
-            *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = None;
-            let disabled_at = *self.disabled_at().get_or_insert_with(Instant::now);
-            // A host that has not received the change yet would lose its quorum and fence its instances.
-            let is_in_grace_period =
-                pool.active_members().count() > 1 && disabled_at.elapsed() < DISABLE_GRACE_PERIOD;
-            if !is_in_grace_period {
-                server::remove(&self.dir).await?;
-            }
-            return Ok(StoreStatus::None);
-        };
-        *self.disabled_at() = None;
-        let host_name = pool
-            .member(local_host)
-            .map_or_else(String::new, |member| member.name.clone());
-        let credentials = (self.cluster_network.etcd_credentials()).ok_or_else(|| StoreError::NotJoined {
-            host: host_name.clone(),
-        })?;
-        // Skip members that have left the pool; the rest may still form a quorum.
-        let resolved = wanted
-            .machines
-            .iter()
-            .filter_map(|host| to_etcd_member(&pool, *host).ok());
-        let etcd_members: Vec<EtcdMember> = resolved.collect();
-        let all_resolved = etcd_members.len() == wanted.machines.len();
-        if !wanted.machines.contains(&local_host) {
-            *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = None;
-            server::remove(&self.dir).await?;
-        } else if all_resolved {
-            // A local failure is only recorded, because the other members may still respond.
-            let local_result = async {
-                self.require_supported_etcd(&host_name).await?;
-                let is_new = wanted.joined.contains(&local_host)
-                    && !server::has_data(&self.dir, wanted.initial_generation());
-                let initial_cluster = if is_new {
-                    self.initial_cluster(&credentials, &etcd_members).await?
-                } else {
-                    Vec::new()
-                };
-                let config = EtcdConfig {
-                    generation: wanted.initial_generation(),
-                    pool_id: pool.id.to_string(),
-                    credentials: &credentials,
-                    members: &etcd_members,
-                    initial_cluster,
-                    trusted_certificates: pool.active_members().filter_map(decode_certificate).collect(),
-                };
-                self.ensure_running(&config).await
-            };
-            *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = match local_result.await {
-                Ok(problem) => problem,
-                Err(error) => Some(error.to_api().message),
-            };
-        }
-        self.status_with_client(&credentials, etcd_members)
-    }
-
-    /// Installs etcd and rejects an unsupported version before this host bootstraps or joins the store.
-    async fn require_supported_etcd(&self, host: &str) -> Result<(), StoreError> {
-        if self.is_supported.load(Ordering::Relaxed) {
-            return Ok(());
-        }
-        server::install().await?;
-        let checked = check_installed_etcd(host).await;
-        self.is_supported.store(checked.is_ok(), Ordering::Relaxed);
-        self.is_too_old.store(checked.is_err(), Ordering::Relaxed);
-        checked
-    }
-
-    /// Returns the initial cluster for joining the existing store. Fails until the other members have added
-    /// this host.
-    async fn initial_cluster(
-        &self,
-        credentials: &EtcdCredentials,
-        etcd_members: &[EtcdMember],
-    ) -> Result<Vec<String>, StoreError> {
-        let client = EtcdClient::new(credentials, etcd_members.to_vec())?;
-        let versions = version::installed().await.zip(client.cluster_version().await?);
-        let outdated = versions.filter(|(local, cluster)| local < cluster);
-        self.is_too_old.store(outdated.is_some(), Ordering::Relaxed);
-        if let Some((local, cluster)) = outdated {
-            return Err(StoreError::OlderThanCluster { local, cluster });
-        }
-        let members = client.list_members().await?;
-        let local = etcd_members
-            .iter()
-            .find(|etcd_member| etcd_member.address == credentials.address);
-        local
-            .and_then(|local| members::initial_cluster(local, &members))
-            .ok_or(StoreError::NotAdded)
-    }
-
-    /// Returns whether this host's etcd is too old to be a member, so that the host can only be a client.
-    pub fn is_client_only(&self) -> bool {
-        self.is_too_old.load(Ordering::Relaxed)
-    }
-
-    /// Leaves and rejoins the store if the local etcd keeps exiting. Returns whether this host has left.
-    ///
-    /// The local data is deleted only after a quorum has agreed, and that quorum holds everything this member
-    /// had.
-    async fn rejoin(&self, config: &EtcdConfig<'_>) -> Result<bool, StoreError> {
-        let local =
-            (config.members.iter()).find(|etcd_member| etcd_member.address == config.credentials.address);
-        let (Some(local), StoreStatus::Enabled(client)) = (local, self.current_status()) else {
-            return Ok(false);
-        };
-        if client.transact(&[], &[]).await.is_err() {
-            return Ok(false);
-        }
-        let exit_count = self.exit_count.load(Ordering::Relaxed).wrapping_add(1);
-        let is_due = exit_count % EXITS_BETWEEN_REJOINS == EXITS_BEFORE_REJOIN;
-        if is_due {
-            tracing::warn!(
-                output = server::log_tail(&self.dir),
-                "etcd keeps exiting; rejoining the cluster store to copy its data from the other members"
-            );
-            if let Some(change) = removal_change(local, &client.list_members().await?) {
-                client.change_members(&change).await?;
-            }
-            self.update_config(|before| with_rejoined_member(before, self.host_info.current().id))?;
-            server::remove(&self.dir).await?;
-        }
-        self.exit_count.store(exit_count, Ordering::Relaxed);
-        Ok(is_due)
-    }
-
-    /// Returns the current problem with this host's etcd, if any.
-    pub fn last_error(&self) -> Option<String> {
-        self.last_error
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
-    }
-
-    /// Starts or restarts the local etcd as needed. Returns a description of the problem if it has exited.
-    async fn ensure_running(&self, config: &EtcdConfig<'_>) -> Result<Option<String>, StoreError> {
-        match server::status(&self.dir, config) {
-            EtcdStatus::UpToDate => {
-                *self.pending_since() = None;
-                self.exit_count.store(0, Ordering::Relaxed);
-                return Ok(None);
-            }
-            EtcdStatus::Outdated => {
-                let outdated_at = *self.pending_since().get_or_insert_with(Instant::now);
-                let index = (config.members.iter())
-                    .position(|etcd_member| etcd_member.address == config.credentials.address);
-                let position = u32::try_from(index.unwrap_or_default()).unwrap_or_default();
-                if outdated_at.elapsed() < RESTART_STAGGER * position {
-                    return Ok(None);
-                }
-            }
-            EtcdStatus::Stopped => {}
-        }
-        // If the previous pass started etcd, it has exited since.
-        let started_at = self.pending_since().replace(Instant::now());
-        let has_exited = started_at.is_some_and(|at| at.elapsed() < RECONCILE_INTERVAL * 3);
-        let problem =
-            has_exited.then(|| format!("etcd exited unexpectedly: {}", server::log_tail(&self.dir)));
-        if has_exited && self.rejoin(config).await? {
-            return Ok(problem);
-        }
-        tracing::info!(dir = %self.dir.display(), "starting etcd");
-        server::start(&self.dir, config).await?;
-        Ok(problem)
-    }
-
-    fn pending_since(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.pending_since.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns a status with a client for these members, reusing the current client if members and
-    /// credentials are unchanged.
-    fn status_with_client(
-        &self,
-        credentials: &EtcdCredentials,
-        etcd_members: Vec<EtcdMember>,
-    ) -> Result<StoreStatus, StoreError> {
-        if let StoreStatus::Enabled(client) = &*self.lock_status()
-            && client.matches(credentials, &etcd_members)
-        {
-            return Ok(StoreStatus::Enabled(Arc::clone(client)));
-        }
-        Ok(StoreStatus::Enabled(Arc::new(EtcdClient::new(
-            credentials,
-            etcd_members,
-        )?)))
-    }
+/// Returns the store's members that are still on the cluster network. The others are vacancies.
+fn etcd_members(pool: &ClusterConfig, store: &ClusterStoreConfig) -> Vec<EtcdMember> {
+    let hosts = store.machines.iter();
+    hosts
+        .filter_map(|host| to_etcd_member(pool, *host).ok())
+        .collect()
 }
 
 /// Decodes a member's etcd certificate, or returns `None` if it is missing or malformed.
@@ -440,6 +282,7 @@ fn to_etcd_member(pool: &ClusterConfig, host: Uuid) -> Result<EtcdMember, StoreE
         host: member.map_or_else(|| "a host".to_owned(), |member| member.name.clone()),
     };
     Ok(EtcdMember {
+        host,
         number: member.ok_or_else(not_joined)?.number,
         address: HostSubnet::for_host(pool, host)
             .ok_or_else(not_joined)?

@@ -2,6 +2,7 @@
 //! any other etcd on the host.
 
 use std::fs;
+use std::net::Ipv4Addr;
 use std::num::NonZeroU64;
 use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
@@ -12,14 +13,15 @@ use rustix::thread::set_current_timer_slack;
 use sha2::{Digest as _, Sha256};
 
 use super::StoreError;
-use super::client::EtcdMember;
 use crate::cluster::mesh::EtcdCredentials;
 use crate::host::hex;
 use crate::hypervisor::cap_log;
 use crate::network::command::is_installed;
 use crate::network::{ETCD_CLIENT_PORT, ETCD_PEER_PORT};
 use crate::sys::daemon::{Daemon, detached_command, last_log_line};
-use crate::sys::fs::{create_private_dir, file_error, remove_dir_if_exists, remove_file_if_exists};
+use crate::sys::fs::{
+    create_private_dir, file_error, remove_dir_if_exists, remove_file_if_exists, write_atomic,
+};
 use crate::sys::packages::PackagedProgram;
 use crate::sys::users;
 
@@ -36,7 +38,7 @@ const DATA_DIR: &str = "data";
 const INITIAL_CLUSTER_FILE: &str = "began";
 /// Settings passed in the environment: a version that has dropped one ignores the variable, whereas it would
 /// reject a flag.
-const ENVIRONMENT: [(&str, &str); 6] = [
+const ENVIRONMENT: [(&str, &str); 8] = [
     // An almost idle etcd spends a third of its CPU time on wake-ups: threads looking for work, and a backend
     // commit ten times a second. Agreed writes still reach the write-ahead log immediately.
     ("GOMAXPROCS", "1"),
@@ -47,6 +49,10 @@ const ENVIRONMENT: [(&str, &str); 6] = [
     // etcd logs a warning for every request to its own gateway.
     ("ETCD_LOG_LEVEL", "error"),
     ("ETCD_AUTO_COMPACTION_MODE", "periodic"),
+    ("ETCD_AUTO_COMPACTION_RETENTION", "1h"),
+    // Bounds the log that a restart reads, during which a store with a failed member has no quorum. The default
+    // since 3.6.
+    ("ETCD_SNAPSHOT_COUNT", "10000"),
 ];
 /// Timer slack for the etcd process. After each wake-up, a Go runtime thread polls every 20 µs for a while,
 /// which is a third of an idle etcd's CPU time. Source: prctl(2), `PR_SET_TIMERSLACK`.
@@ -61,12 +67,32 @@ pub struct EtcdConfig<'a> {
     pub pool_id: String,
     /// This member's certificate and key.
     pub credentials: &'a EtcdCredentials,
-    /// All members, including this one.
-    pub members: &'a [EtcdMember],
-    /// The `name=url` entries of the existing cluster to join; empty when bootstrapping a new one.
-    pub initial_cluster: Vec<String>,
+    /// This host's member number in the pool.
+    pub number: u32,
     /// The certificates of all hosts that may connect, in DER format.
     pub trusted_certificates: Vec<Vec<u8>>,
+}
+
+/// The members that etcd starts with if it has no data, as `name=url` entries.
+#[derive(Debug)]
+pub enum InitialCluster {
+    /// A cluster to bootstrap. Every member must be given the same entries.
+    New(Vec<String>),
+    Existing(Vec<String>),
+}
+
+impl InitialCluster {
+    /// Renders the arguments, one per line.
+    fn arguments(&self) -> String {
+        let (entries, state) = match self {
+            Self::New(entries) => (entries, "new"),
+            Self::Existing(entries) => (entries, "existing"),
+        };
+        format!(
+            "--initial-cluster={}\n--initial-cluster-state={state}",
+            entries.join(",")
+        )
+    }
 }
 
 fn daemon(dir: &Path) -> Daemon {
@@ -78,6 +104,8 @@ fn daemon(dir: &Path) -> Daemon {
 pub enum EtcdStatus {
     /// Running with the desired arguments.
     UpToDate,
+    /// Running with the desired arguments, except that it also trusts hosts that have left the pool.
+    TrustsFormerHosts,
     /// Running with other arguments.
     Outdated,
     /// Not running.
@@ -87,10 +115,25 @@ pub enum EtcdStatus {
 /// Returns the state of the local etcd. Also caps the size of its log.
 pub fn status(dir: &Path, config: &EtcdConfig<'_>) -> EtcdStatus {
     cap_log(&log_path(dir));
-    match daemon(dir).cmdline() {
-        None => EtcdStatus::Stopped,
-        Some(cmdline) if cmdline.ends_with(&build_arguments(dir, config)) => EtcdStatus::UpToDate,
-        Some(_) => EtcdStatus::Outdated,
+    let Some(cmdline) = daemon(dir).cmdline() else {
+        return EtcdStatus::Stopped;
+    };
+    let bundle = cmdline
+        .iter()
+        .find_map(|argument| argument.strip_prefix("--trusted-ca-file="));
+    let Some(bundle) = bundle.filter(|bundle| cmdline.ends_with(&build_arguments(dir, config, bundle)))
+    else {
+        return EtcdStatus::Outdated;
+    };
+    if bundle == trust_bundle_name(config) {
+        return EtcdStatus::UpToDate;
+    }
+    let trusted =
+        fs::read_to_string(dir.join(config.generation.to_string()).join(bundle)).unwrap_or_default();
+    if (config.trusted_certificates.iter()).all(|der| trusted.contains(&pem("CERTIFICATE", der))) {
+        EtcdStatus::TrustsFormerHosts
+    } else {
+        EtcdStatus::Outdated
     }
 }
 
@@ -101,14 +144,18 @@ pub async fn install() -> Result<(), StoreError> {
         .map_err(|reason| StoreError::NotInstalled { reason })
 }
 
-/// Starts etcd, stopping any running process first.
+/// Starts etcd, stopping any running process first. `initial_cluster` is required unless it [has data](has_data).
 ///
 /// # Errors
 /// Fails if etcd cannot be installed or spawned.
-pub async fn start(dir: &Path, config: &EtcdConfig<'_>) -> Result<(), StoreError> {
+pub async fn start(
+    dir: &Path,
+    config: &EtcdConfig<'_>,
+    initial_cluster: Option<&InitialCluster>,
+) -> Result<(), StoreError> {
     install().await?;
     daemon(dir).stop().await;
-    let generation_dir = prepare_dir(dir, config)?;
+    let generation_dir = prepare_dir(dir, config, initial_cluster)?;
     // Run etcd without privileges. It inherits its directory as the working directory, because only root can
     // traverse the parents.
     let mut command = detached_command(&log_path(dir))?;
@@ -125,11 +172,10 @@ pub async fn start(dir: &Path, config: &EtcdConfig<'_>) -> Result<(), StoreError
     }
     command
         .arg(ETCD.path())
-        .args(build_arguments(dir, config))
+        .args(build_arguments(dir, config, &trust_bundle_name(config)))
         .current_dir(generation_dir)
         .env_clear()
-        .envs(ENVIRONMENT)
-        .env("ETCD_AUTO_COMPACTION_RETENTION", "1h");
+        .envs(ENVIRONMENT);
     // A child inherits the timer slack of the spawning thread. Failing to set it only costs CPU time.
     let _best_effort = set_current_timer_slack(NonZeroU64::new(TIMER_SLACK_NS));
     let started = daemon(dir).start(command);
@@ -155,40 +201,30 @@ fn log_path(dir: &Path) -> PathBuf {
     dir.join("log")
 }
 
-/// Returns whether etcd has a data directory for this generation.
+/// Returns whether etcd has a write-ahead log for this generation, which it creates once it has become a member.
 pub fn has_data(dir: &Path, generation: u32) -> bool {
-    dir.join(generation.to_string()).join(DATA_DIR).exists()
+    dir.join(generation.to_string())
+        .join(DATA_DIR)
+        .join("member/wal")
+        .exists()
 }
 
-/// Renders the initial cluster arguments, one per line.
-fn initial_cluster_arguments(config: &EtcdConfig<'_>) -> String {
-    let entries = config.members.iter();
-    let entries = entries.map(|member| format!("{}={}", member_name(member.number), peer_url(member)));
-    let (members, state) = if config.initial_cluster.is_empty() {
-        (entries.collect::<Vec<_>>().join(","), "new")
-    } else {
-        (config.initial_cluster.join(","), "existing")
-    };
-    format!("--initial-cluster={members}\n--initial-cluster-state={state}")
-}
-
-/// Returns the URL at which other members reach this one.
-pub fn peer_url(member: &EtcdMember) -> String {
-    format!("https://{}:{ETCD_PEER_PORT}", member.address)
+/// Returns the URL at which other members reach the one with this address.
+pub fn peer_url(address: Ipv4Addr) -> String {
+    format!("https://{address}:{ETCD_PEER_PORT}")
 }
 
 /// Builds etcd's command line. File names are relative to the generation's directory.
-fn build_arguments(dir: &Path, config: &EtcdConfig<'_>) -> Vec<String> {
+fn build_arguments(dir: &Path, config: &EtcdConfig<'_>, trust_bundle: &str) -> Vec<String> {
     let address = config.credentials.address;
     let client_url = format!("https://{address}:{ETCD_CLIENT_PORT}");
-    let peer_address = format!("https://{address}:{ETCD_PEER_PORT}");
-    let initial_arguments =
-        fs::read_to_string(dir.join(config.generation.to_string()).join(INITIAL_CLUSTER_FILE));
-    let initial_arguments = initial_arguments.unwrap_or_else(|_| initial_cluster_arguments(config));
-    let local = config.members.iter().find(|member| member.address == address);
-    let local = local.map_or_else(String::new, |member| member_name(member.number));
-    let trust_bundle = trust_bundle_name(config);
-    let mut arguments = vec![format!("--name={local}"), format!("--data-dir={DATA_DIR}")];
+    let peer_address = peer_url(address);
+    let initial_arguments = dir.join(config.generation.to_string()).join(INITIAL_CLUSTER_FILE);
+    let initial_arguments = fs::read_to_string(initial_arguments).unwrap_or_default();
+    let mut arguments = vec![
+        format!("--name={}", member_name(config.number)),
+        format!("--data-dir={DATA_DIR}"),
+    ];
     arguments.extend(initial_arguments.lines().map(str::to_owned));
     arguments.extend([
         format!("--initial-cluster-token={}-{}", config.pool_id, config.generation),
@@ -228,7 +264,11 @@ fn trust_bundle_name(config: &EtcdConfig<'_>) -> String {
 }
 
 /// Prepares this generation's directory, removes those of other generations, and returns its path.
-fn prepare_dir(dir: &Path, config: &EtcdConfig<'_>) -> Result<PathBuf, StoreError> {
+fn prepare_dir(
+    dir: &Path,
+    config: &EtcdConfig<'_>,
+    initial_cluster: Option<&InitialCluster>,
+) -> Result<PathBuf, StoreError> {
     create_private_dir(dir)?;
     let generation_dir = dir.join(config.generation.to_string());
     for entry in fs::read_dir(dir).map_err(file_error("read", dir))?.flatten() {
@@ -238,10 +278,25 @@ fn prepare_dir(dir: &Path, config: &EtcdConfig<'_>) -> Result<PathBuf, StoreErro
     }
     create_private_dir(&generation_dir)?;
     let data = generation_dir.join(DATA_DIR);
-    let is_new = !data.exists();
-    if is_new {
-        let path = generation_dir.join(INITIAL_CLUSTER_FILE);
-        fs::write(&path, initial_cluster_arguments(config)).map_err(file_error("write", &path))?;
+    if let Some(initial_cluster) = initial_cluster {
+        // Leftovers of a start that failed would keep etcd from bootstrapping.
+        remove_dir_if_exists(&data)?;
+        write_atomic(
+            &generation_dir.join(INITIAL_CLUSTER_FILE),
+            initial_cluster.arguments().as_bytes(),
+        )?;
+    }
+    for entry in fs::read_dir(&generation_dir)
+        .map_err(file_error("read", &generation_dir))?
+        .flatten()
+    {
+        if entry
+            .path()
+            .extension()
+            .is_some_and(|extension| extension == "pem")
+        {
+            remove_file_if_exists(&entry.path())?;
+        }
     }
     create_private_dir(&data)?;
     // Root owns everything but the data directory: etcd reads the files through its group and cannot replace
@@ -255,7 +310,7 @@ fn prepare_dir(dir: &Path, config: &EtcdConfig<'_>) -> Result<PathBuf, StoreErro
     };
     if let Some((uid, gid)) = user {
         grant_to_etcd(&generation_dir, 0o750)?;
-        if is_new {
+        if initial_cluster.is_some() {
             chown(&data, Some(uid), Some(gid)).map_err(file_error("change the owner of", &data))?;
         }
     }
@@ -277,7 +332,6 @@ fn prepare_dir(dir: &Path, config: &EtcdConfig<'_>) -> Result<PathBuf, StoreErro
     ];
     for (name, text) in files {
         let path = generation_dir.join(name);
-        remove_file_if_exists(&path)?;
         fs::write(&path, text).map_err(file_error("write", &path))?;
         grant_to_etcd(&path, 0o640)?;
     }

@@ -106,6 +106,7 @@ impl HealthMonitor {
             .as_ref()
             .map(|failover| failover.unreachable_hosts());
         let mut replication = self.replication.clone();
+        let mut voters = self.failover.as_ref().map(|failover| failover.problems());
         let mut ups = self.ups.clone();
         let mut schedule = Periodic::fixed_rate(CHECK_INTERVAL, &cancel);
         loop {
@@ -114,6 +115,7 @@ impl HealthMonitor {
                     () = self.notifier.target_changed() => {}
                     () = changed(&mut unreachable_hosts) => {}
                     () = changed(&mut replication) => {}
+                    () = changed(&mut voters) => {}
                     () = changed(&mut ups) => {}
                 }
             };
@@ -155,7 +157,7 @@ impl HealthMonitor {
                     [backups.problems(), backups.restore_test_problems()].concat()
                 }),
                 unreachable_hosts: latest(&mut unreachable_hosts),
-                replication: latest(&mut replication),
+                replication: [latest(&mut replication), latest(&mut voters)].concat(),
                 ups: latest(&mut ups),
                 unreadable_instances: self.registry.quarantined_rows().len(),
                 damaged_state_files,

@@ -151,6 +151,8 @@ fn summary(problem: &Problem) -> String {
         Problem::ReplicationFailing { host, .. } => format!("replication to {} is failing", sanitize(host)),
         Problem::ReplicationLate { host, .. } => format!("replication to {} is late", sanitize(host)),
         Problem::HaUnavailable { .. } => "high availability is not working".to_owned(),
+        Problem::HaVotersMissing { .. } => "high availability has too few voting hosts".to_owned(),
+        Problem::HaVoterFailing { .. } => "this voting host does not vote".to_owned(),
         Problem::Unknown => "something needs attention".to_owned(),
     }
 }
@@ -248,6 +250,8 @@ pub fn describe_problem(problem: &Problem) -> String {
         Problem::HaUnavailable { cause, instances } => {
             format!("If this host fails, HA cannot restart {}: {}.", list_names(instances), describe_obstacle(*cause))
         }
+        Problem::HaVotersMissing { voters } => format!("It has {voters} of 3, so the failure of one ends the quorum. Add hosts to the pool."),
+        Problem::HaVoterFailing { reason } => format!("The pool may not survive a host failure. Cause: {}.", sanitize(reason)),
         Problem::Unknown => String::new(),
     };
     format!("{heading}. {details}")
