@@ -43,6 +43,7 @@ use crate::monitoring::metrics::run_recorder;
 use crate::monitoring::notifications::Notifier;
 use crate::monitoring::prometheus::listener::MetricsListener;
 use crate::network::PoolNetwork;
+use crate::replacement::ReplacementCoordinator;
 use crate::replication::{ReplicaStore, ReplicationManager};
 use crate::scheduler::auto_balance::AutoBalancer;
 use crate::scheduler::executor::PlanExecutor;
@@ -428,6 +429,14 @@ fn build_api_state(
     let api = server::ApiState {
         audit: AuditLog::new(state_dir),
         updates: UpdateCoordinator::open(state_dir, updater, &pool_view, &replication, &plan_executor),
+        replacements: ReplacementCoordinator::open(
+            &config.paths,
+            &replication,
+            &pool_view,
+            &plan_executor,
+            &ha,
+            &backups,
+        ),
         ups: UpsMonitor::open(state_dir, &ha, &events),
         exports: ExportManager::open(state_dir, &instances, &images, (tasks, stop)),
         backup_browser: BackupBrowser::new(&backups, tasks, stop),
@@ -496,6 +505,7 @@ fn spawn_background_tasks(
     tasks.spawn(Arc::clone(&api.replication).run_image_gc(stop.clone()));
     tasks.spawn(Arc::clone(&api.plan_executor).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.updates).run(stop.clone()));
+    tasks.spawn(Arc::clone(&api.replacements).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.ups).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.services).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.backups).run(stop.clone()));

@@ -20,6 +20,7 @@ pub mod hypervisor;
 pub mod images;
 mod monitoring;
 pub mod network;
+mod replacement;
 mod replication;
 mod scheduler;
 pub mod server;

@@ -14,7 +14,7 @@ use std::fs;
 use std::path::Path;
 
 /// The agent's top-level modules. Each may import only those before it.
-const DOMAINS: [&str; 22] = [
+const DOMAINS: [&str; 23] = [
     "sys",
     "state",
     "storage",
@@ -31,6 +31,7 @@ const DOMAINS: [&str; 22] = [
     "ha",
     "scheduler",
     "updates",
+    "replacement",
     "ups",
     "services",
     "monitoring",

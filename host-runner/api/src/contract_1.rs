@@ -248,6 +248,10 @@ impl Contract1Response for crate::RollingUpdate {
     fn to_contract_1(_answer: &mut Value) {}
 }
 
+impl Contract1Response for crate::ReplacementPreview {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
 impl Contract1Response for crate::UpdatePreview {
     fn to_contract_1(_answer: &mut Value) {}
 }
@@ -551,6 +555,7 @@ fn downgrade_error_code(code: ErrorCode) -> ErrorCode {
         | ErrorCode::CephFailed
         | ErrorCode::MountFailed
         | ErrorCode::UpdateFailed
+        | ErrorCode::ReplacementFailed
         | ErrorCode::UpsFailed
         | ErrorCode::BackupFailed
         | ErrorCode::ImportFailed

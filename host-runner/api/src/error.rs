@@ -125,6 +125,9 @@ pub enum ErrorCode {
     /// A rolling update cannot start or continue. Details: `why` and, as applicable, `host`, `instances` (names)
     /// and `reason`.
     UpdateFailed,
+    /// A host replacement or a quorum recovery cannot start or continue. Details: `why` and, as applicable, `host`,
+    /// `instances` (names) and `reason`.
+    ReplacementFailed,
     /// The UPS cannot be read, or would shut the host down at once. Details: `why` (`unreachable`, `unknown_ups`,
     /// `access_denied`, `no_data`, `protocol` or `critical`).
     UpsFailed,
@@ -196,6 +199,7 @@ impl ErrorCode {
             | Self::DiskMoveFailed
             | Self::PowerFailed
             | Self::UpdateFailed
+            | Self::ReplacementFailed
             | Self::UpsFailed
             | Self::LinkFailed
             | Self::NoNetwork

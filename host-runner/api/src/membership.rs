@@ -73,6 +73,7 @@ impl ClusterConfig {
             // A host discards its keys when it leaves.
             link: None,
             asleep: None,
+            replaced_at: None,
         };
         self.with_member(joined)
     }

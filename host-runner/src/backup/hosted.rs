@@ -15,7 +15,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use api::{HostedRepository, Mib};
+use api::{ApiError, ErrorCode, HostedRepository, Mib};
 use axum::body::{Body, Bytes};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -64,6 +64,19 @@ pub enum HostedRepositoryError {
     File(#[from] FileError),
     #[error(transparent)]
     BlockingTask(#[from] BlockingTaskError),
+}
+
+impl HostedRepositoryError {
+    pub fn to_api(&self) -> ApiError {
+        let code = match self {
+            Self::TooLarge { .. } => ErrorCode::BodyTooLarge,
+            Self::InsufficientSpace => ErrorCode::DiskFull,
+            Self::BadUpload => ErrorCode::MalformedRequest,
+            Self::File(error) => return error.to_api(),
+            Self::BlockingTask(_) => ErrorCode::Internal,
+        };
+        ApiError::new(code, self.to_string())
+    }
 }
 
 /// A byte range of a file, as a response body.
@@ -130,6 +143,12 @@ impl HostedRepositories {
             }
         };
         self.owners().into_iter().map(describe).collect()
+    }
+
+    /// Returns whether a repository has a file.
+    pub(super) async fn contains(&self, owner: Uuid, file: &ResticFile) -> bool {
+        let path = self.owner_dir(owner).join("repository").join(&file.path);
+        tokio::fs::try_exists(path).await.unwrap_or(false)
     }
 
     /// Reads the encrypted cluster metadata that host `owner` stored next to its repository.

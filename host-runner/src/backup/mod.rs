@@ -26,6 +26,7 @@ mod diagnostics;
 mod error;
 mod group_firewall;
 mod hosted;
+mod hosted_copy;
 mod integrity;
 mod integrity_state;
 mod job_registry;

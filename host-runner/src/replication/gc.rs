@@ -82,6 +82,7 @@ impl ReplicationManager {
 
     async fn collect_replica(&self, id: Uuid) -> Result<(), ReplicationError> {
         let metadata = self.replicas.get(id).filter(|metadata| !metadata.is_backup);
+        let was_deleted = metadata.as_ref().is_some_and(|metadata| metadata.is_deleted);
         let Some(version) = metadata.and_then(|metadata| metadata.data_version()) else {
             return Ok(());
         };
@@ -97,7 +98,11 @@ impl ReplicationManager {
             instance.lineage.clone_from(&version.lineage);
         }
         let verdict = evaluate_replica(&version, self.host_id(), &report);
-        if verdict == ReplicaVerdict::Keep {
+        // Recorded now, because the owner can no longer be asked when a failed host is replaced. An owner that knows
+        // a later claim has handed the instance on.
+        let is_handed_on = report.latest.is_some_and(|latest| latest.host != owner);
+        let is_deleted = report.instance.is_none() && !is_handed_on;
+        if verdict == ReplicaVerdict::Keep && is_deleted == was_deleted {
             return Ok(());
         }
         let lock = self.replicas.lock_replica(id).await;
@@ -107,6 +112,16 @@ impl ReplicationManager {
             .get(id)
             .filter(|metadata| metadata.data_version().as_ref() == Some(&version))
         {
+            Some(metadata) if verdict == ReplicaVerdict::Keep => {
+                let (store, metadata) = (
+                    self.replicas.clone(),
+                    ReplicaMetadata {
+                        is_deleted,
+                        ..metadata
+                    },
+                );
+                Ok(spawn_blocking_thread(move || store.save(id, &metadata)).await??)
+            }
             Some(metadata) if verdict == ReplicaVerdict::KeepAsInstance && metadata.holds_data() => {
                 self.keep_as_instance(&metadata, owner, lock).await
             }
@@ -156,7 +171,9 @@ impl ReplicationManager {
         };
         let members = || pool.members.iter().filter(|member| !member.left);
         let is_source_a_member = members().any(|member| member.machine == replica.from);
-        if !is_source_a_member || self.instances.registry.get(replica.id).await.is_some() {
+        if !(is_source_a_member || replica.is_deleted)
+            || self.instances.registry.get(replica.id).await.is_some()
+        {
             return false;
         }
         for peer in members().filter(|member| member.machine != self.host_id()) {

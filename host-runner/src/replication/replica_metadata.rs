@@ -27,6 +27,9 @@ pub struct ReplicaMetadata {
     /// Whether the replica was unpacked from a backup rather than sent by the owner.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_backup: bool,
+    /// Whether the owner has reported that it no longer has the instance.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_deleted: bool,
     /// The mirror whose top layers the replica has in addition to its checkpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mirror: Option<StoredMirror>,

@@ -126,6 +126,7 @@ impl ReplicaStore {
             offer,
             storages,
             is_backup: false,
+            is_deleted: false,
             mirror: None,
         })
     }
@@ -198,9 +199,12 @@ impl ReplicaStore {
         let mut replicas: Vec<StoredReplica> = ids
             .filter_map(|id| {
                 let metadata = self.get(id)?;
+                let record = metadata.manifest()?.into_record()?;
                 Some(StoredReplica {
                     id,
-                    spec: metadata.manifest()?.spec,
+                    is_stopped: !record.intent.wanted_running,
+                    is_deleted: metadata.is_deleted,
+                    spec: record.spec,
                     from: metadata.offer.from,
                     taken_at: self.data_time(id, &metadata),
                     occupied_mib: Mib::floor_from_bytes(disks::exclusive_bytes(&self.dir(id))),
@@ -242,6 +246,7 @@ impl ReplicaStore {
             storages: vec![replica_storage_pool(&self.dir(id)); offer.sealed.len()],
             offer,
             is_backup: true,
+            is_deleted: false,
             mirror: None,
         };
         let layout = ReplicaLayout::create(&self.files, id, &metadata.storages)?;

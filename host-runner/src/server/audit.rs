@@ -68,7 +68,10 @@ pub async fn record_request(State(api): State<ApiState>, request: Request, next:
         .filter(|_| {
             !matches!(
                 action,
-                AuditAction::ImportScan | AuditAction::BackupTargetsExchange | AuditAction::HostUpdate
+                AuditAction::ImportScan
+                    | AuditAction::BackupTargetsExchange
+                    | AuditAction::HostUpdate
+                    | AuditAction::QuorumRecover
             )
         })
         .unwrap_or_default()
@@ -255,6 +258,8 @@ fn audit_action(method: &Method, route: &str) -> Option<AuditAction> {
         ("POST", "pool/join") => AuditAction::PoolJoin,
         ("PUT", "pool/members/{id}") => AuditAction::MemberAdd,
         ("DELETE", "pool/members/{id}") => AuditAction::MemberRemove,
+        ("PUT", "host-replacement") => AuditAction::HostReplace,
+        ("POST", "failover/recovery") => AuditAction::QuorumRecover,
         ("PUT", "link") => AuditAction::HostLink,
         ("DELETE", "link") => AuditAction::HostUnlink,
         ("PUT", "notifications") => AuditAction::NotificationsSet,
@@ -275,13 +280,14 @@ mod tests {
     fn every_mutating_route_is_audited_unless_exempt() {
         // A dry run, upload chunks (the request that starts the upload is audited), the end of reading a
         // backup, and the desktop app's automatic updates.
-        const EXEMPT: [(&str, &str); 9] = [
+        const EXEMPT: [(&str, &str); 10] = [
             ("delete", "/v1/backup-sessions/{id}"),
             ("delete", "/v1/backup-sessions/{id}/downloads/{download}"),
             ("post", "/v1/imports/uploads/{upload}/{file}"),
             ("delete", "/v1/imports/uploads/{upload}"),
             ("post", "/v1/stacks/{name}/plan"),
             ("post", "/v1/rolling-updates/preview"),
+            ("post", "/v1/host-replacement/preview"),
             ("post", "/v1/downloads/{image}/file"),
             ("put", "/v1/pool"),
             ("put", "/v1/backups/templates"),

@@ -19,7 +19,7 @@ use uuid::Uuid;
 use super::ApiState;
 use super::contract::JsonResponse;
 use super::error::ErrorResponse;
-use super::extract::RawBody;
+use super::extract::{PathId, QueryParams, RawBody};
 use crate::backup::{
     HostedRepositoryError, LIST_MEDIA_TYPE, QUARANTINE_QUERY, READ_TOKEN_HEADER, ResticResource, parse_range,
 };
@@ -63,6 +63,44 @@ pub async fn cluster_metadata(
     Ok(JsonResponse(metadata.map(|metadata| STANDARD.encode(metadata))))
 }
 
+/// Query parameters of [`read_file`].
+#[derive(Debug, serde::Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct FileQuery {
+    /// A path of restic's REST protocol, such as `config`, `data/` or `data/NAME`.
+    path: String,
+}
+
+/// Returns an encrypted file, or a listing, of a backup repository that this host stores for another.
+///
+/// The host that replaces this one copies the repositories with it.
+#[utoipa::path(get, path = "/v1/held-backups/{id}/files", operation_id = "read_hosted_backup_file",
+    params(("id" = Uuid, Path, description = "ID of the host that owns the repository"), FileQuery),
+    responses((status = 200, description = "The file, or the listing as JSON"), (status = 404, body = ApiError)))]
+pub async fn read_file(
+    State(api): State<ApiState>,
+    PathId(owner): PathId,
+    QueryParams(query): QueryParams<FileQuery>,
+) -> Result<Body, ErrorResponse> {
+    let hosted = &api.backups.hosted;
+    let content = match ResticResource::parse(&query.path) {
+        Some(ResticResource::List(kind)) => Some(hosted.list_files(owner, kind)),
+        Some(ResticResource::File(file)) => {
+            let part = hosted.read(owner, &file, 0, None).await;
+            part.map_err(|error| error.to_api())?.map(|part| part.content)
+        }
+        Some(ResticResource::Repository) | None => None,
+    };
+    content.ok_or_else(|| ErrorResponse::with_status(StatusCode::NOT_FOUND, not_found()))
+}
+
+fn not_found() -> ApiError {
+    ApiError::new(
+        ErrorCode::NoSuchEndpoint,
+        "no such resource in the backup repository",
+    )
+}
+
 /// Stores a metadata file next to the calling host's repository.
 #[utoipa::path(put, path = "/v1/held-backups/notes/{name}",
     operation_id = "keep_note", params(("name" = String, Path)), responses((status = 204)))]
@@ -77,19 +115,8 @@ pub async fn write_metadata_file(
     match result.map_err(HostedRepositoryError::from) {
         Ok(Some(Ok(()))) => Ok(StatusCode::NO_CONTENT),
         Ok(None) => Err(ApiError::new(ErrorCode::NoSuchEndpoint, "unknown backup metadata file").into()),
-        Ok(Some(Err(error))) | Err(error) => Err(error_response(&error)),
+        Ok(Some(Err(error))) | Err(error) => Err(error.to_api().into()),
     }
-}
-
-fn error_response(error: &HostedRepositoryError) -> ErrorResponse {
-    let code = match error {
-        HostedRepositoryError::TooLarge { .. } => ErrorCode::BodyTooLarge,
-        HostedRepositoryError::InsufficientSpace => ErrorCode::DiskFull,
-        HostedRepositoryError::BadUpload => ErrorCode::MalformedRequest,
-        HostedRepositoryError::File(error) => return error.to_api().into(),
-        HostedRepositoryError::BlockingTask(_) => ErrorCode::Internal,
-    };
-    ApiError::new(code, error.to_string()).into()
 }
 
 /// Returns the router for restic's REST protocol.
@@ -115,12 +142,6 @@ async fn handle_restic_request(
     caller: OptionalPeer,
     request: Request,
 ) -> Result<Response, ErrorResponse> {
-    let not_found = || {
-        ApiError::new(
-            ErrorCode::NoSuchEndpoint,
-            "no such resource in the backup repository",
-        )
-    };
     let mut path = request.uri().path().splitn(6, '/').skip(3);
     let owner = path
         .next()
@@ -161,7 +182,7 @@ async fn handle_restic_request(
             let range = parse_range(request.headers());
             let (offset, length) = range.unwrap_or((0, None));
             let part = hosted.read(owner, &file, offset, length).await;
-            let Some(part) = part.map_err(|error| error_response(&error))? else {
+            let Some(part) = part.map_err(|error| error.to_api())? else {
                 return Err(ErrorResponse::with_status(StatusCode::NOT_FOUND, not_found()));
             };
             let length = part.range.end - part.range.start;
@@ -190,6 +211,6 @@ async fn handle_restic_request(
             ));
         }
     };
-    result.map_err(|error| error_response(&error))?;
+    result.map_err(|error| error.to_api())?;
     Ok(StatusCode::OK.into_response())
 }

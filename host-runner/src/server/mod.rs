@@ -30,6 +30,7 @@ mod forwarding;
 mod ha;
 mod handlers;
 mod hardware;
+mod host_replacement;
 mod hosted_backups;
 mod instance_change;
 mod listener;
@@ -96,6 +97,7 @@ use crate::images::downloads::DownloadManager;
 use crate::monitoring::metrics::UsageCounters;
 use crate::monitoring::notifications::Notifier;
 use crate::monitoring::prometheus::listener::MetricsListener;
+use crate::replacement::ReplacementCoordinator;
 use crate::replication::ReplicationManager;
 use crate::scheduler::auto_balance::AutoBalancer;
 use crate::scheduler::executor::PlanExecutor;
@@ -143,6 +145,7 @@ pub struct ApiState {
     pub pool_view: Arc<PoolView>,
     pub auto_balancer: Arc<AutoBalancer>,
     pub updates: Arc<UpdateCoordinator>,
+    pub replacements: Arc<ReplacementCoordinator>,
     pub ups: Arc<UpsMonitor>,
     pub notifier: Arc<Notifier>,
     pub usage: Arc<UsageMonitor>,
@@ -211,6 +214,7 @@ fn endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(plans::execute, plans::set_paused, plans::cancel))
         .routes(routes!(power::set_power))
         .merge(updates::endpoints())
+        .merge(host_replacement::endpoints())
         .routes(routes!(ups::status, ups::set, ups::disable))
         .routes(routes!(log::lines))
         .routes(routes!(audit::page))
@@ -301,6 +305,7 @@ fn backup_endpoints() -> OpenApiRouter<ApiState> {
             restore_tests::disable_schedule
         ))
         .routes(routes!(restore_tests::schedules, restore_tests::merge_schedules))
+        .routes(routes!(hosted_backups::read_file))
         .routes(routes!(backups::run))
         .routes(routes!(backups::retry_backups))
         .routes(routes!(backups::check))

@@ -79,7 +79,7 @@ pub async fn retry(State(api): State<ApiState>, PathId(id): PathId) -> Result<St
     } = find(&api, id)?;
     let refusal = || {
         let reason = "only a failed, interrupted or cancelled download, replication, migration, backup, restore, \
-            restore test, snapshot, import, rolling update or plan that has not been dismissed can be retried";
+            restore test, snapshot, import, rolling update, host replacement, quorum recovery or plan that has not been dismissed can be retried";
         wrong_state("retry", reason)
     };
     let subject = Uuid::parse_str(&key.subject).ok();
@@ -119,6 +119,7 @@ pub async fn retry(State(api): State<ApiState>, PathId(id): PathId) -> Result<St
         }
         (TaskKind::VmImport, Some(instance), _) => api.vm_imports.retry(instance).await?,
         (TaskKind::RollingUpdate, Some(update), _) => api.updates.retry(update)?,
+        (TaskKind::HostReplacement | TaskKind::QuorumRecovery, ..) => api.replacements.retry(&key)?,
         (TaskKind::Plan, Some(plan), _) => {
             api.plan_executor.retry(plan)?;
             api.instances.task_log.dismiss(id);

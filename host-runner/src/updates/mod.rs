@@ -8,4 +8,4 @@ mod local;
 mod rolling;
 
 pub use local::{HostUpdater, TrustedSources};
-pub use rolling::UpdateCoordinator;
+pub use rolling::{UpdateCoordinator, is_active, is_replica_behind, list_names};

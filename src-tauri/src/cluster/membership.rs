@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use api::client::RequestContext;
 use api::membership::{JoiningHost, converge};
-use api::{ClusterConfig, HostInfo, POOL_TEXT_CHARS_MAX, PoolMembership};
+use api::{ClusterConfig, HostInfo, POOL_TEXT_CHARS_MAX, PoolMember, PoolMembership};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -22,7 +22,7 @@ use crate::cluster::notifications;
 use crate::cluster::pool_sync::SyncSchedule;
 use crate::contract::{ConnectionState, HostAddress, PoolHost};
 use crate::error::AppError;
-use crate::hosts::display_address;
+use crate::hosts::{self, display_address};
 use crate::storage::{backup_jobs, backups};
 use crate::users::directory;
 
@@ -64,7 +64,13 @@ pub(crate) async fn run_sync_loop(app: Weak<App>, stop: CancellationToken) {
         let is_converged = memberships
             .windows(2)
             .all(|pair| pair.first().map(revision) == pair.last().map(revision));
-        if memberships == last_synced || (is_converged && memberships.len() == last_synced.len()) {
+        // Any change may be the replacement of a host that is down.
+        let has_host_down = app
+            .pool()
+            .read(|view| view.hosts().any(|host| !is_connected(host)));
+        if memberships == last_synced
+            || (is_converged && !has_host_down && memberships.len() == last_synced.len())
+        {
             continue;
         }
         tokio::select! {
@@ -88,12 +94,14 @@ fn revision((_, membership): &(Uuid, PoolMembership)) -> &str {
     &membership.revision
 }
 
+fn is_connected(host: &PoolHost) -> bool {
+    matches!(host.connection, ConnectionState::Connected { .. })
+}
+
 /// Returns the pool membership of each connected host, excluding ingress gateways.
 pub(crate) fn connected_memberships(app: &App) -> Vec<(Uuid, PoolMembership)> {
     app.pool().read(|view| {
-        let connected = view
-            .hosts()
-            .filter(|host| matches!(host.connection, ConnectionState::Connected { .. }));
+        let connected = view.hosts().filter(|host| is_connected(host));
         let members = connected.filter_map(|host| Some((host.id, host.info.as_ref()?)));
         let members = members.filter(|(_, info)| info.door.is_none());
         let memberships = members.filter_map(|(host, info)| Some((host, info.pool.clone()?)));
@@ -122,6 +130,20 @@ pub(crate) async fn sync_cluster_config(app: &App) {
             }
         }
     }
+    for host in &hosts {
+        let Some(agent) = reported
+            .iter()
+            .find_map(|(_, config)| find_replaced(config, host))
+        else {
+            continue;
+        };
+        reported.retain(|(joining, _)| joining.machine != agent);
+        if host.address != HostAddress::Local
+            && let Err(error) = hosts::remove(app.hosts(), app.history(), host.id, &host.name).await
+        {
+            tracing::warn!(host = %host.name, %error, "cannot remove a host that has been replaced");
+        }
+    }
     for (agent, config) in converge(&reported, clock::now()) {
         let host = hosts
             .iter()
@@ -131,6 +153,38 @@ pub(crate) async fn sync_cluster_config(app: &App) {
             tracing::warn!(host = %host.name, %error, "cannot push the cluster configuration");
         }
     }
+}
+
+/// Returns a host's current or former entry. One that has been down since the app started is known only by its
+/// name and address.
+fn find_member<'a>(config: &'a ClusterConfig, host: &PoolHost) -> Option<&'a PoolMember> {
+    let known = joining_host(Uuid::nil(), host);
+    let is_host = |member: &&PoolMember| match &host.info {
+        Some(info) => member.machine == info.id,
+        None => member.name == known.name && member.address == known.address,
+    };
+    config
+        .members
+        .iter()
+        .filter(is_host)
+        .max_by_key(|member| (!member.left, member.joined_at))
+}
+
+/// Returns the ID of a host's agent if another host has replaced it, and the user has not added it again since.
+fn find_replaced(config: &ClusterConfig, host: &PoolHost) -> Option<Uuid> {
+    let member = find_member(config, host).filter(|member| member.left)?;
+    let added_at_s = host.id.get_timestamp().map_or(0, |added_at| added_at.to_unix().0);
+    (i64::try_from(added_at_s).ok()? * 1000 < member.replaced_at?.unix_ms()).then_some(member.machine)
+}
+
+/// Returns the current and former members of a host's pool.
+pub(crate) async fn members(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+) -> Result<Vec<PoolMember>, AppError> {
+    let config = app.hosts().client(host)?.pool(context).await;
+    Ok(config.map_err(|err| app.agent_error(host, err))?.members)
 }
 
 fn joining_host(agent_id: Uuid, host: &PoolHost) -> JoiningHost {
@@ -173,11 +227,7 @@ pub(crate) async fn set_site(app: &App, id: Uuid, site: &str) -> Result<(), AppE
 }
 
 /// Updates a host's member record in that host's own cluster configuration.
-async fn update_member(
-    app: &App,
-    id: Uuid,
-    update: impl FnOnce(&mut api::PoolMember),
-) -> Result<(), AppError> {
+async fn update_member(app: &App, id: Uuid, update: impl FnOnce(&mut PoolMember)) -> Result<(), AppError> {
     let client = app.hosts().client(id)?;
     let config = client.pool(&RequestContext::generate()).await;
     let config = config.map_err(|err| app.agent_error(id, err))?;
@@ -200,17 +250,14 @@ pub(crate) async fn mark_departed(app: &App, id: Uuid) {
     let Some(departed) = app.pool().read(|view| view.host(id).cloned()) else {
         return;
     };
-    let Some((agent, membership)) = departed
+    let pool = departed
         .info
         .as_ref()
-        .and_then(|agent| Some((agent.id, agent.pool.as_ref()?)))
-    else {
-        return;
-    };
+        .map(|agent| agent.pool.as_ref().map(|membership| membership.id));
     let others = connected_memberships(app);
     let mut others = others
         .iter()
-        .filter(|(id, other)| *id != departed.id && other.id == membership.id);
+        .filter(|(id, other)| *id != departed.id && pool.is_none_or(|pool| pool == Some(other.id)));
     let Some((other, _)) = others.next() else { return };
     let Ok(client) = app.hosts().client(*other) else {
         return;
@@ -218,7 +265,10 @@ pub(crate) async fn mark_departed(app: &App, id: Uuid) {
     let Ok(config) = client.pool(&RequestContext::generate()).await else {
         return;
     };
-    if let Some(mut member) = config.member(agent).cloned() {
+    if let Some(mut member) = find_member(&config, &departed)
+        .filter(|member| !member.left)
+        .cloned()
+    {
         member.generation = member.generation.saturating_add(1);
         member.left = true;
         if let Err(error) = push_cluster_config(app, *other, config.with_member(member)).await {

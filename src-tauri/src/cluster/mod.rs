@@ -11,6 +11,7 @@ pub(crate) mod plans;
 pub(crate) mod pool_sync;
 pub(crate) mod power;
 pub(crate) mod prometheus;
+pub(crate) mod replacement;
 pub(crate) mod tasks;
 pub(crate) mod tokens;
 pub(crate) mod updates;

@@ -22,6 +22,7 @@ use crate::cluster::notifications;
 use crate::cluster::plans;
 use crate::cluster::power;
 use crate::cluster::prometheus;
+use crate::cluster::replacement;
 use crate::cluster::tasks;
 use crate::cluster::tokens;
 use crate::cluster::{updates, ups};
@@ -251,6 +252,16 @@ async fn run(app: &Arc<App>, context: &RequestContext, command: Command) -> Resu
             to_json(updates::start(app, context, host, id, &options).await?)
         }
         Command::RollingUpdateGet { host } => to_json(updates::latest(app, context, host).await?),
+        Command::PoolMembersList { host } => to_json(membership::members(app, context, host).await?),
+        Command::HostReplacementPreview { host, request } => {
+            to_json(replacement::preview(app, context, host, request).await?)
+        }
+        Command::HostReplacementStart { host, request } => {
+            to_json(replacement::start(app, context, host, request).await?)
+        }
+        Command::QuorumRecover { host, failed } => {
+            to_json(replacement::recover_quorum(app, context, host, failed).await?)
+        }
         Command::UpsGet { host } => to_json(ups::status(app, context, host).await?),
         Command::UpsSet { host, ups: request } => to_json(ups::set(app, context, host, request).await?),
         Command::ClusterNetworkJoin { hosts } => {
@@ -627,6 +638,10 @@ fn wire_name(command: &Command) -> &'static str {
         Command::RollingUpdatePreview { .. } => "rolling_update_preview",
         Command::RollingUpdateStart { .. } => "rolling_update_start",
         Command::RollingUpdateGet { .. } => "rolling_update_get",
+        Command::PoolMembersList { .. } => "pool_members_list",
+        Command::HostReplacementPreview { .. } => "host_replacement_preview",
+        Command::HostReplacementStart { .. } => "host_replacement_start",
+        Command::QuorumRecover { .. } => "quorum_recover",
         Command::UpsGet { .. } => "ups_get",
         Command::UpsSet { .. } => "ups_set",
         Command::ClusterNetworkJoin { .. } => "machines_link",
@@ -758,6 +773,8 @@ impl CommandTarget {
             | Command::HostPowerSet { host, .. }
             | Command::HostWake { host }
             | Command::RollingUpdateStart { host, .. }
+            | Command::HostReplacementStart { host, .. }
+            | Command::QuorumRecover { host, .. }
             | Command::UpsSet { host, .. }
             | Command::ClusterNetworkLeave { host }
             | Command::PlanControl { host, .. }
@@ -822,6 +839,8 @@ impl CommandTarget {
             | Command::UserKeyAuthorize { host }
             | Command::RollingUpdatePreview { host, .. }
             | Command::RollingUpdateGet { host }
+            | Command::PoolMembersList { host }
+            | Command::HostReplacementPreview { host, .. }
             | Command::UpsGet { host }
             | Command::HostBackups { host, .. }
             | Command::BackupsFind { host, .. }

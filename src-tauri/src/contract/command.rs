@@ -576,6 +576,29 @@ pub enum Command {
         #[serde(rename = "machine")]
         host: Uuid,
     },
+    /// Lists the current and former members of the pool of `host`, including those that this app has never reached.
+    PoolMembersList {
+        #[serde(rename = "machine")]
+        host: Uuid,
+    },
+    /// Returns what it would do if `host` replaced the host whose agent's ID is in `request`.
+    HostReplacementPreview {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        request: api::ReplaceHost,
+    },
+    /// Makes `host` replace another. [`TaskControl`](Self::TaskControl) cancels and retries that.
+    HostReplacementStart {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        request: api::ReplaceHost,
+    },
+    /// Makes `host` recover the quorum without the hosts whose agents have the IDs in `failed`.
+    QuorumRecover {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        failed: Vec<Uuid>,
+    },
     /// Returns the settings and the latest reading of a host's UPS.
     UpsGet {
         #[serde(rename = "machine")]
@@ -1214,6 +1237,10 @@ pub struct CommandResults {
     rolling_update_preview: api::UpdatePreview,
     rolling_update_start: api::RollingUpdate,
     rolling_update_get: Option<api::RollingUpdate>,
+    pool_members_list: Vec<api::PoolMember>,
+    host_replacement_preview: api::ReplacementPreview,
+    host_replacement_start: api::Task,
+    quorum_recover: api::Task,
     ups_get: api::UpsStatus,
     ups_set: (),
     machines_link: Vec<HostOutcome>,

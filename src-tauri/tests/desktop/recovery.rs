@@ -63,6 +63,7 @@ fn ha_cluster(count: usize) -> Vec<ObservedHost> {
     let mut hosts = cluster(count);
     for host in &mut hosts {
         host.info.failover = Some(HaStatus {
+            voting: None,
             state: HaState::Ready,
             machines: (0..3).map(agent_id).collect(),
             decides: None,
@@ -410,6 +411,8 @@ fn replica_needs_only_the_disk_space_that_it_does_not_occupy_yet() {
     hosts[1].usage.disk_free_mib = Mib(2048);
     for (occupied_mib, expected) in [(8192, failover_to(1)), (8191, Outcome::Down)] {
         hosts[1].replicas = Some(vec![StoredReplica {
+            is_stopped: false,
+            is_deleted: false,
             id: instance.id,
             spec: instance.spec.clone(),
             from: agent_id(0),

@@ -41,6 +41,7 @@ mod failover;
 mod firewall;
 mod hardware;
 mod host_admin;
+mod host_replacement;
 mod http;
 mod metrics;
 mod mirror;

@@ -15,7 +15,7 @@ use crate::{
 
 const HOST_UPDATE_PATH: &str = "/v1/host/update";
 /// For calls in which the agent asks every host of the pool; longer than the agent's own timeout.
-const SURVEY_TIMEOUT: Duration = Duration::from_secs(35);
+pub(super) const SURVEY_TIMEOUT: Duration = Duration::from_secs(35);
 /// Covers building the package and sending it over a slow link.
 const PACKAGE_TIMEOUT: Duration = Duration::from_secs(900);
 const PACKAGE_BYTES_MAX: usize = 256 * 1024 * 1024;

@@ -154,6 +154,10 @@ pub enum AuditAction {
     MemberAdd,
     /// Remove a host from the pool.
     MemberRemove,
+    /// Start to replace another host.
+    HostReplace,
+    /// Start a new cluster store without the failed voting hosts.
+    QuorumRecover,
     /// Set or clear the notification target.
     NotificationsSet,
     /// Send a test notification.

@@ -21,6 +21,7 @@ mod ha;
 mod hardware;
 mod health;
 mod host;
+mod host_replacement;
 mod image;
 mod ingress;
 mod instance;
@@ -103,6 +104,7 @@ pub use host::{
     Capability, CapabilityName, CapabilityState, HardwareVirtualization, HostInfo, HostUsage, NetworkMode,
     PowerAction, SetHostPower, UpdateHost,
 };
+pub use host_replacement::{PendingFailover, RecoverQuorum, ReplaceHost, ReplacementPreview};
 pub use image::{Image, ImageOrigin};
 pub use ingress::{
     INGRESS_GATEWAYS_MAX, INGRESS_PORTS_MAX, IngressBackend, IngressBackendStatus, IngressConfig,

@@ -178,6 +178,10 @@ pub struct PoolMember {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub asleep: Option<HostSuspension>,
+    /// When another host took this one's place. A desktop app that managed it then does not add it again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub replaced_at: Option<Timestamp>,
 }
 
 /// Wake-on-LAN state of a host that a plan has suspended.

@@ -193,6 +193,16 @@ pub struct StoredReplica {
     pub taken_at: Timestamp,
     /// Disk space that the replica uses on this host.
     pub occupied_mib: Mib,
+    /// Whether the instance was stopped when it was last replicated.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    #[schema(required = false)]
+    pub is_stopped: bool,
+    /// Whether the owner has reported that it no longer has the instance.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[ts(as = "Option<bool>", optional)]
+    #[schema(required = false)]
+    pub is_deleted: bool,
 }
 
 /// Promotes a replica to an instance. Body of `POST /v1/copies/{id}/start`.

@@ -55,6 +55,10 @@ pub enum TaskKind {
     Plan,
     /// Update hosts one at a time.
     RollingUpdate,
+    /// Take over from a failed or retiring host. The task is on the new host.
+    HostReplacement,
+    /// Fail over the instances of the hosts with which the pool has lost its quorum.
+    QuorumRecovery,
     /// Import a VM from another hypervisor or from files.
     VmImport,
     /// Export an instance to files.
@@ -139,6 +143,18 @@ pub enum TaskStepKind {
     HandOver,
     /// Migrate one instance of a plan.
     Migrate,
+    /// Migrate the instances of a host, or fail them over.
+    Evacuate,
+    /// Make the new host a voting host.
+    MoveVote,
+    /// Replicate to other hosts instead of the replaced one.
+    MoveReplicas,
+    /// Copy the backups that a host stores, and change the target of the backup jobs.
+    MoveBackups,
+    /// Wait until replicas are complete and HA protects their instances.
+    VerifyProtection,
+    /// Remove a host from the pool.
+    RemoveHost,
     /// A value added in a newer version.
     #[serde(other)]
     Unknown,

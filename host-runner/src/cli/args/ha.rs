@@ -28,6 +28,21 @@ pub enum HaCommand {
         #[command(flatten)]
         wait: WaitArgs,
     },
+    /// Recover HA after a majority of the voting hosts has failed for good
+    ///
+    /// Removes the failed hosts from the pool, starts a new cluster store on the others, and starts their instances
+    /// from their replicas. If a failed host is in fact running, its instances run twice.
+    Recover {
+        #[command(flatten)]
+        target: TargetArgs,
+        /// The hosts that are powered off for good; name every voting host that cannot be reached
+        #[arg(long, value_name = "HOST", value_delimiter = ',')]
+        failed: Vec<String>,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
     /// Show the state of HA on each host
     Status {
         #[command(flatten)]

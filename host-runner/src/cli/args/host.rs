@@ -38,6 +38,11 @@ pub enum HostCommand {
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
+    /// Replace a failed or retiring host with another host of the pool
+    ///
+    /// Moves its instances, its vote in the cluster store, its replicas and the backups that it stores, waits until
+    /// the instances are protected again, and removes it from the pool. Add the new host with `host add` first.
+    Replace(HostReplaceArgs),
     /// Change a host's settings
     Set {
         #[command(flatten)]
@@ -141,6 +146,31 @@ pub struct HostAddArgs {
     /// Do not join the cluster network; the other hosts then cannot reach the new one
     #[arg(long, conflicts_with_all = ["endpoints", "wait", "timeout"])]
     pub no_cluster_network: bool,
+
+    #[command(flatten)]
+    pub wait: WaitArgs,
+}
+
+/// Options of `host replace`.
+#[derive(Debug, Args)]
+pub struct HostReplaceArgs {
+    #[command(flatten)]
+    pub host: HostNameArgs,
+
+    /// Name or ID of the host that takes its place
+    #[arg(long = "with", value_name = "HOST")]
+    pub new_host: String,
+
+    /// Confirm that the host, which cannot be reached, is powered off for good; its instances fail over
+    #[arg(long)]
+    pub force: bool,
+
+    /// Print the steps without changing anything
+    #[arg(long)]
+    pub dry_run: bool,
+
+    #[command(flatten)]
+    pub confirm: ConfirmArgs,
 
     #[command(flatten)]
     pub wait: WaitArgs,

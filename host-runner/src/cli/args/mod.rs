@@ -70,7 +70,9 @@ pub use device::{DeviceCommand, FolderCommand};
 pub use firewall::{FirewallCommand, FirewallEdit, FirewallSubjectArgs};
 pub use ha::HaCommand;
 pub use hardware::{HardwareCommand, HardwareInstanceArgs, HardwareSetting};
-pub use host::{HostAddArgs, HostCommand, HostDrainArgs, HostNameArgs, HostPowerArgs, OptionalHostArgs};
+pub use host::{
+    HostAddArgs, HostCommand, HostDrainArgs, HostNameArgs, HostPowerArgs, HostReplaceArgs, OptionalHostArgs,
+};
 pub use image::{
     DiskFormat, ImageCommand, ImageImportArgs, ImageListArgs, ImageNameArgs, ImageSaveArgs, NewImageArgs,
 };

@@ -1,4 +1,4 @@
-//! `ha`: enables and disables high availability, and shows its state.
+//! `ha`: enables, disables and recovers high availability, and shows its state.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::progress::Progress;
 use super::table::{Align, Table};
 use super::wait::Waiter;
 use super::{CommandError, print, print_notice};
-use crate::cli::args::{CommonArgs, HaCommand, JsonArgs};
+use crate::cli::args::{CommonArgs, ConfirmArgs, HaCommand, JsonArgs, WaitArgs};
 
 /// Time for the etcd certificate of a host that has just joined to reach the others.
 const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -57,6 +57,20 @@ pub async fn run(common: &CommonArgs, command: HaCommand) -> Result<ExitCode, Co
                 wait_for_hosts(waiter, &agent, "HA to stop", |host| host.failover.is_none()).await?;
             }
             print_notice("disabled HA");
+        }
+        HaCommand::Recover {
+            target,
+            failed,
+            confirm,
+            wait,
+        } => {
+            Box::pin(recover(
+                &AgentClient::connect(common, &target).await?,
+                &failed,
+                confirm,
+                wait,
+            ))
+            .await?;
         }
         HaCommand::Status { target, output } => {
             status(&AgentClient::connect(common, &target).await?, output).await?;
@@ -118,6 +132,31 @@ async fn enable(agent: &AgentClient, voters: &[Uuid]) -> Result<(), RequestError
     enabled.map(drop).map_err(|err| agent.wrap_error(err))
 }
 
+async fn recover(
+    agent: &AgentClient,
+    failed: &[String],
+    confirmation: ConfirmArgs,
+    wait: WaitArgs,
+) -> Result<(), RequestError> {
+    let failed = failed
+        .iter()
+        .map(|name| agent.find_host(name).map(|host| host.host_id()));
+    let failed = failed.collect::<Result<_, _>>()?;
+    confirm(
+        confirmation,
+        "remove the failed hosts and start their instances from their replicas",
+    )?;
+    let task = agent.client.recover_quorum(&agent.context, failed).await;
+    let task = task.map_err(|err| agent.wrap_error(err))?;
+    if let Some(waiter) = Waiter::if_requested(wait) {
+        waiter.task(agent, task.id).await?;
+    }
+    print_notice(
+        "started a new cluster store; for each failed host, add a new one with `host-runner host add`, then run `host-runner host replace`",
+    );
+    Ok(())
+}
+
 /// Waits until `is_done` holds on every host that responds, and warns about the others.
 async fn wait_for_hosts(
     waiter: Waiter,
@@ -175,9 +214,13 @@ async fn status(agent: &AgentClient, output: JsonArgs) -> Result<(), CommandErro
             table.row([host.host_name(), "disabled"]);
             continue;
         };
+        let is_voter = ha.machines.contains(&info.id);
+        let votes =
+            ha.state != HaState::Ready || ha.voting.as_ref().is_none_or(|voting| voting.contains(&info.id));
         let roles = [
             ("leader", ha.decides == Some(info.id)),
-            ("voter", ha.machines.contains(&info.id)),
+            ("voter", is_voter && votes),
+            ("voter without a vote", is_voter && !votes),
         ];
         let roles: Vec<&str> = roles
             .into_iter()

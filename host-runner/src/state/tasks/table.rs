@@ -188,6 +188,8 @@ impl TaskEntry {
                 | TaskKind::OffsiteCopy
                 | TaskKind::BackupBrowse
                 | TaskKind::RollingUpdate
+                | TaskKind::HostReplacement
+                | TaskKind::QuorumRecovery
                 | TaskKind::RestoreTest
                 | TaskKind::PoolArrival
                 | TaskKind::VmExport => true,
@@ -215,6 +217,8 @@ impl TaskEntry {
                     | Restore
                     | TaskKind::OffsiteCopy
                     | TaskKind::RestoreTest
+                    | TaskKind::HostReplacement
+                    | TaskKind::QuorumRecovery
                     | Snapshot
                     | Plan
             ) || can_retry_import

@@ -34,7 +34,7 @@ use self::hosts::PoolHosts;
 use self::record::{HostRecord, UpdateRecord};
 use self::steps::{StepRunner, Unfinished};
 use self::store::UpdateStore;
-use self::survey::is_active;
+pub use self::survey::{is_active, is_replica_behind, list_names};
 use super::error::UpdateError;
 use super::local::HostUpdater;
 use crate::cluster::view::PoolView;

@@ -184,7 +184,8 @@ pub fn is_active(plan: &PlanExecution) -> bool {
     )
 }
 
-fn is_replica_behind(instance: &Instance, has_ha: bool) -> bool {
+/// Returns whether a running instance lacks the protection that its replication settings ask for.
+pub fn is_replica_behind(instance: &Instance, has_ha: bool) -> bool {
     let replica = instance
         .copy
         .as_ref()

@@ -1,9 +1,10 @@
-//! `host`: lists, adds, removes, drains and powers the hosts of the pool.
+//! `host`: lists, adds, removes, replaces, drains and powers the hosts of the pool.
 
 mod drain;
 mod logs;
 mod membership;
 mod power;
+mod replace;
 mod status;
 
 use std::process::ExitCode;
@@ -31,6 +32,7 @@ pub async fn run(common: &CommonArgs, command: HostCommand) -> Result<ExitCode, 
         HostCommand::Remove { host, force, confirm } => {
             membership::remove(&connect(common, &host).await?, force, confirm).await?;
         }
+        HostCommand::Replace(args) => Box::pin(replace::replace(common, args)).await?,
         HostCommand::Set { host, site } => {
             membership::set_site(&connect(common, &host).await?, &site).await?;
         }
