@@ -29,6 +29,8 @@ const PowerDialog = onDemand(async () => (await import('../features/hosts/PowerD
 const AddImageDialog = onDemand(async () => (await import('../features/images/AddImageDialog')).AddImageDialog);
 const DisableHaDialog = onDemand(async () => (await import('../features/ha/DisableHaDialog')).DisableHaDialog);
 const EnterMaintenanceDialog = onDemand(async () => (await import('../features/maintenance/EnterMaintenanceDialog')).EnterMaintenanceDialog);
+const ReplaceHostDialog = onDemand(async () => (await import('../features/replacement/ReplaceHostDialog')).ReplaceHostDialog);
+const RecoverQuorumDialog = onDemand(async () => (await import('../features/replacement/RecoverQuorumDialog')).RecoverQuorumDialog);
 const UpdateHostsDialog = onDemand(async () => (await import('../features/updates/UpdateHostsDialog')).UpdateHostsDialog);
 const UpsDialog = onDemand(async () => (await import('../features/ups/UpsDialog')).UpsDialog);
 const EnableHaDialog = onDemand(async () => (await import('../features/ha/EnableHaDialog')).EnableHaDialog);
@@ -134,6 +136,10 @@ export function ActiveDialog() {
       return <UninstallDialog id={dialog.host} />;
     case 'leave_cluster_network':
       return <LeaveClusterNetworkDialog hostId={dialog.host} />;
+    case 'replace_host':
+      return <ReplaceHostDialog id={dialog.host} />;
+    case 'recover_quorum':
+      return <RecoverQuorumDialog />;
     case 'remove_host':
       return <RemoveHostDialog id={dialog.host} />;
     case 'backup_job':

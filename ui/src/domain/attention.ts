@@ -170,6 +170,8 @@ const PAGE_BY_PROBLEM: Readonly<Partial<Record<MessageKey, RemedyPage>>> = {
   'problem.replication_failing': 'ha',
   'problem.replication_late': 'ha',
   'problem.ha_unavailable': 'ha',
+  'problem.ha_voters_missing': 'ha',
+  'problem.ha_voter_failing': 'ha',
   'problem.notifications': 'settings',
 };
 

@@ -70,6 +70,7 @@ const REQUIRED_DETAILS: Readonly<Record<ErrorCode, readonly string[]>> = {
   notification_failed: [],
   power_failed: [],
   update_failed: ['why'],
+  replacement_failed: ['why'],
   ups_failed: [],
   link_failed: [],
   no_network: [],

@@ -141,6 +141,10 @@ function describeProblem(problem: Problem, locale: string): HostProblem {
       const values = { host: problem.host, names: formatList(problem.instances, locale) };
       return createProblem(`${kind} ${problem.host}`, { key: 'problem.replication_late', values }, { key: 'problem.replication_late.line', values });
     }
+    case 'ha_voters_missing':
+      return createProblem(kind, { key: 'problem.ha_voters_missing' }, { key: 'problem.ha_voters_missing.line', values: { voters: problem.voters } });
+    case 'ha_voter_failing':
+      return createProblem(kind, { key: 'problem.ha_voter_failing' }, { key: 'problem.ha_voter_failing.line', values: { reason: problem.reason } });
     case 'ha_unavailable': {
       const values = { names: formatList(problem.instances, locale) };
       return createProblem(`${kind} ${problem.cause}`, { key: 'problem.ha_unavailable' }, { key: `problem.ha_unavailable.${problem.cause}`, values });

@@ -24,6 +24,9 @@ export type OpenDialog =
   | { readonly kind: 'uninstall'; readonly host: string }
   /** Remove a host from the pool. */
   | { readonly kind: 'remove_host'; readonly host: string }
+  /** Replace a host; by default, one that is unreachable. */
+  | { readonly kind: 'replace_host'; readonly host?: string }
+  | { readonly kind: 'recover_quorum' }
   | { readonly kind: 'leave_cluster_network'; readonly host: string }
   /** Shut down, suspend or reboot a host. */
   | { readonly kind: 'power'; readonly host: string; readonly action: PowerAction }

@@ -545,6 +545,14 @@ export const VIEWS: Readonly<Record<string, View>> = {
   'instance after failover': { scene: 'ha_enabled', open: ({ session }) => selectInstance(session, 'web', 'overview') },
   'orphaned instance': { scene: 'ha_enabled', open: ({ session }) => selectInstance(session, 'shop-before', 'overview') },
   'disable HA': { scene: 'ha_enabled', open: ({ session }) => showDialog(session, { kind: 'disable_ha' }) },
+  'replace host': {
+    scene: 'ha_enabled',
+    open: async ({ session }) => {
+      await showDialog(session, { kind: 'replace_host' });
+      await waitForElement('dialog [type="checkbox"]');
+    },
+  },
+  'recover quorum': { scene: 'no_quorum', open: ({ session }) => showDialog(session, { kind: 'recover_quorum' }) },
   'enable HA': { scene: 'ha_enabled', open: ({ session }) => showDialog(session, { kind: 'enable_ha' }) },
   'unreachable host': { scene: 'seven', open: ({ session }) => selectHost(session, 4) },
   'host with a changed key': { scene: 'seven', open: ({ session }) => selectHost(session, 5) },
@@ -621,6 +629,14 @@ export const VIEWS: Readonly<Record<string, View>> = {
   'UPS settings': { scene: 'infrastructure', open: ({ session }) => showDialog(session, { kind: 'ups', host: session.pool.getState().pool.order[0] ?? '', settings: undefined }) },
   // The following views come last, because they change their scene.
   'hosts, during an update': { scene: 'infrastructure', open: showHostUpdate },
+  'HA, during a host replacement': {
+    scene: 'ha_enabled',
+    open: async ({ session, platform }) => {
+      const [successor, old] = session.pool.getState().pool.hosts.values();
+      await platform.call('host_replacement_start', { machine: successor?.id ?? '', request: { host: old?.host?.id ?? '', force: true } });
+      await showPageWith(session, { page: 'ha' }, 'main li [role="meter"]');
+    },
+  },
   'pool switcher': {
     scene: 'snapshots',
     open: async (stage) => {

@@ -7,6 +7,7 @@ import { HaActions } from '../../features/ha/HaActions';
 import { HaBadge, HaNotices, HaTiles } from '../../features/ha/HaStatus';
 import { RecoveryReport } from '../../features/ha/RecoveryReport';
 import { ReplicationTable } from '../../features/ha/ReplicationTable';
+import { ReplacementCard } from '../../features/replacement/ReplacementCard';
 import { useI18n } from '../../i18n/useI18n';
 import { Page } from '../../primitives/Page';
 import { useSampledPool } from '../../session/useSampledPool';
@@ -19,6 +20,7 @@ export function HaPage() {
   return (
     <Page title={i18n.t('nav.ha')} summary={<HaBadge pool={pool} />} actions={<HaActions pool={pool} entries={entries} />}>
       <HaNotices pool={pool} />
+      <ReplacementCard />
       <HaTiles pool={pool} entries={entries} />
       <PoolFailbackSections />
       <IfSupported feature="recovery_report">

@@ -1,6 +1,7 @@
 // The state of high availability (HA): its badge, the key figures, and whatever keeps it from working.
 
 import type { PoolHost } from '../../api/generated/contract';
+import { IfSupported } from '../../components/IfSupported';
 import { unaddedPeerNames } from '../../domain/clusterNetwork';
 import { createHostNamer } from '../../domain/displayNames';
 import { formatDuration, formatList } from '../../domain/format';
@@ -45,7 +46,9 @@ export function HaNotices({ pool }: { pool: Pool }) {
           <b>{i18n.t('ha.lost', { hosts: formatHosts(missingVoters, i18n) })}</b>
           <ol className={styles.points}>
             <li>{i18n.t('ha.lost.back')}</li>
-            <li>{i18n.t('ha.lost.gone')}</li>
+            <IfSupported feature="host_agents">
+              <li>{i18n.t('ha.lost.gone')}</li>
+            </IfSupported>
           </ol>
         </Notice>
       )}

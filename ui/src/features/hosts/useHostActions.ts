@@ -71,7 +71,8 @@ export function useHostActions(host: PoolHost) {
     action('audit.open', connectionBlocker(host) ?? (host.host?.pool ? undefined : 'host.blocked.old_agent'), () => navigate({ page: 'tasks', tab: 'audit', subject: id })),
     action('ingress.enable', gatewayBlocker ?? (isGatewayCandidate ? undefined : 'ingress.requirements'), () => openDialog({ kind: 'enable_ingress', host: id })),
     upgrade,
-    { ...action('host.remove', removalBlocker(host), () => openDialog({ kind: 'remove_host', host: id })), isDanger: true, separated: true },
+    { ...action('replace.open', gatewayBlocker, () => openDialog({ kind: 'replace_host', host: id })), separated: true },
+    { ...action('host.remove', removalBlocker(host), () => openDialog({ kind: 'remove_host', host: id })), isDanger: true },
     { ...action('uninstall.open', removalBlocker(host) ?? connectionBlocker(host), () => openDialog({ kind: 'uninstall', host: id })), isDanger: true },
   ];
   return { shell, wake, upgrade, power, more: [failure, ...(session.supports('host_agents') ? agentActions : [])] };

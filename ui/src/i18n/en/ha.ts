@@ -41,7 +41,7 @@ export const ha = {
   'ha.cut_off': 'No quorum on {{hosts}}. HA-protected instances there are fenced (stopped) before they fail over.',
   'ha.lost': 'The cluster has no quorum: {{hosts}} are unreachable. HA-protected instances are fenced (stopped) until quorum returns.',
   'ha.lost.back': 'Power on one of these hosts or repair its network. HA then resumes automatically.',
-  'ha.lost.gone': 'If these hosts have failed permanently: choose “Disable HA…”, fail over their instances from each failed host’s page, disable replication to those hosts, then enable HA again.',
+  'ha.lost.gone': 'If these hosts have failed permanently, choose “Recover quorum…”.',
   'ha.unknown': 'The HA state is unknown to this app version.',
   'ha.two': 'Automatic failover is unavailable: with {{count}} voting hosts, a host failure would break quorum. Join another host to the cluster network; it becomes a voting host automatically.',
   'ha.disable': 'Disable HA…',

@@ -37,6 +37,7 @@ import { portal } from './portal';
 import { prometheus } from './prometheus';
 import { recoveryReport } from './recoveryReport';
 import { restoreTests } from './restoreTests';
+import { replacement } from './replacement';
 import { replication } from './replication';
 import { synchronousReplication } from './synchronousReplication';
 import { schedule } from './schedule';
@@ -89,6 +90,7 @@ export const en = {
   ...replication,
   ...synchronousReplication,
   ...ha,
+  ...replacement,
   ...maintenance,
   ...updates,
   ...ups,

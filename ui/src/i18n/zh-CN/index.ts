@@ -38,6 +38,7 @@ import { portal } from './portal';
 import { prometheus } from './prometheus';
 import { recoveryReport } from './recoveryReport';
 import { restoreTests } from './restoreTests';
+import { replacement } from './replacement';
 import { replication } from './replication';
 import { synchronousReplication } from './synchronousReplication';
 import { schedule } from './schedule';
@@ -87,6 +88,7 @@ export const zhCN: Catalogue = {
   ...replication,
   ...synchronousReplication,
   ...ha,
+  ...replacement,
   ...maintenance,
   ...updates,
   ...ups,

@@ -48,6 +48,7 @@ import { previewBatch } from './batch';
 import { handleBackupFilesCommand, isBackupFilesCommand } from './backupFiles';
 import { isExportCommand, ScriptedExports } from './exports';
 import { applyHardware, applyPendingHardware, withoutPendingHardware } from './hardware';
+import { listMembers, previewReplacement, startReplacement } from './hostReplacement';
 import { ScriptedHostUpdates } from './hostUpdates';
 import { isImportCommand, ScriptedImports } from './imports';
 import { buildMetricsCharts } from './metrics';
@@ -412,6 +413,21 @@ export class ScriptedPlatform implements Platform {
         this.tasks = [...this.tasks, placed];
         this.emit({ kind: 'task', placed });
         return update;
+      }
+      case 'pool_members_list':
+        return listMembers(this.pool);
+      case 'host_replacement_preview':
+        return previewReplacement(this.pool, command.args);
+      case 'host_replacement_start':
+      case 'quorum_recover': {
+        const { machine } = command.args;
+        const placed =
+          command.name === 'quorum_recover'
+            ? startReplacement(this.pool, machine, 'quorum_recovery', command.args.failed)
+            : startReplacement(this.pool, machine, 'host_replacement', [command.args.request.host]);
+        this.tasks = [...this.tasks, placed];
+        this.emit({ kind: 'task', placed });
+        return placed.task;
       }
       case 'rolling_update_get':
         return this.hostUpdates.latest(this.tasks);
