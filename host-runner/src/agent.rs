@@ -476,6 +476,7 @@ fn spawn_background_tasks(
 ) {
     let (tasks, stop, admission) = (&api.tasks, &api.cancel, &api.instances.admission);
     let health = HealthMonitor::new(admission, storage_pools, &api.notifier, &config.paths.state_dir);
+    let health = health.with_network(api.cluster_network.network());
     let health = health.with_sources(&api.backups, &api.ha, &api.replication);
     tasks.spawn(Arc::clone(&api.instances.task_log).run(stop.clone()));
     tasks.spawn(health.with_ups(&api.ups).run(stop.clone()));
@@ -566,6 +567,7 @@ fn start_network(
 ) -> Arc<PoolNetwork> {
     let network = Arc::new(
         PoolNetwork::new(&config.paths.runtime_dir, registry)
+            .with_stored_addresses(&config.paths.state_dir)
             .with_allowed_interfaces(&config.allowed_interfaces),
     );
     if config.manages_pool_network() {

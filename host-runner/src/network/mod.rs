@@ -10,6 +10,7 @@
 //! pond77-1-3                    the tap device of 10.77.1.3
 //! table inet millpond           the firewall, including NAT for port forwards
 //! tables millpond_rules         the instances' and groups' own firewall rules
+//! STATE/addresses.json          which instance holds each address, on any host
 //! RUNTIME/network/leases        static DHCP assignments for dnsmasq
 //!                given         dnsmasq's lease database
 //!                names         DNS records for instances
@@ -24,6 +25,8 @@
 //! All of this exists only while guests need it and, like them, outlives the agent.
 
 mod address;
+mod address_reservations;
+mod address_table;
 pub(crate) mod command;
 mod conflicts;
 mod conntrack;
@@ -74,6 +77,7 @@ pub use self::switch_port::{SwitchPort, SwitchedNetwork};
 pub use self::tap::has_ipv6;
 
 use self::address::has_conflicting_route;
+use self::address_reservations::AddressReservations;
 use self::filter::{PacketFilter, Policies};
 use self::forwarding::IpFamily;
 use self::interfaces::HostInterface;
@@ -281,6 +285,7 @@ pub struct PoolNetwork {
     registry: Arc<InstanceRegistry>,
     /// Addresses allocated to starting instances, which the instance database may not have yet.
     allocated: Mutex<BTreeMap<Uuid, Ipv4Addr>>,
+    addresses: AddressReservations,
     /// Tap numbers allocated to starting instances, likewise.
     tap_numbers: Mutex<BTreeMap<Uuid, u16>>,
     reservations: Mutex<PortReservationTable>,
@@ -369,6 +374,7 @@ impl PoolNetwork {
             dir: runtime_dir.join("network"),
             registry: Arc::clone(registry),
             allocated: Mutex::default(),
+            addresses: AddressReservations::default(),
             tap_numbers: Mutex::default(),
             reservations: Mutex::default(),
             allowed_interfaces: BTreeSet::new(),
@@ -388,6 +394,19 @@ impl PoolNetwork {
     pub fn with_allowed_interfaces(mut self, interfaces: &[String]) -> Self {
         self.allowed_interfaces.extend(interfaces.iter().cloned());
         self
+    }
+
+    /// Keeps the pool's address reservations in `state_dir`.
+    #[must_use]
+    pub(crate) fn with_stored_addresses(self, state_dir: &Path) -> Self {
+        Self {
+            addresses: AddressReservations::open(state_dir),
+            ..self
+        }
+    }
+
+    pub(crate) fn addresses(&self) -> &AddressReservations {
+        &self.addresses
     }
 
     fn allocated(&self) -> MutexGuard<'_, BTreeMap<Uuid, Ipv4Addr>> {
@@ -455,18 +474,19 @@ impl PoolNetwork {
         if has_route_conflict(subnet.network_address()) {
             return Err(AddressError::RouteConflict { network });
         }
+        // An instance that came from another host keeps its address from that host's subnet.
+        let has_migrated = record.intent.epoch > 0 || record.intent.incoming_migration.is_some();
+        let previous = record.address().filter(|address| {
+            subnet.contains(*address) || (has_migrated && subnet.is_instance_address(*address))
+        });
+        if previous.is_none() {
+            self.addresses.wait_for_peers(pool, host).await;
+        }
+        // Read the records before the reservations: an instance that leaves is handed over, then removed.
         let in_use = self
             .registry
             .read(|records| other_instance_addresses(record.id, records));
-        let mut in_use = in_use.await;
-        if let Some(topology) = &*self.topology() {
-            // An address from this subnet may have migrated to another host with its instance.
-            let remote_instances = topology
-                .remote_instances
-                .iter()
-                .filter(|remote| remote.id != record.id);
-            in_use.extend(remote_instances.map(|remote| remote.address));
-        }
+        let in_use = in_use.await;
         let has_ipv6 = has_ipv6() && !dnsmasq::is_dhcpv6_port_in_use() && conflicts::allows_ipv6().await;
         let mut allocated = self.allocated();
         if let Some(replaced) = record.intent.reinstalled_from {
@@ -478,15 +498,8 @@ impl PoolNetwork {
                 && !allocation.any(|(id, allocation)| *id != record.id && allocation == address)
                 && !tap::has_guest(*address)
         };
-        // An instance that came from another host keeps its address from that host's subnet.
-        let can_keep = |address: Ipv4Addr| {
-            let has_migrated = record.intent.epoch > 0 || record.intent.incoming_migration.is_some();
-            subnet.contains(address) || (has_migrated && subnet.is_instance_address(address))
-        };
-        let address = (record.address())
-            .filter(|address| can_keep(*address) && is_free(address))
-            .or_else(|| subnet.addresses().find(is_free))
-            .ok_or(AddressError::Exhausted)?;
+        let address = self.addresses.choose(pool, host, (record, previous), is_free);
+        let address = address.ok_or(AddressError::Exhausted)?;
         allocated.insert(record.id, address);
         let ipv6 = subnet.ipv6(address).filter(|_| has_ipv6);
         Ok(InstanceAddress { ipv4: address, ipv6 })

@@ -52,7 +52,7 @@ fn cluster_network_uses_kernel_wireguard() {
     let results = std::fs::read_to_string(output.path().join("links.txt"));
     assert_eq!(
         results.expect("read the script's results"),
-        "wireguard\n1 packets received\n"
+        "wireguard\n1 packets received\n1 packets received\n"
     );
     record.mark_passed();
 }

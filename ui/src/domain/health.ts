@@ -158,6 +158,11 @@ function describeProblem(problem: Problem, locale: string): HostProblem {
       const description = { key: 'problem.ceph.line', values: { checks: problem.checks.join('; ') } } as const;
       return { ...createProblem(`${kind} ${problem.storage}`, title, description), isShared: true };
     }
+    case 'duplicate_address': {
+      const { address, instances } = problem;
+      const values = { address, keeper: instances[0] ?? '', names: formatList(instances.slice(1), locale) };
+      return { ...createProblem(`${kind} ${address}`, { key: 'problem.duplicate_address', values }, { key: 'problem.duplicate_address.line', values }), isShared: true };
+    }
     case 'storage_lost':
       return createProblem(problem.storage, { key: 'problem.storage_lost', values: { storage: problem.storage } }, { key: 'problem.storage_lost.line' });
     case 'memory_pressure':

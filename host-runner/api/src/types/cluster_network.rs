@@ -85,8 +85,33 @@ pub struct PeerAnnouncement {
     /// IDs of the isolated networks that the host's guests are attached to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub isolated_networks: Vec<String>,
+    /// The host's copy of the pool's address reservations. Absent from older agents.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub addresses: Option<Vec<AddressReservation>>,
     /// Opaque value that changes whenever any other field does.
     pub revision: String,
+}
+
+/// Reserves an address on the pool network for an instance. Of two entries for one instance, the one with the
+/// higher `epoch` wins, and then the one with the higher `version`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+pub struct AddressReservation {
+    /// Instance ID.
+    pub instance: Uuid,
+    /// Distinguishes the instance from another one that was created with the same ID.
+    pub created_at: Timestamp,
+    /// The instance's ownership epoch.
+    pub epoch: u32,
+    /// Higher than that of every entry that its author knew.
+    pub version: u64,
+    /// ID of the host that owns the instance, and releases the address.
+    pub host: Uuid,
+    /// The IPv4 address. Absent once it is released.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = "ipv4")]
+    pub address: Option<Ipv4Addr>,
+    /// Instance name. Empty once the address is released.
+    pub name: String,
 }
 
 /// An instance, as published to other hosts.

@@ -94,6 +94,13 @@ pub enum Problem {
         /// Instance name.
         name: String,
     },
+    /// Several instances have the same address on the pool network, so at most one of them is reachable.
+    DuplicateAddress {
+        /// The IPv4 address.
+        address: String,
+        /// The names of the instances. The first keeps the address; the others get a new one when they start.
+        instances: Vec<String>,
+    },
     /// Backups are overdue.
     BackupsLate {
         /// The backup target.
@@ -228,6 +235,7 @@ impl Problem {
             | Self::OffsiteCopyLate { job: name, .. }
             | Self::BackupsDamaged { folder: name, .. }
             | Self::DiskFilling { folder: name, .. }
+            | Self::DuplicateAddress { address: name, .. }
             | Self::FilesystemDamaged { device: name }
             | Self::MachineSilent { machine: name }
             | Self::UpsOnBattery { ups: name }

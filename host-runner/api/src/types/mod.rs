@@ -74,8 +74,8 @@ pub use backup_target::{
 };
 pub use bounds::{Bounds, SPEC_BOUNDS, STOP_DEADLINE_MS, SpecBounds};
 pub use cluster_network::{
-    ClusterNetworkStatus, ClusterPeer, JoinClusterNetwork, PeerAnnouncement, PeerAnnouncementQuery,
-    PeerState, RemoteInstance, VirtualIpPort,
+    AddressReservation, ClusterNetworkStatus, ClusterPeer, JoinClusterNetwork, PeerAnnouncement,
+    PeerAnnouncementQuery, PeerState, RemoteInstance, VirtualIpPort,
 };
 pub use device::{DeviceBus, DeviceObstacle, DeviceRequest, HostDevice, SharedFolder, SharedFolderMount};
 pub use disk_move::{DiskMoveStatus, MoveDisk};

@@ -50,7 +50,7 @@ pub use self::keys::EtcdCredentials;
 pub use self::peer_api::{PeerIdentity, PeerRouters};
 pub use self::tls::{PinnedCertificates, client_config_from_der, fingerprint};
 
-use self::endpoint_discovery::{EndpointDiscovery, order_endpoints};
+use self::endpoint_discovery::{EndpointDiscovery, endpoint_candidates, order_endpoints};
 use self::isolated_networks::PeerNetworks;
 use self::keys::{MeshKeys, WireGuardKey, decode_key};
 use self::peer_api::{PeerConnector, poll_announcements, serve_peers};
@@ -121,7 +121,15 @@ impl ClusterNetwork {
     ) -> Result<Self, FileError> {
         let announced_file = paths.runtime_dir.join("neighbours.json");
         let announced_file = StateFile::new(announced_file, 1, OnCorruption::Discard);
-        let announced = announced_file.load_or_log();
+        let announced: BTreeMap<Uuid, Vec<RemoteInstance>> = announced_file.load_or_log().unwrap_or_default();
+        if let Ok(pool) = host_info.cluster_config()
+            && network.addresses().awaits_peers(&pool, host_info.current().id)
+        {
+            // After an upgrade, this cache is the only record of the addresses on hosts that are off.
+            for (peer, instances) in &announced {
+                network.addresses().update_for_peer(&pool, *peer, instances);
+            }
+        }
         Ok(Self {
             state_dir: paths.state_dir.clone(),
             announced_file,
@@ -132,7 +140,7 @@ impl ClusterNetwork {
             services: Arc::clone(services),
             group_firewalls: GroupFirewalls::open(&paths.state_dir, network)?,
             is_enabled: false,
-            announced: Mutex::new(announced.unwrap_or_default()),
+            announced: Mutex::new(announced),
             peer_networks: PeerNetworks::load(&paths.runtime_dir),
             responded_at: Mutex::default(),
             clients: Mutex::default(),
@@ -239,6 +247,7 @@ impl ClusterNetwork {
     /// Rebuilds the announcement after every change, once for all peers.
     async fn run_announcer(&self) {
         let mut events = self.events.subscribe();
+        let mut addresses = self.network.addresses().subscribe();
         loop {
             match self.build_announcement().await {
                 Ok(current) => {
@@ -258,6 +267,7 @@ impl ClusterNetwork {
                     return;
                 },
                 () = self.network.joined_isolated_network() => {}
+                Ok(()) = addresses.changed() => {}
             }
         }
     }
@@ -266,10 +276,11 @@ impl ClusterNetwork {
         let host = self.host_info.current().id;
         let pool = self.host_info.cluster_config()?;
         let instances = self.registry.read(|records| {
+            self.network.addresses().update(&pool, host, records);
             let reachable = records.values().filter_map(to_remote_instance);
-            reachable.collect::<Vec<_>>()
+            (reachable.collect::<Vec<_>>(), self.network.addresses().list())
         });
-        let (instances, services) = (instances.await, self.services.list());
+        let ((instances, addresses), services) = (instances.await, self.services.list());
         let cpu_models = self.host_info.announced_cpu_models();
         let networks = self.network.isolated_networks().await;
         let isolated_networks: Vec<String> = networks.iter().map(ToString::to_string).collect();
@@ -281,6 +292,7 @@ impl ClusterNetwork {
                 &services,
                 &cpu_models,
                 &isolated_networks,
+                &addresses,
             ))
             .unwrap_or_default(),
             machine: host,
@@ -289,6 +301,7 @@ impl ClusterNetwork {
             services,
             cpu_models,
             isolated_networks,
+            addresses: Some(addresses),
         })
     }
 
@@ -462,6 +475,11 @@ impl ClusterNetwork {
                 && subnet.is_some_and(has_valid_address)
                 && addresses.insert(instance.address)
         });
+        let (host, reservations) = (self.host_info.current().id, self.network.addresses());
+        match announcement.addresses {
+            Some(received) => reservations.merge(&config, host, sender, received),
+            None => reservations.update_for_peer(&config, sender, &instances),
+        }
         self.peer_networks.set(sender, announcement.isolated_networks);
         if let Err(error) = self.services.merge_gossip(announcement.services) {
             tracing::warn!(
@@ -494,6 +512,19 @@ impl ClusterNetwork {
         self.wake.notify_one();
     }
 
+    /// Brings the address reservations up to date and stores them.
+    async fn reconcile_addresses(&self, pool: &ClusterConfig) {
+        let (host, reservations) = (self.host_info.current().id, self.network.addresses());
+        (self.registry)
+            .read(|records| reservations.update(pool, host, records))
+            .await;
+        reservations.save().await;
+        // A failed host cannot withdraw what it last announced.
+        for instances in self.announced().values_mut() {
+            instances.retain(|remote| !reservations.is_deleted(remote));
+        }
+    }
+
     /// Reconciles the cluster network with the cluster configuration until `cancel` fires. `routers` serve
     /// requests from other agents.
     pub async fn run(self: Arc<Self>, routers: PeerRouters, cancel: CancellationToken) {
@@ -505,6 +536,7 @@ impl ClusterNetwork {
             peers: BTreeMap::new(),
             gateways: BTreeMap::new(),
             ingress_backends: BTreeMap::new(),
+            local_addrs: local_addresses(),
         };
         let mut schedule = Periodic::fixed_delay(RECONCILE_INTERVAL, &cancel);
         while schedule
@@ -586,6 +618,8 @@ struct MeshReconciler {
     gateways: BTreeMap<Uuid, EndpointDiscovery>,
     /// Liveness of the pool's hosts, if this host is an ingress gateway.
     ingress_backends: BTreeMap<Uuid, EndpointDiscovery>,
+    /// This host's addresses in the previous pass.
+    local_addrs: Vec<LocalAddress>,
 }
 
 impl MeshReconciler {
@@ -636,6 +670,7 @@ impl MeshReconciler {
             .collect();
         (self.cluster_network.announced())
             .retain(|host_id, _| peers.iter().any(|member| member.machine == *host_id));
+        self.cluster_network.reconcile_addresses(&pool).await;
         let remote_instances = self.cluster_network.remote_instances_by_host();
         let removed = removed_hosts(&pool, host_info.id);
         self.mesh = Some(mesh);
@@ -670,6 +705,7 @@ impl MeshReconciler {
         self.gateways.clear();
         self.cluster_network.clients().clear();
         self.cluster_network.announced().clear();
+        self.cluster_network.network.addresses().set_problems(Vec::new());
         self.cluster_network.assign_virtual_ip_ports(false, &[]).await;
         wireguard::remove().await?;
         self.cluster_network.network.set_topology(topology).await?;
@@ -752,6 +788,7 @@ impl MeshReconciler {
         let mut stale_keys: BTreeSet<WireGuardKey> = current.keys().copied().collect();
         let mut changes = Vec::new();
         let mut attempts = Vec::new();
+        let previous_addrs = std::mem::replace(&mut self.local_addrs, local_addrs.to_vec());
         self.peers
             .retain(|host_id, _| peers.iter().any(|member| member.machine == *host_id));
         (self.cluster_network.clients()).retain(|host_id, _| self.peers.contains_key(host_id));
@@ -794,7 +831,8 @@ impl MeshReconciler {
                             allowed_ips,
                         }));
                     }
-                    peer.discovery.record_rx_bytes(current.rx_bytes, now);
+                    peer.discovery
+                        .observe(current, (&previous_addrs, local_addrs), now);
                     peer.discovery.next_attempt(now)
                 }
                 None => Some(0),
@@ -1012,12 +1050,10 @@ impl EndpointAttempt<'_> {
         }
     }
 
-    /// Returns the candidate for this attempt. The most likely come first: the peer's interface addresses,
-    /// then its configured host names.
+    /// Returns the candidate for this attempt. The most likely come first: the peer's interface addresses
+    /// and the LAN, then its configured host names.
     async fn endpoint(&self, local_addrs: &[LocalAddress]) -> Option<SocketAddr> {
-        let addresses = self.addresses.iter();
-        let addresses = addresses.map(|address| SocketAddr::new(*address, self.port));
-        let candidates = order_endpoints(addresses.collect(), local_addrs);
+        let candidates = endpoint_candidates(self.addresses, self.port, local_addrs);
         let index = self.number % (candidates.len() + self.hostnames.len()).max(1);
         if let Some(endpoint) = candidates.get(index) {
             return Some(*endpoint);

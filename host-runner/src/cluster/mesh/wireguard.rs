@@ -4,7 +4,7 @@
 
 use std::fmt::Display;
 use std::fmt::Write as _;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use wireguard_uapi::linux::set::{AllowedIp, Device, Peer, WgPeerF};
@@ -12,8 +12,9 @@ use wireguard_uapi::xplatform::{self, Client};
 use wireguard_uapi::{DeviceInterface, WgSocket, get};
 
 use super::ClusterNetworkError;
-use super::endpoint_discovery::KEEPALIVE_INTERVAL_S;
+use super::endpoint_discovery::{KEEPALIVE_INTERVAL_S, broadcast_address};
 use super::keys::WireGuardKey;
+use crate::host::LocalAddress;
 use crate::network::{
     MESH_INTERFACE, MTU, MeshInterface, NetworkError, POOL_PREFIX_LEN6, command, has_route_conflict,
     network_address6, pool_network,
@@ -29,6 +30,10 @@ const WIREGUARD_GO: PackagedProgram = PackagedProgram {
 };
 /// The kernel's routing table. Each line starts with an interface and a destination in native byte order.
 const ROUTE_TABLE_PATH: &str = "/proc/net/route";
+/// The multicast group that every IPv4 host is in. Source: RFC 1112.
+const ALL_HOSTS_GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 1);
+/// Selects the route to that group. The protocol number marks it as Millpond's.
+const ALL_HOSTS_ROUTE: &str = "224.0.0.1/32 protocol 77";
 
 /// WireGuard's configuration for one peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,6 +85,8 @@ pub async fn create() -> Result<(), ClusterNetworkError> {
 /// Deletes the interface if it exists, along with its routes, keys and wireguard-go process.
 pub async fn remove() -> Result<(), ClusterNetworkError> {
     if exists() {
+        let flush = format!("route flush {ALL_HOSTS_ROUTE}\n");
+        command::run("ip", &["-batch", "-"], &flush).await?;
         command::run("ip", &["link", "delete", "dev", MESH_INTERFACE], "").await?;
     }
     Ok(())
@@ -160,7 +167,16 @@ pub async fn set_identity(key: WireGuardKey, port: u16) -> Result<(), ClusterNet
 }
 
 /// Applies `changes` in order.
-pub async fn apply_changes(changes: Vec<PeerChange>) -> Result<(), ClusterNetworkError> {
+pub async fn apply_changes(mut changes: Vec<PeerChange>) -> Result<(), ClusterNetworkError> {
+    if userspace_client().is_some() {
+        for change in &mut changes {
+            if let PeerChange::Set(peer) = change
+                && let Some(endpoint) = &mut peer.endpoint
+            {
+                replace_broadcast(endpoint).await;
+            }
+        }
+    }
     run_blocking(move || {
         if let Some(userspace) = userspace_client() {
             return changes.iter().try_for_each(|change| {
@@ -177,6 +193,28 @@ pub async fn apply_changes(changes: Vec<PeerChange>) -> Result<(), ClusterNetwor
             .try_for_each(|change| apply_to_kernel(&mut kernel, change))
     })
     .await
+}
+
+/// Replaces a broadcast address with the all-hosts group on the same interface, because wireguard-go's socket may
+/// not broadcast. Observed in version 0.0.20220316.
+async fn replace_broadcast(endpoint: &mut SocketAddr) {
+    let has_broadcast = |interface: &if_addrs::Interface| {
+        let if_addrs::IfAddr::V4(local) = &interface.addr else {
+            return false;
+        };
+        let (address, prefix) = (local.ip.into(), local.prefixlen);
+        broadcast_address(LocalAddress { address, prefix })
+            .is_some_and(|broadcast| endpoint.ip() == broadcast)
+    };
+    let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
+    let Some(interface) = interfaces.into_iter().find(has_broadcast) else {
+        return;
+    };
+    let route = format!("route replace {ALL_HOSTS_ROUTE} dev {}\n", interface.name);
+    if let Err(error) = command::run("ip", &["-batch", "-"], &route).await {
+        tracing::debug!(%error, "cannot route the search for a peer; it follows the default route");
+    }
+    endpoint.set_ip(ALL_HOSTS_GROUP.into());
 }
 
 fn userspace_peer(change: &PeerChange) -> xplatform::set::Peer {

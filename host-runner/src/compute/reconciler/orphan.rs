@@ -35,6 +35,8 @@ const MAX_NAME_STEM_CHARS: usize = 50;
 /// The successor's manifest is written first. After a crash at any later step, the next agent finds that
 /// manifest in the directory and completes the transfer.
 pub async fn orphan_instance(context: &ReconcilerContext, record: &InstanceRecord) -> Result<(), ApiError> {
+    let host = context.start_checks.facts.current().id;
+    context.network.addresses().hand_over(record, host).await;
     let (files, original) = (context.files.clone(), record.clone());
     let Some(remainder) = run_disk_io(move || release_taken_images(&files, original)).await? else {
         tracing::info!(instance = %record.id, "another host has taken all disks over; keeping no orphan");

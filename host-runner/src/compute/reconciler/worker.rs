@@ -989,6 +989,8 @@ impl InstanceWorker {
         if !self.cgroup.remove(&self.context.limits, self.id) {
             return Ok(PassOutcome::Requeue(EXIT_RECHECK_DELAY));
         }
+        let host = self.context.start_checks.facts.current().id;
+        self.context.network.addresses().hand_over(record, host).await;
         self.context
             .registry
             .remove(self.id)

@@ -26,6 +26,7 @@ use crate::compute::start_checks::AdmissionController;
 use crate::ha::HaManager;
 use crate::host::{FsUsage, HostInfoCache, fs_usage};
 use crate::monitoring::notifications::Notifier;
+use crate::network::PoolNetwork;
 use crate::replication::ReplicationManager;
 use crate::state::registry::InstanceRegistry;
 use crate::storage::pools::{StoragePools, StorageStatus};
@@ -45,6 +46,7 @@ pub struct HealthMonitor {
     registry: Arc<InstanceRegistry>,
     pools: Arc<StoragePools>,
     notifier: Arc<Notifier>,
+    network: Option<watch::Receiver<Vec<Problem>>>,
     backups: Option<Arc<BackupManager>>,
     failover: Option<Arc<HaManager>>,
     replication: Option<watch::Receiver<Vec<Problem>>>,
@@ -64,6 +66,7 @@ impl HealthMonitor {
             registry: Arc::clone(&admission.registry),
             pools: Arc::clone(pools),
             notifier: Arc::clone(notifier),
+            network: None,
             backups: None,
             failover: None,
             replication: None,
@@ -88,6 +91,15 @@ impl HealthMonitor {
         }
     }
 
+    /// Also reports duplicate addresses.
+    #[must_use]
+    pub fn with_network(self, network: &PoolNetwork) -> Self {
+        Self {
+            network: Some(network.addresses().problems()),
+            ..self
+        }
+    }
+
     /// Also reports the problems of the host's UPS.
     #[must_use]
     pub fn with_ups(self, ups: &UpsMonitor) -> Self {
@@ -105,6 +117,7 @@ impl HealthMonitor {
             .failover
             .as_ref()
             .map(|failover| failover.unreachable_hosts());
+        let mut network = self.network.clone();
         let mut replication = self.replication.clone();
         let mut voters = self.failover.as_ref().map(|failover| failover.problems());
         let mut ups = self.ups.clone();
@@ -114,6 +127,7 @@ impl HealthMonitor {
                 tokio::select! {
                     () = self.notifier.target_changed() => {}
                     () = changed(&mut unreachable_hosts) => {}
+                    () = changed(&mut network) => {}
                     () = changed(&mut replication) => {}
                     () = changed(&mut voters) => {}
                     () = changed(&mut ups) => {}
@@ -153,6 +167,7 @@ impl HealthMonitor {
                 unavailable_pools: unavailable_pools(&pools, &mut unavailable_since, Instant::now()),
                 ceph: pools.iter().filter_map(ceph_problem).collect(),
                 failed_instances: self.failed_instances().await,
+                network: latest(&mut network),
                 backups: (self.backups.as_ref()).map_or(Vec::new(), |backups| {
                     [backups.problems(), backups.restore_test_problems()].concat()
                 }),

@@ -132,6 +132,7 @@ fn summary(problem: &Problem) -> String {
         Problem::UpsUnreachable { ups } => format!("UPS {} cannot be read", sanitize(ups)),
         Problem::UpsShutdown { ups } => format!("UPS {} is about to cut the power", sanitize(ups)),
         Problem::InstanceFailed { name, .. } => format!("{} has failed", sanitize(name)),
+        Problem::DuplicateAddress { address, .. } => format!("instances share the address {address}"),
         Problem::BackupsLate { .. } => "backups are overdue".to_owned(),
         Problem::BackupsStay { .. } => "old backups cannot be pruned".to_owned(),
         Problem::OffsiteCopyFailing { job, .. } => {
@@ -195,6 +196,9 @@ pub fn describe_problem(problem: &Problem) -> String {
             "The host is shutting down. Its instances start again when it boots.".to_owned()
         }
         Problem::InstanceFailed { .. } => "See the desktop app for the cause.".to_owned(),
+        Problem::DuplicateAddress { instances, .. } => {
+            format!("Affected: {}. Stop and start all but the first to give them new addresses.", list_names(instances))
+        }
         Problem::BackupsLate { folder, instances } => {
             format!(
                 "{instances} of this host's instances have no recent backup in {}. See the desktop app for the cause.",

@@ -12,6 +12,8 @@ export const health = {
   'problem.array_rebuilding.line': 'Until the rebuild completes, another disk failure may cause data loss.',
   'problem.filesystem_damaged': 'File system on {{device}} damaged',
   'problem.filesystem_damaged.line': 'Copy important data to another disk, then check this one with fsck.',
+  'problem.duplicate_address': 'Address {{address}} is used twice',
+  'problem.duplicate_address.line': '{{keeper}} has the same IP address as {{names}}, so traffic may reach the wrong instance. Stop and start {{names}} to assign a new address.',
   'problem.storage_lost': '{{storage}} is unavailable',
   'problem.storage_lost.line': 'Instances with disks on this storage are waiting for it. Check that it is mounted or reachable, and that the system providing it is powered on.',
   'problem.memory_pressure': 'High memory pressure',

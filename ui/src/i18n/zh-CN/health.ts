@@ -13,6 +13,8 @@ export const health: InWords<typeof english> = {
   'problem.array_rebuilding.line': '重建完成前，再有磁盘故障可能导致数据丢失。',
   'problem.filesystem_damaged': '{{device}} 上的文件系统已损坏',
   'problem.filesystem_damaged.line': '请将重要数据复制到其他磁盘，然后使用 fsck 检查此磁盘。',
+  'problem.duplicate_address': '地址 {{address}} 冲突',
+  'problem.duplicate_address.line': '{{keeper}} 与 {{names}} 的 IP 地址相同，流量可能到达错误的实例。请停止并重新启动 {{names}}，以分配新地址。',
   'problem.storage_lost': '{{storage}} 不可用',
   'problem.storage_lost.line': '磁盘位于此存储的实例正在等待存储恢复。请确认存储已挂载或可以访问，且提供该存储的设备已开机。',
   'problem.memory_pressure': '内存压力过高',
