@@ -192,10 +192,10 @@ chaos: ## Fail the hosts of a real pool in turn and check that an instance never
 	SEEDS='$(or $(SEEDS),10)' FROM='$(or $(FROM),1)' $(CARGO) test $(TESTED) -p tests --test integration -- --nocapture --test-threads 1 \
 		chaos::writes::long::
 
-sequences: ## Run random sequences of migrations, failures and restores on real agents, checked against a model: make sequences [SEEDS=200] [FROM=1]
+sequences: ## Run random sequences of migrations, failures and restores on real agents, checked against a model: make sequences [SEEDS=200] [FROM=1] [STEPS=12] [JOBS=N]
 	tests/setup.sh test
 	$(BUILD_TESTED)
-	SEEDS='$(or $(SEEDS),200)' FROM='$(or $(FROM),1)' JOBS=$$((4 * $$(nproc))) $(CARGO) test $(TESTED) --test integration -- --exact --nocapture \
+	SEEDS='$(or $(SEEDS),200)' FROM='$(or $(FROM),1)' STEPS='$(or $(STEPS),12)' JOBS=$(or $(JOBS),$$((4 * $$(nproc)))) $(CARGO) test $(TESTED) --test integration -- --exact --nocapture \
 		data_safety::sequences::random_sequences_preserve_the_invariants
 
 lab: ## Run a command on the lab host, which emulates hardware virtualization: make lab CMD='…'

@@ -1,5 +1,6 @@
 //! The host faults that the chaos test injects, and how each is cleared.
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -105,8 +106,20 @@ impl Drop for FillableDisk {
 /// Starts a host on which any of [`Fault::ALL`] can be injected. Its agent runs under libfaketime.
 pub fn start_host() -> AgentHost {
     let netns = TestHost::new().expect("host namespace is created");
-    set_clock_offset(&netns, 0);
-    let environment = vec![
+    let environment = fake_clock_environment(&netns);
+    AgentHost::with_options(
+        netns,
+        AgentOptions {
+            environment,
+            ..AgentOptions::default()
+        },
+    )
+}
+
+/// Returns the environment of an agent whose wall clock follows [`set_clock_offset`].
+pub fn fake_clock_environment(netns: &TestHost) -> Vec<(&'static str, OsString)> {
+    set_clock_offset(netns, 0);
+    vec![
         ("LD_PRELOAD", libfaketime_path().into()),
         (
             "FAKETIME_TIMESTAMP_FILE",
@@ -116,14 +129,7 @@ pub fn start_host() -> AgentHost {
         ("FAKETIME_DONT_FAKE_MONOTONIC", "1".into()),
         ("FAKETIME_DISABLE_SHM", "1".into()),
         ("NO_FAKE_STAT", "1".into()),
-    ];
-    AgentHost::with_options(
-        netns,
-        AgentOptions {
-            environment,
-            ..AgentOptions::default()
-        },
-    )
+    ]
 }
 
 fn libfaketime_path() -> PathBuf {
@@ -135,7 +141,7 @@ fn libfaketime_path() -> PathBuf {
         .expect("libfaketime is installed")
 }
 
-fn set_clock_offset(netns: &TestHost, hours: i8) {
+pub fn set_clock_offset(netns: &TestHost, hours: i16) {
     let next = netns.dir().join("clock.next");
     fs::write(&next, format!("{hours:+}h\n")).expect("clock offset is written");
     fs::rename(next, netns.dir().join(CLOCK_OFFSET_FILE)).expect("clock offset file is replaced");
@@ -239,7 +245,7 @@ impl Fault {
                 ]);
                 return Some(strace.stderr(Stdio::null()).spawn().expect("strace starts"));
             }
-            Self::ClockJump(hours) => set_clock_offset(netns, hours),
+            Self::ClockJump(hours) => set_clock_offset(netns, hours.into()),
             Self::DiskFull => FillableDisk::fill(host),
         }
         None

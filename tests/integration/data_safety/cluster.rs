@@ -1,23 +1,23 @@
 //! Three real agents with one [journal](super::journal) instance, and the operations that an administrator applies to them.
 
 use std::fmt::Write as _;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use api::client::ClientError;
 use api::{
-    BackupInfo, BackupLocation, CreateInstance, DiskSpec, HaState, Instance, Mib, MigrateInstance,
-    MigrationPhase, Problem, PromoteReplicaOptions, ReplicationConfig, RunState, StopInstance, StoredReplica,
-    TakeSnapshot,
+    CreateInstance, DiskSpec, Instance, Mib, MigrateInstance, MigrationPhase, Problem, PromoteReplicaOptions,
+    ReplicationConfig, RunState, StopInstance, StoredReplica, TakeSnapshot,
 };
-use support::{ExecTarget, TestHost};
-use tempfile::TempDir;
+use support::TestHost;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use uuid::Uuid;
 
+use super::backups::BackupFolder;
+use super::hosts::start_host;
 use super::journal;
-use crate::agent_host::{AgentHost, BOOT_TIMEOUT, agent_client};
-use crate::backups::{daily_backup_config, restore_and_wait, wait_for_backup};
+use crate::agent_host::{AgentHost, BOOT_TIMEOUT};
 use crate::boot_sector::cloud_init_settings;
 use crate::cluster_setup::{form_cluster, wait_for_peers};
 use crate::failover::form_ha_pool;
@@ -28,13 +28,6 @@ pub const HOSTS: [HostSlot; 3] = [0, 1, 2];
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A backup of the instance.
-pub struct Backup {
-    info: BackupInfo,
-    location: BackupLocation,
-    _dir: TempDir,
-}
-
 pub struct Cluster {
     pub hosts: [AgentHost; 3],
     pub host_ids: [Uuid; 3],
@@ -42,14 +35,16 @@ pub struct Cluster {
     pub has_ha: bool,
     /// The ID of the instance under test.
     pub id: Uuid,
+    pub switch: TestHost,
+    /// Where all hosts write their backups; `None` until the first.
+    pub backup_folder: Option<BackupFolder>,
     last_character: u8,
-    _switch: TestHost,
 }
 
 impl Cluster {
     /// Starts the hosts without an instance; see [`Self::create`].
     pub async fn start(has_ha: bool) -> Self {
-        let hosts = HOSTS.map(|_| AgentHost::new());
+        let hosts = HOSTS.map(|_| start_host());
         let (hosts, switch) = if has_ha {
             form_ha_pool(hosts).await
         } else {
@@ -71,8 +66,9 @@ impl Cluster {
             is_up: [true; 3],
             has_ha,
             id: Uuid::nil(),
+            switch,
+            backup_folder: None,
             last_character: b'/',
-            _switch: switch,
         }
     }
 
@@ -88,11 +84,53 @@ impl Cluster {
 
     /// Creates the instance on the first host.
     pub async fn create(&mut self, disks: Vec<DiskSpec>) {
-        let created = self.hosts[0].create_instance_with("db", |spec| {
+        self.id = self.create_on(0, "db", disks).await;
+    }
+
+    async fn create_on(&self, host: HostSlot, name: &str, disks: Vec<DiskSpec>) -> Uuid {
+        let created = self.hosts[host].create_instance_with(name, |spec| {
             (spec.image, spec.first_boot) = (journal::IMAGE.to_owned(), Some(cloud_init_settings()));
             (spec.memory_mib, spec.disks, spec.ports) = (Mib(64), disks, Vec::new());
         });
-        self.id = created.await;
+        created.await
+    }
+
+    /// Creates and starts another instance than the one under test. Returns its ID and address.
+    pub async fn create_bystander(&self, host: HostSlot, name: &str) -> (Uuid, Ipv4Addr) {
+        let agent_host = &self.hosts[host];
+        let images = agent_host.client.images(&agent_host.context).await;
+        if !(images.expect("images are listed").iter()).any(|image| image.name == journal::IMAGE) {
+            journal::import_image(agent_host);
+        }
+        let id = self.create_on(host, name, vec![DiskSpec::new(Mib(8))]).await;
+        (id, self.wait_for_address(host, id).await)
+    }
+
+    /// Waits until an instance is running, and returns its address.
+    pub async fn wait_for_address(&self, host: HostSlot, id: Uuid) -> Ipv4Addr {
+        let agent_host = &self.hosts[host];
+        let address = async || {
+            let instance = agent_host.client.instance(&agent_host.context, id).await.ok()?;
+            instance.address.filter(|_| instance.state == RunState::Running)
+        };
+        self.wait(&format!("{id} runs on host {host} with an address"), address)
+            .await
+    }
+
+    /// Deletes any instance, and waits until it is gone.
+    pub async fn delete(&self, host: HostSlot, id: Uuid) {
+        let AgentHost { client, context, .. } = &self.hosts[host];
+        // The guest ignores the power button.
+        client
+            .stop(context, id, &StopInstance::force())
+            .await
+            .expect("stop is accepted");
+        client.delete(context, id).await.expect("deletion is accepted");
+        let is_gone = async || {
+            let instances = client.instances(context).await.ok()?;
+            instances.iter().all(|instance| instance.id != id).then_some(())
+        };
+        self.wait("the instance is deleted", is_gone).await;
     }
 
     /// Polls until `condition` returns a value, asserting on every poll that the instance is not running on
@@ -432,101 +470,5 @@ impl Cluster {
             has_restarted,
         )
         .await;
-    }
-
-    pub async fn back_up(&self, owner: HostSlot) -> Backup {
-        let (agent_host, dir) = (
-            &self.hosts[owner],
-            tempfile::tempdir().expect("temporary directory is created"),
-        );
-        let key = agent_host
-            .client
-            .recovery_key(&agent_host.context)
-            .await
-            .expect("recovery key is generated");
-        let config = daily_backup_config(dir.path(), &key);
-        agent_host
-            .client
-            .enable_backups(&agent_host.context, &config)
-            .await
-            .expect("backups are enabled");
-        wait_for_backup(agent_host, self.id, None).await;
-        let location = BackupLocation {
-            folder: Some(config.folder),
-            machine: None,
-            key: Some(key.private),
-        };
-        let mut found = agent_host
-            .client
-            .find_backups(&agent_host.context, &location)
-            .await
-            .expect("backups are listed");
-        agent_host
-            .client
-            .disable_backups(&agent_host.context)
-            .await
-            .expect("backups are disabled");
-        Backup {
-            info: found.remove(0),
-            location,
-            _dir: dir,
-        }
-    }
-
-    /// Restores the backup under the instance's original ID.
-    pub async fn restore(&self, host: HostSlot, backup: &Backup) -> Result<(), ClientError> {
-        restore_and_wait(&self.hosts[host], &backup.info, &backup.location, None).await
-    }
-
-    pub fn power_off(&mut self, host: HostSlot) {
-        self.hosts[host].netns.cut_power().expect("host powers off");
-        self.is_up[host] = false;
-    }
-
-    pub fn power_on(&mut self, host: HostSlot) {
-        let AgentHost {
-            agent, netns, client, ..
-        } = &mut self.hosts[host];
-        // The old client may still hold a connection to the dead agent.
-        *client = agent_client(netns);
-        agent
-            .restart(ExecTarget::TestHost(netns))
-            .expect("the host boots");
-        self.is_up[host] = true;
-    }
-
-    pub async fn wait_for_quorum(&self, host: HostSlot) {
-        let is_ready = async || {
-            self.hosts[host]
-                .info()
-                .await
-                .failover
-                .filter(|ha| ha.state == HaState::Ready)
-        };
-        self.wait("the host has quorum", is_ready).await;
-    }
-
-    /// Removes a powered-off host from the pool configuration of every running host.
-    pub async fn remove_host(&self, removed: HostSlot) {
-        for agent_host in HOSTS
-            .iter()
-            .filter(|host| self.is_up[**host])
-            .map(|host| &self.hosts[*host])
-        {
-            let pool = agent_host
-                .client
-                .pool(&agent_host.context)
-                .await
-                .expect("cluster configuration is returned");
-            let Some(mut member) = pool.member(self.host_ids[removed]).cloned() else {
-                continue;
-            };
-            (member.left, member.generation) = (true, member.generation + 1);
-            agent_host
-                .client
-                .join_pool(&agent_host.context, pool.with_member(member))
-                .await
-                .expect("the host is removed");
-        }
     }
 }

@@ -7,24 +7,32 @@
 //! - Records discarded by a failover or restore stay on the host that had them.
 //! - Once a complete replica exists, one always does, except right after it has been promoted or superseded
 //!   by a restore.
-//! - Disk changes and rollbacks reach the replica automatically.
+//! - Disk changes, rollbacks and the passing of time reach the replica automatically.
+//! - Every instance keeps its address, and no two have the same.
+//! - A restore by name gives the newest backup, whichever host made it and whatever its clock said.
+//! - Protection either works or raises an alert.
 //!
 //! `make sequences SEEDS=200 FROM=1` runs many sequences; every third seed enables HA.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::time::Instant;
 
-use api::{DiskSpec, ErrorCode, Instance, Mib};
+use api::{BackupInfo, DiskSpec, ErrorCode, Instance, Mib, Problem, RunState};
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use uuid::Uuid;
 
-use super::cluster::{Backup, Cluster, HOSTS, HostSlot};
+use super::cluster::{Cluster, HOSTS, HostSlot};
 use super::journal;
-use crate::seeds::{failed_seeds, run_seeds};
+use crate::seeds::{env_number, failed_seeds, run_seeds};
 
-const STEPS: usize = 10;
+/// Length of a sequence unless `STEPS` is set, as `make sequences` does.
+const DEFAULT_STEPS: u64 = 6;
 const DISKS_MAX: usize = 3;
+/// What a clock may be set to, in hours from the true time. Any two differ by more than the replication interval.
+const CLOCK_OFFSETS: [i16; 4] = [0, 25, 366 * 24, -30 * 24];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Operation {
@@ -39,6 +47,19 @@ enum Operation {
     AddDisk,
     ChangeReplicaHost(HostSlot),
     RemoveHost(HostSlot),
+    /// Removes a host unless that has happened, and joins a new one in its place.
+    ReplaceHost(HostSlot),
+    Reboot(HostSlot),
+    /// Cuts the power of all members that are up, and restores it.
+    RebootAll,
+    SetClock(HostSlot, i16),
+    /// Creates another instance while a host is off, perhaps right after a reboot.
+    Create {
+        host: HostSlot,
+        reboots: bool,
+    },
+    BackUp,
+    RestoreByName(HostSlot),
 }
 
 /// The expected state of the cluster.
@@ -50,14 +71,21 @@ struct Model {
     journal: String,
     /// The sizes of the owner's disks.
     disks: Vec<Mib>,
-    /// The host that the owner replicates to.
-    target: HostSlot,
+    /// The host that the owner replicates to; `None` from its removal until the owner has chosen another.
+    target: Option<HostSlot>,
     /// The host with the newest complete replica.
     replica: Option<HostSlot>,
     /// Whether the owner has changes that it must replicate automatically.
     is_replication_due: bool,
     snapshot: Option<(Uuid, String)>,
-    backup: Option<(Backup, String, Vec<Mib>)>,
+    /// A backup of the initial state.
+    backup: Option<(BackupInfo, String, Vec<Mib>)>,
+    /// The journal in the newest backup.
+    newest_backup: Option<String>,
+    address: Ipv4Addr,
+    /// The other instances of the pool, with their hosts and addresses.
+    bystanders: Vec<(HostSlot, Uuid, Ipv4Addr)>,
+    clocks: [i16; 3],
     /// Former owners that failed and have not learned of the failover yet, with their journals.
     stale_owners: BTreeMap<HostSlot, String>,
     /// Journals that must stay on their hosts.
@@ -69,18 +97,22 @@ struct Model {
 
 impl Model {
     async fn new(has_ha: bool, has_backup: bool) -> Self {
-        let cluster = Cluster::with_replica(has_ha).await;
+        let mut cluster = Cluster::with_replica(has_ha).await;
         let (journal, disks) = ("0".to_owned(), vec![Mib(8)]);
         let mut backup = None;
         if has_backup {
             backup = Some((cluster.back_up(0).await, journal.clone(), disks.clone()));
         }
         Self {
+            address: cluster.wait_for_address(0, cluster.id).await,
+            newest_backup: has_backup.then(|| journal.clone()),
+            bystanders: Vec::new(),
+            clocks: [0; 3],
             cluster,
             owner: 0,
             journal,
             disks,
-            target: 1,
+            target: Some(1),
             replica: Some(1),
             is_replication_due: false,
             snapshot: None,
@@ -141,7 +173,7 @@ impl Model {
             );
             operations.extend(others().map(Operation::ChangeReplicaHost));
             operations.extend(Some(self.owner).filter(can_restore).map(Operation::Restore));
-            operations.push(Operation::Resize);
+            operations.extend([Operation::Resize, Operation::BackUp, Operation::BackUp]);
             operations.extend((self.disks.len() < DISKS_MAX).then_some(Operation::AddDisk));
             operations.extend(
                 [self.snapshot
@@ -155,6 +187,38 @@ impl Model {
                     .map(Operation::PromoteReplica),
             );
             operations.extend(self.usable_hosts().filter(can_restore).map(Operation::Restore));
+        }
+        operations
+    }
+
+    /// Returns the valid operations that stand for the passing of months.
+    fn ageing_operations(&self, rng: &mut ChaCha8Rng) -> Vec<Operation> {
+        let usable: Vec<HostSlot> = self.usable_hosts().collect();
+        let host = *usable.choose(rng).expect("a host is up");
+        let can_boot_owner = self.is_usable(self.owner) && self.can_power_on(self.owner, true);
+        // With HA, the reboot of one of two hosts would fence the instance at an unknown time.
+        let can_reboot = (host != self.owner || can_boot_owner) && (!self.cluster.has_ha || usable.len() > 2);
+        let mut operations = Vec::new();
+        operations.extend(can_reboot.then_some(Operation::Reboot(host)));
+        operations.extend(can_boot_owner.then_some(Operation::RebootAll));
+        operations.extend(
+            self.newest_backup
+                .as_ref()
+                .map(|_| Operation::RestoreByName(host)),
+        );
+        for host in [host, self.owner]
+            .into_iter()
+            .filter(|host| self.is_usable(*host))
+        {
+            let hours = *CLOCK_OFFSETS.choose(rng).expect("there are offsets");
+            operations.extend((hours != self.clocks[host]).then_some(Operation::SetClock(host, hours)));
+        }
+        if let Some(absent) = HOSTS.into_iter().find(|host| !self.is_usable(*host)) {
+            let create = |reboots| Operation::Create { host, reboots };
+            operations.extend([create(false), create(can_reboot)]);
+            if usable.len() == 2 && absent != self.owner {
+                operations.extend([Operation::ReplaceHost(absent); 4]);
+            }
         }
         operations
     }
@@ -196,13 +260,83 @@ impl Model {
             Operation::AddDisk => self.change_disks(|disks| disks.push(Mib(4))).await,
             Operation::ChangeReplicaHost(target) => {
                 self.cluster.set_replica_host(owner, target).await;
-                (self.target, self.is_replication_due) = (target, true);
+                (self.target, self.is_replication_due) = (Some(target), true);
             }
-            Operation::RemoveHost(host) => {
-                self.cluster.remove_host(host).await;
-                self.removed = Some(host);
-                self.replica.take_if(|replica| *replica == host);
+            Operation::RemoveHost(host) => self.remove_host(host).await,
+            Operation::ReplaceHost(host) => self.replace_host(host).await,
+            Operation::Reboot(host) => self.reboot(&[host]).await,
+            Operation::RebootAll => self.reboot(&self.usable_hosts().collect::<Vec<_>>()).await,
+            Operation::SetClock(host, hours) => {
+                self.cluster.set_clock(host, hours).await;
+                self.clocks[host] = hours;
+                self.is_replication_due |= host == owner;
             }
+            Operation::Create { host, reboots } => {
+                if reboots {
+                    self.reboot(&[host]).await;
+                }
+                let name = format!("other-{}", Uuid::now_v7().simple());
+                let (id, address) = self.cluster.create_bystander(host, &name).await;
+                self.bystanders.push((host, id, address));
+            }
+            Operation::BackUp => {
+                self.cluster.back_up(owner).await;
+                self.newest_backup = Some(self.journal.clone());
+                self.check_restore_by_name(owner).await;
+            }
+            Operation::RestoreByName(host) => self.check_restore_by_name(host).await,
+        }
+    }
+
+    async fn remove_host(&mut self, host: HostSlot) {
+        self.cluster.remove_host(host).await;
+        self.removed = Some(host);
+        self.replica.take_if(|replica| *replica == host);
+        self.target.take_if(|target| *target == host);
+        self.bystanders.retain(|(on, ..)| *on != host);
+    }
+
+    async fn replace_host(&mut self, host: HostSlot) {
+        if self.removed.is_none() {
+            self.remove_host(host).await;
+        }
+        self.cluster.replace_host(host).await;
+        (self.removed, self.clocks[host]) = (None, 0);
+        self.preserved.retain(|(on, _)| *on != host);
+        self.stale_owners.remove(&host);
+        self.informed.remove(&host);
+    }
+
+    async fn reboot(&mut self, hosts: &[HostSlot]) {
+        let owner = self.owner;
+        // With HA, an owner that is slow to boot loses the instance.
+        let successor = (self.replica).filter(|_| self.cluster.has_ha && hosts.contains(&owner));
+        let mut replicated = None;
+        if let Some(successor) = successor.filter(|host| self.is_usable(*host)) {
+            replicated = Some((successor, self.read_replica(successor).await));
+        }
+        for host in hosts {
+            self.cluster.power_off(*host);
+        }
+        for host in hosts {
+            self.cluster.power_on(*host);
+        }
+        if let Some((successor, (journal, disks))) = replicated {
+            let is_running = |state: Instance| state.state == RunState::Running;
+            let has_failed_over = async || match self.cluster.instance(successor).await {
+                Some(_) => Some(true),
+                None => is_running(self.cluster.instance(owner).await?).then_some(false),
+            };
+            if self
+                .cluster
+                .wait("the instance runs again", has_failed_over)
+                .await
+            {
+                self.record_takeover(successor, journal, disks).await;
+            }
+        }
+        for host in hosts {
+            self.wait_until_booted(*host).await;
         }
     }
 
@@ -219,8 +353,8 @@ impl Model {
         if self.replica == Some(target) {
             self.replica = Some(source);
         }
-        if self.target == target {
-            self.target = source;
+        if self.target == Some(target) {
+            self.target = Some(source);
         }
         (self.owner, self.is_replication_due) = (target, true);
         self.informed = self.usable_hosts().collect();
@@ -237,6 +371,10 @@ impl Model {
 
     async fn power_on(&mut self, host: HostSlot) {
         self.cluster.power_on(host);
+        self.wait_until_booted(host).await;
+    }
+
+    async fn wait_until_booted(&mut self, host: HostSlot) {
         if let Some(journal) = self.stale_owners.remove(&host) {
             self.cluster.wait_for_orphan(host, &journal).await;
         }
@@ -298,11 +436,86 @@ impl Model {
         self.informed = self.usable_hosts().collect();
     }
 
-    fn target_of(&self, instance: &Instance) -> HostSlot {
-        let target = instance.copy.as_ref().expect("replication is enabled").machine;
-        let mut ids = self.cluster.host_ids.iter();
-        ids.position(|id| *id == target)
-            .expect("replication target is a pool member")
+    /// Returns the instance's replication target, unless that is no member.
+    fn target_of(&self, instance: &Instance) -> Option<HostSlot> {
+        let target = instance.copy.as_ref()?.machine;
+        let mut members = HOSTS.into_iter().filter(|host| self.removed != Some(*host));
+        members.find(|host| self.cluster.host_ids[*host] == target)
+    }
+
+    async fn check_restore_by_name(&self, host: HostSlot) {
+        let restored = self.cluster.journal_restored_by_name(host).await;
+        assert_eq!(
+            Some(restored),
+            self.newest_backup,
+            "a restore by name gave an older backup"
+        );
+    }
+
+    async fn check_addresses(&self) {
+        let cluster = &self.cluster;
+        let instances = self.bystanders.iter().copied();
+        let mut given = BTreeSet::new();
+        for (host, id, address) in instances.chain([(self.owner, cluster.id, self.address)]) {
+            assert!(
+                given.insert(address),
+                "{address} was given twice\n{}",
+                cluster.describe().await
+            );
+            if self.is_usable(host) {
+                let current = cluster.wait_for_address(host, id).await;
+                assert_eq!(current, address, "{}", cluster.describe().await);
+            }
+        }
+        for host in self.usable_hosts() {
+            let problems = cluster.problems(host).await;
+            let is_duplicate = |problem| matches!(problem, &Problem::DuplicateAddress { .. });
+            assert!(
+                !problems.iter().any(is_duplicate),
+                "host {host} reports {problems:?}"
+            );
+        }
+    }
+
+    /// Waits for an alert about each protection that cannot work. Those that can are put to the test by
+    /// [`Self::wait_for_replication`] and by the next failure.
+    async fn check_alerts(&mut self) {
+        if !self.target.is_some_and(|target| self.is_usable(target)) {
+            if let Some(target) = self.target {
+                // Otherwise the next attempt would be in an hour.
+                self.cluster.set_replica_host(self.owner, target).await;
+                self.is_replication_due = true;
+            }
+            let is_alert = |problem: &Problem| {
+                matches!(
+                    problem,
+                    Problem::ReplicationFailing { .. } | Problem::ReplicationLate { .. }
+                )
+            };
+            self.wait_for_alert("replication", is_alert).await;
+        }
+        if self.cluster.has_ha && self.usable_hosts().count() < HOSTS.len() {
+            let is_alert = |problem: &Problem| {
+                matches!(
+                    problem,
+                    Problem::MachineSilent { .. } | Problem::HaUnavailable { .. }
+                )
+            };
+            self.wait_for_alert("HA", is_alert).await;
+        }
+    }
+
+    async fn wait_for_alert(&self, protection: &str, is_alert: fn(&Problem) -> bool) {
+        let is_raised = async || {
+            for host in self.usable_hosts() {
+                if self.cluster.problems(host).await.iter().any(is_alert) {
+                    return Some(());
+                }
+            }
+            None
+        };
+        let description = format!("a host reports that {protection} cannot work");
+        self.cluster.wait(&description, is_raised).await;
     }
 
     /// Checks the invariants, waits for any due replication, and appends one more record.
@@ -326,6 +539,7 @@ impl Model {
                 cluster.describe().await
             );
         }
+        self.check_addresses().await;
         if !self.is_usable(self.owner) {
             return;
         }
@@ -336,6 +550,7 @@ impl Model {
         let journal = cluster.wait("the owner's disk can be read", read).await;
         assert_eq!(journal, self.journal, "{}", cluster.describe().await);
         self.wait_for_replication().await;
+        self.check_alerts().await;
         if let Some(replica) = self.replica.filter(|host| self.is_usable(*host)) {
             let refusal = self
                 .cluster
@@ -349,14 +564,19 @@ impl Model {
     }
 
     async fn wait_for_replication(&mut self) {
-        let spare = self.usable_hosts().find(|host| *host != self.owner);
-        if let Some(spare) = spare.filter(|_| self.removed == Some(self.target)) {
-            (self.target, self.is_replication_due) = (spare, true);
+        if self.target.is_none() && self.usable_hosts().count() > 1 {
+            let chosen = async || self.target_of(&self.cluster.instance(self.owner).await?);
+            let target = self
+                .cluster
+                .wait("the owner has chosen another replica host", chosen)
+                .await;
+            (self.target, self.is_replication_due) = (Some(target), true);
         }
-        let (cluster, target) = (&self.cluster, self.target);
-        if !self.is_replication_due || !self.is_usable(target) {
+        let cluster = &self.cluster;
+        let Some(target) = (self.target).filter(|target| self.is_replication_due && self.is_usable(*target))
+        else {
             return;
-        }
+        };
         let is_current = async || {
             let copy = cluster.instance(self.owner).await?.copy?;
             let replica = cluster.replica(target).await?;
@@ -385,14 +605,18 @@ impl Model {
 }
 
 async fn run_sequence(seed: u64) {
-    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    let (mut rng, started_at) = (ChaCha8Rng::seed_from_u64(seed), Instant::now());
     let mut model = Model::new(seed.is_multiple_of(3), rng.random_bool(0.5)).await;
     model.check().await;
-    for step in 1..=STEPS {
-        let Some(operation) = model.operations().choose(&mut rng).copied() else {
+    for step in 1..=env_number("STEPS", DEFAULT_STEPS) {
+        let operations = [model.operations(), model.ageing_operations(&mut rng)].concat();
+        let Some(operation) = operations.choose(&mut rng).copied() else {
             break;
         };
-        eprintln!("seed {seed}, step {step}: {operation:?}");
+        eprintln!(
+            "seed {seed}, step {step}, after {} s: {operation:?}",
+            started_at.elapsed().as_secs()
+        );
         model.apply(operation).await;
         model.check().await;
     }

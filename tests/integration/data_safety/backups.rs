@@ -1,0 +1,107 @@
+//! Backups of a [`Cluster`]'s instance, in one folder that all hosts see.
+
+use std::collections::BTreeSet;
+
+use api::client::ClientError;
+use api::{BackupConfig, BackupInfo, BackupLocation, BackupSelection, RecoveryKey};
+use support::{host_runner, run};
+use tempfile::TempDir;
+
+use super::cluster::{Cluster, HostSlot};
+use super::journal;
+use crate::agent_host::AgentHost;
+use crate::backups::{
+    daily_backup_config, find_instance_id, restore_and_wait, wait_for_backup, wait_for_backup_status,
+};
+
+pub struct BackupFolder {
+    dir: TempDir,
+    key: RecoveryKey,
+    /// The IDs of the backups in it.
+    known: BTreeSet<String>,
+}
+
+impl BackupFolder {
+    fn location(&self) -> BackupLocation {
+        BackupLocation {
+            folder: Some(self.dir.path().display().to_string()),
+            machine: None,
+            key: Some(self.key.private.clone()),
+        }
+    }
+}
+
+impl Cluster {
+    fn backup_folder(&self) -> &BackupFolder {
+        self.backup_folder.as_ref().expect("a backup exists")
+    }
+
+    /// Makes a backup. Backups are enabled only meanwhile, so that a clock jump starts none.
+    pub async fn back_up(&mut self, owner: HostSlot) -> BackupInfo {
+        let agent_host = &self.hosts[owner];
+        let AgentHost { client, context, .. } = agent_host;
+        let key = client
+            .recovery_key(context)
+            .await
+            .expect("recovery key is generated");
+        let folder = self.backup_folder.get_or_insert_with(|| BackupFolder {
+            dir: tempfile::tempdir().expect("temporary directory is created"),
+            key,
+            known: BTreeSet::new(),
+        });
+        let config = BackupConfig {
+            only: Some(BackupSelection {
+                instances: vec![self.id],
+                groups: Vec::new(),
+            }),
+            ..daily_backup_config(folder.dir.path(), &folder.key)
+        };
+        let status = client
+            .enable_backups(context, &config)
+            .await
+            .expect("backups are enabled");
+        let entry = status.instances.iter().find(|entry| entry.instance == self.id);
+        let before = entry.and_then(|entry| entry.taken_at);
+        if before.is_some() {
+            client.run_backups(context).await.expect("a backup is requested");
+        }
+        wait_for_backup(agent_host, self.id, before).await;
+        client
+            .disable_backups(context)
+            .await
+            .expect("backups are disabled");
+        wait_for_backup_status(agent_host, "no backup is running", |status| status.work.is_none()).await;
+        let mut found = (client.find_backups(context, &folder.location()).await).expect("backups are listed");
+        found.retain(|backup| folder.known.insert(backup.backup.clone()));
+        found.pop().expect("the new backup is listed")
+    }
+
+    /// Restores the backup under the instance's original ID.
+    pub async fn restore(&self, host: HostSlot, backup: &BackupInfo) -> Result<(), ClientError> {
+        restore_and_wait(&self.hosts[host], backup, &self.backup_folder().location(), None).await
+    }
+
+    /// Restores a copy by the instance's name with the CLI, and returns the copy's journal.
+    pub async fn journal_restored_by_name(&self, host: HostSlot) -> String {
+        let (agent_host, folder) = (&self.hosts[host], self.backup_folder());
+        let key_file = agent_host.netns.dir().join("recovery-key");
+        std::fs::write(&key_file, &folder.key.private).expect("the key is written");
+        let mut restore = agent_host
+            .netns
+            .command(host_runner().expect("the agent is built"));
+        restore.args(["--runtime-dir", "/run/host-runner", "--state-dir"]);
+        restore.arg(agent_host.agent.state_dir());
+        restore.args(["backup", "restore", "db", "--as", "copy", "--wait", "--from"]);
+        restore.arg(folder.dir.path()).arg("--key-file").arg(key_file);
+        if let Err(error) = run(&mut restore) {
+            panic!("{error}\n{}", self.describe().await);
+        }
+        let copy = find_instance_id(agent_host, "copy").await;
+        let dir = agent_host.agent.state_dir().join(format!("instances/{copy}"));
+        let journal = self
+            .wait("the copy can be read", async || journal::read(&dir))
+            .await;
+        self.delete(host, copy).await;
+        journal
+    }
+}

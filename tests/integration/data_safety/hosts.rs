@@ -1,0 +1,157 @@
+//! What happens to the hosts of a [`Cluster`]: power cuts, wrong clocks, removal and replacement.
+
+use std::os::unix::fs::PermissionsExt as _;
+use std::time::UNIX_EPOCH;
+
+use api::{EnterPool, HaState};
+use support::{AgentOptions, ExecTarget, TestHost, run};
+
+use super::cluster::{Cluster, HOSTS, HostSlot};
+use crate::agent_host::{AgentHost, agent_client};
+use crate::chaos::faults::{fake_clock_environment, set_clock_offset};
+use crate::cluster_setup::wait_for_peers;
+
+/// libfaketime does not reach Go programs, so this passes the host's time to restic.
+const RESTIC_WRAPPER: &str = r#"#!/bin/sh
+PATH=${PATH#*:}
+if [ "$1" = backup ]; then shift; exec restic backup --time "$(date '+%F %T')" "$@"; fi
+exec restic "$@"
+"#;
+
+/// Starts a host with a clock of its own.
+pub fn start_host() -> AgentHost {
+    let netns = TestHost::new().expect("host namespace is created");
+    let wrapper = netns.dir().join("restic");
+    std::fs::write(&wrapper, RESTIC_WRAPPER).expect("the wrapper is written");
+    std::fs::set_permissions(&wrapper, std::fs::Permissions::from_mode(0o755)).expect("it is executable");
+    let path = format!(
+        "{}:{}",
+        netns.dir().display(),
+        std::env::var("PATH").expect("PATH is set")
+    );
+    let mut environment = fake_clock_environment(&netns);
+    environment.push(("PATH", path.into()));
+    let options = AgentOptions {
+        environment,
+        ..AgentOptions::default()
+    };
+    AgentHost::start(netns, options)
+}
+
+/// Runs a shell script that must succeed.
+pub fn run_script(netns: &TestHost, script: &str) {
+    run(netns.command("sh").args(["-ec", script])).expect("the script succeeds");
+}
+
+impl Cluster {
+    pub fn power_off(&mut self, host: HostSlot) {
+        self.hosts[host].netns.cut_power().expect("host powers off");
+        self.is_up[host] = false;
+    }
+
+    pub fn power_on(&mut self, host: HostSlot) {
+        let AgentHost {
+            agent, netns, client, ..
+        } = &mut self.hosts[host];
+        // The old client may still hold a connection to the dead agent.
+        *client = agent_client(netns);
+        agent
+            .restart(ExecTarget::TestHost(netns))
+            .expect("the host boots");
+        self.is_up[host] = true;
+    }
+
+    /// Puts the host's clock so many hours ahead of the true time.
+    pub async fn set_clock(&self, host: HostSlot, hours: i16) {
+        set_clock_offset(&self.hosts[host].netns, hours);
+        let AgentHost { client, context, .. } = &self.hosts[host];
+        let has_jumped = async || {
+            let shown = client.usage(context).await.ok()?.sampled_at.unix_ms() / 1000;
+            let now = i64::try_from(UNIX_EPOCH.elapsed().ok()?.as_secs()).ok()?;
+            ((shown - now - i64::from(hours) * 3600).abs() < 600).then_some(())
+        };
+        if self.is_up[host] {
+            self.wait("the agent reads the new time", has_jumped).await;
+        }
+    }
+
+    pub async fn wait_for_quorum(&self, host: HostSlot) {
+        let is_ready = async || {
+            self.hosts[host]
+                .info()
+                .await
+                .failover
+                .filter(|ha| ha.state == HaState::Ready)
+        };
+        self.wait("the host has quorum", is_ready).await;
+    }
+
+    /// Removes a powered-off host by force, and waits until every running host knows.
+    pub async fn remove_host(&self, removed: HostSlot) {
+        let id = self.host_ids[removed];
+        let running = HOSTS.into_iter().filter(|host| self.is_up[*host]);
+        for (index, host) in running.enumerate() {
+            let AgentHost { client, context, .. } = &self.hosts[host];
+            if index == 0 {
+                let removal = client.remove_pool_member(context, id, true).await;
+                removal.expect("the host is removed");
+            }
+            let has_left = async || {
+                client
+                    .pool(context)
+                    .await
+                    .ok()?
+                    .member(id)
+                    .is_none()
+                    .then_some(())
+            };
+            self.wait(&format!("host {host} knows of the removal"), has_left)
+                .await;
+        }
+    }
+
+    /// Destroys a removed host, and joins a new one with the same name and LAN address. The other two hosts
+    /// must be up.
+    pub async fn replace_host(&mut self, host: HostSlot) {
+        self.power_off(host);
+        let (new, number) = (start_host(), host + 1);
+        let port = format!("port{number}");
+        run_script(&self.switch, &format!("ip link delete {port}"));
+        (self.switch.add_veth_pair(&port, &new.netns, "to-switch")).expect("the cable is plugged in");
+        run_script(&self.switch, &format!("ip link set {port} master switch"));
+        run_script(
+            &new.netns,
+            &format!("ip address add 198.19.7.{number}/24 dev to-switch"),
+        );
+
+        let AgentHost { client, context, .. } = &self.hosts[number % HOSTS.len()];
+        let request = EnterPool {
+            name: Some(format!("machine-{number}")),
+            ..EnterPool::new(client.pool(context).await.expect("the pool is returned"))
+        };
+        let joined = new.client.enter_pool(&new.context, &request).await;
+        let joined = joined.expect("the new host joins");
+        client
+            .add_pool_member(context, &joined)
+            .await
+            .expect("the new host is admitted");
+        (self.hosts[host], self.host_ids[host], self.is_up[host]) = (new, joined.member.machine, true);
+        for agent_host in &self.hosts {
+            wait_for_peers(agent_host, 2).await;
+        }
+        if self.has_ha {
+            self.wait_until_all_vote().await;
+        }
+    }
+
+    async fn wait_until_all_vote(&self) {
+        for agent_host in &self.hosts {
+            let all_vote = async || {
+                let ha = agent_host.info().await.failover?;
+                (ha.state == HaState::Ready && self.host_ids.iter().all(|id| ha.machines.contains(id)))
+                    .then_some(())
+            };
+            self.wait("all three hosts vote", all_vote).await;
+        }
+    }
+}
