@@ -148,7 +148,8 @@ impl Cluster {
         for agent_host in &self.hosts {
             let all_vote = async || {
                 let ha = agent_host.info().await.failover?;
-                (ha.state == HaState::Ready && self.host_ids.iter().all(|id| ha.machines.contains(id)))
+                let voting = ha.voting?;
+                (ha.state == HaState::Ready && self.host_ids.iter().all(|id| voting.contains(id)))
                     .then_some(())
             };
             self.wait("all three hosts vote", all_vote).await;

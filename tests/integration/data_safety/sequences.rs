@@ -498,7 +498,9 @@ impl Model {
             let is_alert = |problem: &Problem| {
                 matches!(
                     problem,
-                    Problem::MachineSilent { .. } | Problem::HaUnavailable { .. }
+                    Problem::MachineSilent { .. }
+                        | Problem::HaVotersMissing { .. }
+                        | Problem::HaUnavailable { .. }
                 )
             };
             self.wait_for_alert("HA", is_alert).await;
