@@ -39,6 +39,8 @@ use crate::hypervisor::microvm::SavedStateCache;
 use crate::images::downloads::DownloadManager;
 use crate::images::{ImageError, ImageStore};
 use crate::monitoring::health::HealthMonitor;
+use crate::monitoring::history::HistoryKeeper;
+use crate::monitoring::incidents::{IncidentLog, IncidentRecorder};
 use crate::monitoring::metrics::run_recorder;
 use crate::monitoring::notifications::Notifier;
 use crate::monitoring::prometheus::listener::MetricsListener;
@@ -448,6 +450,8 @@ fn build_api_state(
         pool_view,
         ha,
         notifier: Arc::new(Notifier::open(state_dir)),
+        incidents: Arc::new(IncidentLog::open(state_dir)),
+        history: HistoryKeeper::new(&replication),
         services: Arc::new(services),
         stream_permits: Arc::new(Semaphore::new(usize::from(server::EVENT_STREAMS_MAX))),
         tasks: tasks.clone(),
@@ -480,6 +484,16 @@ fn spawn_background_tasks(
     let health = health.with_sources(&api.backups, &api.ha, &api.replication);
     tasks.spawn(Arc::clone(&api.instances.task_log).run(stop.clone()));
     tasks.spawn(health.with_ups(&api.ups).run(stop.clone()));
+    tasks.spawn(Arc::clone(&api.history).run(stop.clone()));
+    let incidents = IncidentRecorder {
+        log: Arc::clone(&api.incidents),
+        mesh: Arc::clone(&api.cluster_network),
+        ha: Arc::clone(&api.ha),
+        registry: Arc::clone(&api.instances.registry),
+        backups: Arc::clone(&api.backups),
+        notifier: Arc::clone(&api.notifier),
+    };
+    tasks.spawn(incidents.run(stop.clone()));
     tasks.spawn(run_sampling_loop(
         Arc::clone(&api.usage),
         Arc::clone(&api.instances),

@@ -17,6 +17,7 @@ use uuid::Uuid;
 
 use crate::agent_host::{AgentHost, BOOT_TIMEOUT, add_shared_storage, read_marker, write_marker};
 use crate::cluster_setup::{CLUSTER_TIMEOUT, form_cluster, wait_for_peers};
+use crate::history::wait_for_incident;
 
 /// The pool's virtual IP, in the switch's subnet.
 const VIRTUAL_IP: &str = "198.19.7.200";
@@ -243,6 +244,8 @@ async fn partitioned_host_is_fenced_and_its_instance_fails_over() {
     assert_eq!(borea.wait_until_ready(id).await.state, RunState::Running);
     wait_for_unreachable_alert(&[&borea, &cygnus], "the unreachable host alert is cleared", false).await;
 
+    assert_failover_is_recorded(&borea, &atlas, id).await;
+
     // A reinstall preserves the record of the host that the instance failed over from.
     let reinstalled = borea.client.reinstall(&borea.context, id, Uuid::now_v7()).await;
     let recovered = reinstalled
@@ -252,6 +255,26 @@ async fn partitioned_host_is_fenced_and_its_instance_fails_over() {
     assert_eq!(
         (recovered.from, recovered.is_reset),
         (atlas.info().await.id, true)
+    );
+}
+
+/// Checks that the history has followed the instance, and that the host that was cut off has learned of its incident.
+async fn assert_failover_is_recorded(owner: &AgentHost, returned: &AgentHost, id: Uuid) {
+    use api::InstanceEventKind::{Created, FailedOver, Started};
+    let is_resolved = |incident: &api::Incident| !incident.is_open();
+    let incident = wait_for_incident(returned, "the incident is resolved", is_resolved).await;
+    let instances: Vec<_> = incident
+        .instances
+        .iter()
+        .map(|instance| (instance.id, instance.state))
+        .collect();
+    assert_eq!(instances, [(id, api::AffectedState::FailedOver)]);
+    let history = owner.client.instance_history(&owner.context, id).await;
+    let events = history.expect("history is read").events;
+    let kinds: Vec<_> = events.iter().rev().map(|event| event.kind).collect();
+    assert!(
+        kinds.starts_with(&[Created, Started]) && kinds.ends_with(&[FailedOver, Started]),
+        "{kinds:?}"
     );
 }
 

@@ -36,6 +36,7 @@ mod firewall_rules;
 mod firewalls;
 mod foreign_vms;
 mod guest_console;
+mod history;
 mod ingress;
 mod lab;
 mod ledger;

@@ -111,6 +111,23 @@ impl HaManager {
         self.unreachable_hosts.subscribe()
     }
 
+    /// Returns the cluster store's content, the heartbeats observed in it and when it was read. `None` without
+    /// quorum.
+    pub fn latest_heartbeats(
+        &self,
+    ) -> Option<(
+        cluster_state::ClusterState,
+        planner::ha::HeartbeatTracker,
+        Duration,
+    )> {
+        match &*self.heartbeat.borrow() {
+            HeartbeatStatus::Acknowledged(ack) => {
+                Some(((*ack.state).clone(), ack.tracker.clone(), ack.read_at))
+            }
+            _ => None,
+        }
+    }
+
     fn set_unreachable_hosts(&self, names: Vec<String>) {
         self.unreachable_hosts.send_if_modified(|current| {
             let has_changed = *current != names;

@@ -10,7 +10,7 @@ use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{PathId, QueryParams};
 use crate::compute::manager::InstanceError;
-use crate::monitoring::metrics::MetricsArchive;
+use crate::monitoring::metrics::{MetricsArchive, histories_dir};
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock;
 
@@ -32,7 +32,7 @@ pub async fn host_metrics(
 
 /// Returns an instance's CPU, memory, disk and network usage over the last hour, day, week or month.
 ///
-/// The history covers the time during which the instance ran on this host.
+/// The history includes the time during which the instance ran on other hosts.
 #[utoipa::path(
     get, path = "/v1/instances/{id}/metrics",
     params(("id" = uuid::Uuid, Path, description = "Instance ID"), MetricsQuery),
@@ -44,7 +44,8 @@ pub async fn instance_metrics(
     QueryParams(query): QueryParams<MetricsQuery>,
 ) -> HistoryResult {
     let memory = api.instances.get(id).await?.spec.memory_mib;
-    read_history(&api.instances.files.state_dir(id), query.range, memory).await
+    let dir = histories_dir(api.instances.files.agent_state_dir()).join(id.to_string());
+    read_history(&dir, query.range, memory).await
 }
 
 async fn read_history(dir: &Path, range: MetricsRange, memory: Mib) -> HistoryResult {

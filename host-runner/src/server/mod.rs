@@ -30,6 +30,7 @@ mod forwarding;
 mod ha;
 mod handlers;
 mod hardware;
+mod history;
 mod host_replacement;
 mod hosted_backups;
 mod instance_change;
@@ -94,6 +95,8 @@ use crate::compute::metrics::UsageMonitor;
 use crate::ha::HaManager;
 use crate::images::ImageStore;
 use crate::images::downloads::DownloadManager;
+use crate::monitoring::history::HistoryKeeper;
+use crate::monitoring::incidents::IncidentLog;
 use crate::monitoring::metrics::UsageCounters;
 use crate::monitoring::notifications::Notifier;
 use crate::monitoring::prometheus::listener::MetricsListener;
@@ -148,6 +151,8 @@ pub struct ApiState {
     pub replacements: Arc<ReplacementCoordinator>,
     pub ups: Arc<UpsMonitor>,
     pub notifier: Arc<Notifier>,
+    pub incidents: Arc<IncidentLog>,
+    pub history: Arc<HistoryKeeper>,
     pub usage: Arc<UsageMonitor>,
     /// The latest readings of the metrics recorder.
     pub usage_counters: watch::Sender<Arc<UsageCounters>>,
@@ -223,6 +228,7 @@ fn endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(handlers::usage))
         .routes(routes!(metrics::host_metrics))
         .routes(routes!(metrics::instance_metrics))
+        .merge(history::endpoints())
         .routes(routes!(prometheus::scrape))
         .routes(routes!(
             prometheus::status,
@@ -399,6 +405,7 @@ fn peer_endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(services::add_member, services::remove_member))
         .routes(routes!(replication::enable, replication::disable))
         .routes(routes!(events::stream))
+        .merge(history::peer_endpoints())
         .routes(routes!(power::suspend))
         .routes(routes!(handlers::update_host))
         .routes(routes!(updates::host_status, updates::start_operation))

@@ -16,10 +16,11 @@ use crate::state::tasks::TaskEntry;
 
 /// Lists the host's tasks, newest first.
 ///
-/// A finished task is kept for 30 days, unless the host has more than 1,000 tasks.
+/// A finished task is kept for 30 days, unless the host has more than 1,000 tasks. The list ends with the tasks
+/// that removed hosts ran for this host's instances.
 #[utoipa::path(get, path = "/v1/tasks", operation_id = "list_tasks", responses((status = 200, body = [Task])))]
 pub async fn list(State(api): State<ApiState>) -> JsonResponse<Vec<Task>> {
-    JsonResponse(api.instances.task_log.list())
+    JsonResponse(api.history.tasks().await)
 }
 
 /// Returns a task.
@@ -33,7 +34,11 @@ pub async fn show(
     State(api): State<ApiState>,
     PathId(id): PathId,
 ) -> Result<JsonResponse<Task>, ErrorResponse> {
-    Ok(JsonResponse(find(&api, id)?.task))
+    let task = match api.instances.task_log.get(id) {
+        Some(entry) => Some(entry.task),
+        None => api.history.tasks().await.into_iter().find(|task| task.id == id),
+    };
+    task.map(JsonResponse).ok_or_else(|| not_found(id))
 }
 
 /// Cancels a running task, or dismisses a finished one.

@@ -2,6 +2,7 @@
 
 pub(crate) mod firewall;
 pub(crate) mod ha;
+pub(crate) mod history;
 pub(crate) mod ingress;
 pub(crate) mod maintenance;
 pub(crate) mod membership;

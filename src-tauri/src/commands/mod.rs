@@ -14,6 +14,7 @@ use uuid::Uuid;
 use crate::app::App;
 use crate::cluster::firewall;
 use crate::cluster::ha;
+use crate::cluster::history::{incidents, instance_history};
 use crate::cluster::ingress;
 use crate::cluster::maintenance;
 use crate::cluster::membership;
@@ -355,6 +356,10 @@ async fn run(app: &Arc<App>, context: &RequestContext, command: Command) -> Resu
         Command::NotificationsTest {} => to_json(notifications::send_test(app, context).await),
         Command::HostSuggest {} => to_json(discovery::suggest_hosts(app).await),
         Command::TasksList {} => to_json(tasks::list(app, context).await),
+        Command::IncidentsList { open } => to_json(incidents(app, context, open).await?),
+        Command::InstanceHistoryGet { host, instance } => {
+            to_json(instance_history(app, context, host, instance).await?)
+        }
         Command::TaskControl { host, task, action } => {
             to_json(tasks::control(app, context, host, task, action).await?)
         }
@@ -612,6 +617,8 @@ fn wire_name(command: &Command) -> &'static str {
         Command::HostSiteSet { .. } => "machine_site_set",
         Command::UserKeyAuthorize { .. } => "machine_key_authorize",
         Command::TasksList {} => "tasks_list",
+        Command::IncidentsList { .. } => "incidents_list",
+        Command::InstanceHistoryGet { .. } => "instance_history_get",
         Command::TaskControl { .. } => "task_control",
         Command::BackupSessionOpen { .. } => "backup_session_open",
         Command::BackupSessionGet { .. } => "backup_session_get",
@@ -862,6 +869,8 @@ impl CommandTarget {
             | Command::ClassPreview { .. }
             | Command::QrEncode { .. }
             | Command::TasksList {}
+            | Command::IncidentsList { .. }
+            | Command::InstanceHistoryGet { .. }
             | Command::ImportFilesList { .. }
             | Command::ImportPlace { .. }
             | Command::ImportRequestGet { .. }

@@ -859,6 +859,17 @@ pub enum Command {
     NotificationsTest {},
     /// Lists the tasks of all connected hosts. Changes arrive as [`UiEvent::Task`](super::UiEvent).
     TasksList {},
+    /// Lists the pool's incidents, newest first.
+    IncidentsList {
+        /// Whether to leave out the resolved ones.
+        open: bool,
+    },
+    /// Returns an instance's events and finished tasks, from all hosts that have run it.
+    InstanceHistoryGet {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        instance: Uuid,
+    },
     /// Cancels, retries or dismisses a task.
     TaskControl {
         #[serde(rename = "machine")]
@@ -1213,6 +1224,8 @@ pub struct CommandResults {
     machine_key_authorize: (),
     machine_audit: AuditPage,
     tasks_list: TaskList,
+    incidents_list: Vec<api::Incident>,
+    instance_history_get: api::InstanceHistory,
     task_control: (),
     backup_session_open: api::BackupSession,
     backup_session_get: api::BackupSession,

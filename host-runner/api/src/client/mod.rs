@@ -40,6 +40,7 @@ mod events;
 mod failover;
 mod firewall;
 mod hardware;
+mod history;
 mod host_admin;
 mod host_replacement;
 mod http;

@@ -20,9 +20,11 @@ mod forward_compat;
 mod ha;
 mod hardware;
 mod health;
+mod history;
 mod host;
 mod host_replacement;
 mod image;
+mod incident;
 mod ingress;
 mod instance;
 mod log;
@@ -100,12 +102,17 @@ pub use hardware::{
     ScsiController,
 };
 pub use health::{Health, NOTIFICATION_TARGET_CHARS_MAX, NotificationTarget, Notifications, Problem};
+pub use history::{HistoryTransfer, InstanceEvent, InstanceEventKind, InstanceHistory, InstanceTask};
 pub use host::{
     Capability, CapabilityName, CapabilityState, HardwareVirtualization, HostInfo, HostUsage, NetworkMode,
     PowerAction, SetHostPower, UpdateHost,
 };
 pub use host_replacement::{PendingFailover, RecoverQuorum, ReplaceHost, ReplacementPreview};
 pub use image::{Image, ImageOrigin};
+pub use incident::{
+    AffectedInstance, AffectedState, FailedHostState, INCIDENTS_MAX, Incident, IncidentEvent,
+    IncidentEventKind, IncidentNotification, IncidentQuery, NamedHost, RemainingStep, RemainingStepKind,
+};
 pub use ingress::{
     INGRESS_GATEWAYS_MAX, INGRESS_PORTS_MAX, IngressBackend, IngressBackendStatus, IngressConfig,
     IngressGateway, IngressPort, IngressPortStatus, IngressStatus,

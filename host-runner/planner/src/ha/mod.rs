@@ -152,7 +152,7 @@ impl HeartbeatTracker {
     }
 
     /// Returns how long to wait before failing over a host's instances.
-    fn failover_delay(&self, host: Uuid) -> Duration {
+    pub fn failover_delay(&self, host: Uuid) -> Duration {
         let has_advanced = self
             .heartbeats
             .get(&host)

@@ -26,6 +26,13 @@ pub enum InstanceCommand {
         #[command(flatten)]
         output: JsonArgs,
     },
+    /// List an instance's events and finished tasks, from all hosts that have run it
+    History {
+        #[command(flatten)]
+        instance: InstanceArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
     /// Create instances and wait until they are running
     ///
     /// The instance is created on the host that the command connects to, unless --on or --place is given. A

@@ -14,6 +14,7 @@ mod hardware;
 mod host;
 mod image;
 mod import;
+mod incident;
 mod instance;
 mod instance_settings;
 mod lesson;
@@ -79,6 +80,7 @@ pub use image::{
 pub use import::{
     ImportCommand, ImportListArgs, ImportNetwork, ImportSourceArgs, ImportStartArgs, SourceAddress,
 };
+pub use incident::IncidentCommand;
 pub use instance::{
     AwaitedState, EscapeKey, InstanceArgs, InstanceCloneArgs, InstanceCommand, InstanceConsoleArgs,
     InstanceCreateArgs, InstanceExportArgs, InstanceListArgs, InstanceMigrateArgs, InstanceNamesArgs,
@@ -387,6 +389,11 @@ pub enum Command {
     Ha {
         #[command(subcommand)]
         command: HaCommand,
+    },
+    /// Follow a host failure, and print the timelines of past ones
+    Incident {
+        #[command(subcommand)]
+        command: IncidentCommand,
     },
     /// Manage the pool (cluster): its settings, network, gateways, notifications and running plans
     Pool {

@@ -23,6 +23,7 @@ mod hosts;
 mod image;
 mod image_store;
 mod import;
+mod incident;
 mod instance;
 mod instances;
 mod kubeconfig;
@@ -155,6 +156,7 @@ pub async fn run(cli: Cli) -> ExitCode {
         Command::SnapshotSchedule { command } => Box::pin(snapshot_schedule::run(&cli.common, command)).await,
         Command::Stack { command } => Box::pin(stack::run(&cli.common, command)).await,
         Command::Storage { command } => Box::pin(storage::run(&cli.common, command)).await,
+        Command::Incident { command } => Box::pin(incident::run(&cli.common, command)).await,
         Command::Task { command } => Box::pin(task::run(&cli.common, command)).await,
         Command::Device { command } => Box::pin(device::run(&cli.common, command)).await,
         Command::Folder { command } => folder::run(&cli.common, command),

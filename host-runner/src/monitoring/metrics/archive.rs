@@ -12,6 +12,9 @@
 //! There is no header and no write position. A slot counts only if its checksum matches and it holds the
 //! expected step, so a torn write, damage, downtime and a clock that was wrong all read as gaps and need no
 //! recovery. For the same reason the file is never flushed.
+//!
+//! A slot that another step displaces moves to a second file with the same layout, and readers look in both. A
+//! clock that jumps lands anywhere in the rings, and would otherwise overwrite steps that have not expired.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -22,10 +25,11 @@ use api::{Metric, MetricPoint, MetricSeries, MetricSummary, MetricsHistory, Metr
 use sha2::{Digest as _, Sha256};
 
 use super::sample::Sample;
-use crate::sys::fs::{FileError, file_error};
+use crate::sys::fs::{FileError, file_error, remove_file_if_exists};
 
 /// The name contains the format version, so that no agent touches a file in a format that it does not know.
 const FILE_NAME: &str = "metrics-1.bin";
+const DISPLACED_FILE_NAME: &str = "metrics-1-displaced.bin";
 
 const METRICS: [Metric; 6] = [
     Metric::Cpu,
@@ -52,6 +56,8 @@ impl Ring {
     const DAY: Self = Self::new(Self::HOUR.end(), 288, 5 * 60);
     const WEEK: Self = Self::new(Self::DAY.end(), 168, 60 * 60);
     const MONTH: Self = Self::new(Self::WEEK.end(), 180, 4 * 60 * 60);
+
+    const ALL: [Self; 4] = [Self::HOUR, Self::DAY, Self::WEEK, Self::MONTH];
 
     const fn new(first_slot: u32, slots: u32, step_s: u32) -> Self {
         Self {
@@ -81,13 +87,6 @@ impl Ring {
     /// Returns the file offset of the slot for `step`.
     const fn offset(self, step: u32) -> u32 {
         (self.first_slot + step % self.slots) * SLOT_BYTES
-    }
-
-    /// Returns the slot for `step` from the file's content. It is empty if the file has nothing valid for it.
-    fn slot(self, content: &[u8], step: u32) -> Slot {
-        let bytes = content.get(self.offset(step) as usize..);
-        let stored = bytes.and_then(|bytes| Slot::decode(bytes, step));
-        stored.unwrap_or_else(|| Slot::empty(step))
     }
 }
 
@@ -143,6 +142,13 @@ impl Slot {
         }
     }
 
+    fn seconds(&self) -> u32 {
+        self.aggregates
+            .iter()
+            .map(|aggregate| u32::from(aggregate.seconds))
+            .sum()
+    }
+
     fn encode(&self) -> Vec<u8> {
         let mut bytes = self.step.to_le_bytes().to_vec();
         for aggregate in self.aggregates {
@@ -177,43 +183,199 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     Some(*head)
 }
 
+/// Returns the directory that has a subdirectory for the history of each instance.
+pub fn histories_dir(state_dir: &Path) -> PathBuf {
+    state_dir.join("history")
+}
+
+/// The bytes of an archive's two files.
+struct Content {
+    current: Vec<u8>,
+    displaced: Vec<u8>,
+}
+
+impl Content {
+    /// Returns the slot for `step`. It is empty if neither file has anything valid for it.
+    fn slot(&self, ring: Ring, step: u32) -> Slot {
+        let stored = [&self.current, &self.displaced]
+            .into_iter()
+            .find_map(|file| Slot::decode(file.get(ring.offset(step) as usize..)?, step));
+        stored.unwrap_or_else(|| Slot::empty(step))
+    }
+}
+
+/// Parses the slot at the start of `bytes`, whichever step it holds.
+fn decode_any(bytes: &[u8]) -> Option<Slot> {
+    Slot::decode(bytes, u32::from_le_bytes(*bytes.first_chunk()?))
+}
+
+/// An archive that is open and locked for writing.
+struct Writer<'a> {
+    archive: &'a MetricsArchive,
+    file: File,
+    content: Content,
+}
+
+impl Writer<'_> {
+    fn occupant(file: &[u8], ring: Ring, step: u32) -> Option<Slot> {
+        decode_any(file.get(ring.offset(step) as usize..)?)
+    }
+
+    fn put(&mut self, ring: Ring, slot: &Slot) -> io::Result<()> {
+        let occupant = Self::occupant(&self.content.current, ring, slot.step);
+        if let Some(occupant) = occupant.filter(|occupant| occupant.step != slot.step) {
+            self.put_displaced(ring, &occupant);
+        }
+        write_slot(&self.file, &mut self.content.current, ring, slot)
+    }
+
+    fn put_displaced(&mut self, ring: Ring, slot: &Slot) {
+        // This file is not allocated in advance, and a full disk must not stop the recording.
+        let _kept = open_for_writing(&self.archive.displaced_path)
+            .and_then(|file| write_slot(&file, &mut self.content.displaced, ring, slot));
+    }
+
+    /// Adds a slot of another host. Of two versions of a step, the one that measured longer has continued the
+    /// other. Of different steps, the two nearest to `now` stay.
+    fn merge(&mut self, ring: Ring, slot: &Slot, now: Timestamp) -> io::Result<()> {
+        if self.content.slot(ring, slot.step).seconds() >= slot.seconds() {
+            return Ok(());
+        }
+        let distance = |slot: &Slot| slot.step.abs_diff(ring.step_at(now));
+        let is_nearer = |file: &[u8]| {
+            Self::occupant(file, ring, slot.step).is_none_or(|other| distance(slot) <= distance(&other))
+        };
+        if is_nearer(&self.content.current) {
+            return self.put(ring, slot);
+        }
+        if is_nearer(&self.content.displaced) {
+            self.put_displaced(ring, slot);
+        }
+        Ok(())
+    }
+}
+
+fn open_for_writing(path: &Path) -> io::Result<File> {
+    File::options()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(0o600)
+        .open(path)
+}
+
+/// Writes a slot to a file and to the copy of its content.
+fn write_slot(file: &File, content: &mut Vec<u8>, ring: Ring, slot: &Slot) -> io::Result<()> {
+    let (offset, bytes) = (ring.offset(slot.step), slot.encode());
+    content.resize(FILE_BYTES as usize, 0);
+    content[offset as usize..][..bytes.len()].copy_from_slice(&bytes);
+    file.write_all_at(&bytes, u64::from(offset))
+}
+
 /// The metrics history of one host or instance. All methods block.
 #[derive(Debug)]
 pub struct MetricsArchive {
     path: PathBuf,
+    displaced_path: PathBuf,
 }
 
 impl MetricsArchive {
-    /// Refers to the archive in the agent's state directory or in an instance directory.
+    /// Refers to the archive in the agent's state directory or in the directory of an instance's history.
     pub fn in_dir(dir: &Path) -> Self {
         Self {
             path: dir.join(FILE_NAME),
+            displaced_path: dir.join(DISPLACED_FILE_NAME),
         }
     }
 
-    /// Adds samples that ended at `now` to every range. Creates the file but not its directory, which would
-    /// bring back that of a deleted instance.
-    pub(super) fn record(&self, samples: &[Sample], now: Timestamp) -> Result<(), FileError> {
+    fn content(&self) -> Result<Content, FileError> {
+        let read = |path: &Path| read_if_exists(path).map_err(file_error("read", path));
+        Ok(Content {
+            current: read(&self.path)?,
+            displaced: read(&self.displaced_path)?,
+        })
+    }
+
+    /// Creates the file but not its directory.
+    fn write(&self, change: impl FnOnce(&mut Writer) -> io::Result<()>) -> Result<(), FileError> {
         let write = || -> io::Result<()> {
-            let file = File::options()
-                .read(true)
-                .write(true)
-                .create(true)
-                .truncate(false)
-                .mode(0o600)
-                .open(&self.path)?;
-            let content = read_content(&file)?;
+            let file = open_for_writing(&self.path)?;
+            // The recorder and an import may write at the same time.
+            file.lock()?;
+            let content = Content {
+                current: read_content(&file)?,
+                displaced: read_if_exists(&self.displaced_path).unwrap_or_default(),
+            };
             // Allocate all blocks now, so that recording continues when the disk fills up.
-            let missing = (FILE_BYTES as usize).saturating_sub(content.len());
-            file.write_all_at(&vec![0; missing], content.len() as u64)?;
-            for ring in MetricsRange::ALL.map(Ring::for_range) {
-                let mut slot = ring.slot(&content, ring.step_at(now));
-                slot.add(samples);
-                file.write_all_at(&slot.encode(), u64::from(ring.offset(slot.step)))?;
-            }
-            Ok(())
+            let length = content.current.len();
+            file.write_all_at(
+                &vec![0; (FILE_BYTES as usize).saturating_sub(length)],
+                length as u64,
+            )?;
+            change(&mut Writer {
+                archive: self,
+                file,
+                content,
+            })
         };
         write().map_err(file_error("write", &self.path))
+    }
+
+    /// Adds samples that ended at `now` to every range.
+    pub(super) fn record(&self, samples: &[Sample], now: Timestamp) -> Result<(), FileError> {
+        self.write(|writer| {
+            Ring::ALL.into_iter().try_for_each(|ring| {
+                let mut slot = writer.content.slot(ring, ring.step_at(now));
+                slot.add(samples);
+                writer.put(ring, &slot)
+            })
+        })
+    }
+
+    /// Returns the slots that cover the time from `since` on, or all slots, each after its ring's index as one byte.
+    pub fn export(&self, since: Option<Timestamp>) -> Result<Vec<u8>, FileError> {
+        let content = self.content()?;
+        let mut exported = Vec::new();
+        for (index, ring) in (0..).zip(Ring::ALL) {
+            let first_step = since.map_or(0, |since| ring.step_at(since));
+            for file in [&content.current, &content.displaced] {
+                let slots = file.chunks_exact(SLOT_BYTES as usize).take(ring.end() as usize);
+                for bytes in slots.skip(ring.first_slot as usize) {
+                    let step = bytes.first_chunk().map_or(0, |step| u32::from_le_bytes(*step));
+                    if step >= first_step && Slot::decode(bytes, step).is_some() {
+                        exported.push(index);
+                        exported.extend(bytes);
+                    }
+                }
+            }
+        }
+        Ok(exported)
+    }
+
+    /// Merges what [`export`](Self::export) has returned on another host, skipping damaged slots. Idempotent.
+    pub fn import(&self, exported: &[u8], now: Timestamp) -> Result<(), FileError> {
+        if exported.is_empty() {
+            return Ok(());
+        }
+        let slots = exported
+            .chunks_exact(1 + SLOT_BYTES as usize)
+            .filter_map(|record| {
+                let (index, bytes) = record.split_first()?;
+                Some((*Ring::ALL.get(usize::from(*index))?, decode_any(bytes)?))
+            });
+        self.write(|writer| {
+            slots
+                .into_iter()
+                .try_for_each(|(ring, slot)| writer.merge(ring, &slot, now))
+        })
+    }
+
+    /// Takes over the archive in `dir`, if there is one. Earlier versions kept it in the instance's directory.
+    pub fn absorb(&self, dir: &Path, now: Timestamp) -> Result<(), FileError> {
+        let earlier = Self::in_dir(dir);
+        self.import(&earlier.export(None)?, now)?;
+        remove_file_if_exists(&earlier.path)
     }
 
     /// Returns the range that ends at `now`. It has no series if nothing was recorded.
@@ -223,19 +385,16 @@ impl MetricsArchive {
         now: Timestamp,
         memory_total: Mib,
     ) -> Result<MetricsHistory, FileError> {
-        let content = match File::open(&self.path).and_then(|file| read_content(&file)) {
-            Err(err) if err.kind() == io::ErrorKind::NotFound => Vec::new(),
-            result => result.map_err(file_error("read", &self.path))?,
-        };
+        let content = self.content()?;
         let ring = Ring::for_range(range);
         let last_step = ring.step_at(now);
         let first_step = last_step.saturating_sub(ring.slots - 1);
         let slots: Vec<Slot> = (first_step..=last_step)
-            .map(|step| ring.slot(&content, step))
+            .map(|step| content.slot(ring, step))
             .collect();
         // The present step may not have a sample yet.
         let present = Ring::HOUR.step_at(now);
-        let recent = [present, present.saturating_sub(1)].map(|step| Ring::HOUR.slot(&content, step));
+        let recent = [present, present.saturating_sub(1)].map(|step| content.slot(Ring::HOUR, step));
         let series = METRICS.into_iter().enumerate().filter_map(|(index, metric)| {
             let current = recent.iter().find_map(|slot| slot.aggregates[index].point());
             let aggregates: Vec<Aggregate> = slots.iter().map(|slot| slot.aggregates[index]).collect();
@@ -248,6 +407,13 @@ impl MetricsArchive {
             memory_total_mib: memory_total,
             series: series.collect(),
         })
+    }
+}
+
+fn read_if_exists(path: &Path) -> io::Result<Vec<u8>> {
+    match File::open(path) {
+        Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        opened => read_content(&opened?),
     }
 }
 
@@ -387,6 +553,67 @@ mod tests {
             archive.record(&cpu(1.0, 10), time).unwrap();
             archive.read(MetricsRange::Hour, time, Mib(1)).unwrap();
         }
+    }
+
+    #[test]
+    fn clock_jump_in_either_direction_erases_nothing() {
+        for jump in [HOUR / 2, DAY, 365 * DAY, 360 * DAY, -360 * DAY] {
+            let right: Vec<_> = (0..120).map(|step| (step * 30, 1.0)).collect();
+            let (_dir, archive) = archive_with(&right);
+            let now = HOUR - 1;
+            let before = [MetricsRange::Hour, MetricsRange::Day].map(|range| averages(&archive, range, now));
+            for step in 0..20 {
+                archive
+                    .record(&cpu(99.0, 10), at(HOUR + jump + step * 30))
+                    .unwrap();
+            }
+            let after = [MetricsRange::Hour, MetricsRange::Day].map(|range| averages(&archive, range, now));
+            assert_eq!(after, before, "{jump}");
+            archive.record(&cpu(4.0, 10), at(now)).unwrap();
+            assert_eq!(
+                averages(&archive, MetricsRange::Hour, now).last(),
+                Some(&(HOUR - 30, 2.5))
+            );
+        }
+    }
+
+    #[test]
+    fn copy_continues_the_history_and_merges_in_any_order() {
+        let (_source_dir, source) = archive_with(&[(0, 10.0), (30, 20.0)]);
+        let (_dir, copy) = archive_with(&[]);
+        let stale = source.export(None).unwrap();
+        copy.import(&stale, at(30)).unwrap();
+        source.record(&cpu(30.0, 10), at(60)).unwrap();
+        let recent = source.export(Some(at(60))).unwrap();
+        assert_eq!(recent.len(), Ring::ALL.len() * (1 + SLOT_BYTES as usize));
+        copy.import(&recent, at(60)).unwrap();
+        copy.record(&cpu(40.0, 10), at(90)).unwrap();
+        copy.import(&stale, at(90)).unwrap();
+        copy.import(&[7; 500], at(90)).unwrap();
+        assert_eq!(averages(&copy, MetricsRange::Hour, 90).len(), 4);
+        assert_eq!(averages(&copy, MetricsRange::Month, 90), [(0, 25.0)]);
+    }
+
+    #[test]
+    fn host_that_returns_after_a_lap_displaces_nothing_newer() {
+        let (_old_dir, old) = archive_with(&[(0, 1.0)]);
+        let (_dir, archive) = archive_with(&[(HOUR, 2.0), (2 * HOUR, 3.0)]);
+        archive.import(&old.export(None).unwrap(), at(2 * HOUR)).unwrap();
+        assert_eq!(averages(&archive, MetricsRange::Hour, HOUR), [(HOUR, 2.0)]);
+        assert_eq!(
+            averages(&archive, MetricsRange::Hour, 2 * HOUR),
+            [(2 * HOUR, 3.0)]
+        );
+        assert_eq!(averages(&archive, MetricsRange::Day, 2 * HOUR).len(), 3);
+    }
+
+    #[test]
+    fn archive_in_the_instance_directory_is_taken_over() {
+        let (instance_dir, earlier) = archive_with(&[(0, 1.0)]);
+        let (_dir, archive) = archive_with(&[(30, 2.0)]);
+        archive.absorb(instance_dir.path(), at(30)).unwrap();
+        assert_eq!(averages(&archive, MetricsRange::Hour, 30), [(0, 1.0), (30, 2.0)]);
+        assert!(!earlier.path.exists());
     }
 
     #[test]

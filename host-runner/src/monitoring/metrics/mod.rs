@@ -5,6 +5,6 @@ mod counters;
 mod recorder;
 mod sample;
 
-pub use archive::MetricsArchive;
+pub use archive::{MetricsArchive, histories_dir};
 pub use counters::{Counters, UsageCounters};
 pub use recorder::run_recorder;

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::archive::MetricsArchive;
+use super::archive::{MetricsArchive, histories_dir};
 use super::counters::{Counters, UsageCounters};
 use super::sample::Reading;
 use crate::compute::manager::InstanceManager;
@@ -17,6 +17,7 @@ use crate::compute::reconciler::IoReading;
 use crate::host::{ProcessSampler, UsageSampler};
 use crate::network::guest_tap_names;
 use crate::state::db::InstanceRecord;
+use crate::sys::fs::create_private_dir;
 use crate::sys::periodic::Periodic;
 use crate::sys::{clock, io_counters};
 
@@ -81,7 +82,7 @@ impl RunningGuest {
             id: record.id,
             pid: record.runtime.pid?,
             vcpus: record.spec.vcpus,
-            dir: instances.files.state_dir(record.id),
+            dir: histories_dir(instances.files.agent_state_dir()).join(record.id.to_string()),
             taps: guest_tap_names(record),
             io: instances.reconciler.io_reading(record.id),
         })
@@ -156,7 +157,7 @@ fn to_counters(cpu: Duration, reading: &Reading) -> Counters {
 
 /// Writes the differences between successive readings to an archive.
 struct ArchiveWriter {
-    archive: MetricsArchive,
+    dir: PathBuf,
     previous: Option<Reading>,
     /// Whether the last write failed. A lasting failure, such as a full disk, is logged once.
     is_failing: bool,
@@ -165,7 +166,7 @@ struct ArchiveWriter {
 impl ArchiveWriter {
     fn new(dir: &Path) -> Self {
         Self {
-            archive: MetricsArchive::in_dir(dir),
+            dir: dir.to_owned(),
             previous: None,
             is_failing: false,
         }
@@ -175,9 +176,9 @@ impl ArchiveWriter {
         let Some(previous) = self.previous.replace(reading) else {
             return;
         };
-        let result = self
-            .archive
-            .record(&reading.samples_since(&previous), clock::now());
+        let samples = reading.samples_since(&previous);
+        let result = create_private_dir(&self.dir)
+            .and_then(|()| MetricsArchive::in_dir(&self.dir).record(&samples, clock::now()));
         let was_failing = std::mem::replace(&mut self.is_failing, result.is_err());
         if let Err(error) = result
             && !was_failing

@@ -39,6 +39,42 @@ impl AlertChanges {
     }
 }
 
+/// What the open incidents report, by name.
+#[derive(Debug, Default)]
+pub struct IncidentScope {
+    /// The members of the pool that have not failed.
+    pub healthy_hosts: Vec<String>,
+    pub failed_hosts: Vec<String>,
+    /// The instances that are not protected again yet.
+    pub instances: Vec<String>,
+}
+
+/// Leaves out the problems that an incident reports. One that was sent before stays, or it would count as resolved.
+pub(super) fn outside_incidents(
+    sent: &[SentAlert],
+    problems: &[Problem],
+    scope: &IncidentScope,
+) -> Vec<Problem> {
+    let has_all = |instances: &[String]| instances.iter().all(|name| scope.instances.contains(name));
+    let is_in_incident = |problem: &Problem| match problem {
+        // Only the HA leader has this problem, and it records an incident for each.
+        Problem::MachineSilent { .. } => true,
+        // A removed host has lost its name. A failure to reach the replica's new host is news.
+        Problem::ReplicationFailing { host, instances, .. } => {
+            scope.failed_hosts.contains(host) || (has_all(instances) && !scope.healthy_hosts.contains(host))
+        }
+        Problem::ReplicationLate { host, instances } => {
+            scope.failed_hosts.contains(host) || has_all(instances)
+        }
+        _ => false,
+    };
+    let is_sent = |problem: &Problem| sent.iter().any(|sent| sent.problem.is_same_as(problem));
+    let outside = problems
+        .iter()
+        .filter(|problem| !is_in_incident(problem) || is_sent(problem));
+    outside.cloned().collect()
+}
+
 /// Compares the alerts already sent with the current problems.
 pub(super) fn diff(sent: &[SentAlert], problems: &[Problem], now: Timestamp) -> AlertChanges {
     let is_reported = |problem: &Problem| sent.iter().any(|sent| sent.problem.is_same_as(problem));
@@ -51,9 +87,9 @@ pub(super) fn diff(sent: &[SentAlert], problems: &[Problem], now: Timestamp) -> 
     let mut open_alerts = Vec::new();
     for alert in sent {
         let is_ongoing = problems.iter().any(|problem| problem.is_same_as(&alert.problem));
-        // Negative if the clock was set back, which must not resolve the problem.
+        // Negative if the clock was set back, which starts the delay again.
         let absent_ms = now.unix_ms() - alert.seen_at.unix_ms();
-        if is_ongoing {
+        if is_ongoing || absent_ms < 0 {
             open_alerts.push(SentAlert {
                 seen_at: now,
                 ..alert.clone()
@@ -110,8 +146,40 @@ mod tests {
     }
 
     #[test]
-    fn clock_set_back_resolves_nothing() {
+    fn clock_set_back_restarts_the_resolve_delay() {
         let sent = diff(&[], &[Problem::RestartPending], minute(0)).sent;
-        assert!(diff(&sent, &[], minute(-600)).is_empty());
+        let set_back = diff(&sent, &[], minute(-600));
+        assert!(set_back.is_empty());
+        assert_eq!(diff(&set_back.sent, &[], minute(-570)).resolved.len(), 1);
+    }
+
+    #[test]
+    fn consequences_of_a_host_failure_are_left_to_its_incident() {
+        let late = |host: &str, instance: &str| Problem::ReplicationLate {
+            host: host.to_owned(),
+            instances: vec![instance.to_owned()],
+        };
+        let failing = |host: &str| Problem::ReplicationFailing {
+            host: host.to_owned(),
+            instances: vec!["db".to_owned()],
+            reason: String::new(),
+        };
+        let machine = "borea".to_owned();
+        let scope = IncidentScope {
+            healthy_hosts: vec!["atlas".to_owned()],
+            failed_hosts: vec![machine.clone()],
+            instances: vec!["db".to_owned()],
+        };
+        let told = [
+            late("borea", "web"),
+            late("atlas", "db"),
+            failing("the other host"),
+            Problem::MachineSilent { machine },
+        ];
+        assert_eq!(outside_incidents(&[], &told, &scope), []);
+        let news = [late("atlas", "web"), failing("atlas")];
+        assert_eq!(outside_incidents(&[], &news, &scope), news);
+        let sent = diff(&[], &told[..1], minute(0)).sent;
+        assert_eq!(outside_incidents(&sent, &told, &scope), told[..1]);
     }
 }

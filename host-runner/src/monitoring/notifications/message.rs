@@ -1,9 +1,12 @@
 //! Renders notification text and webhook payloads. Messages contain only names, numbers and fixed text, never
 //! guest output.
 
-use api::{CapabilityName, HaObstacle, Problem};
+use api::{CapabilityName, HaObstacle, Incident, IncidentNotification, Problem};
 use serde_json::{Value, json};
 use url::Url;
+
+use super::incident_text::{headline, summary_lines};
+use super::names::{list_names, sanitize};
 
 /// Maximum number of new problems, and of resolved ones, listed in a message. Some chat services reject long
 /// messages.
@@ -20,6 +23,7 @@ pub(super) struct NotificationMessage {
     host: String,
     problems: Vec<Problem>,
     resolved: Vec<Problem>,
+    incident: Option<Box<Incident>>,
 }
 
 impl NotificationMessage {
@@ -47,6 +51,35 @@ impl NotificationMessage {
             host,
             problems: raised.to_vec(),
             resolved: resolved.to_vec(),
+            incident: None,
+        }
+    }
+
+    /// Renders an incident's summary, or its resolution if the summary has been sent.
+    pub(super) fn incident(host: &str, incident: &Incident) -> Self {
+        let is_summary = incident.notification == IncidentNotification::Pending;
+        let (title, lines) = if is_summary {
+            (headline(incident), summary_lines(incident, LINES_MAX))
+        } else {
+            let line = format!("Incident {}: nothing is left to do.", incident.number);
+            (format!("Resolved: {}", headline(incident)), vec![line])
+        };
+        // Webhooks that predate incidents know a host failure as this problem.
+        let problem_if = |condition: bool| {
+            let machine = incident.host.name.clone();
+            Vec::from_iter(condition.then_some(Problem::MachineSilent { machine }))
+        };
+        Self {
+            text: format!("{title}\n{}", lines.join("\n")),
+            title,
+            host: sanitize(host),
+            problems: problem_if(is_summary),
+            resolved: problem_if(!incident.is_open()),
+            // Some services limit the size of a payload.
+            incident: Some(Box::new(Incident {
+                timeline: Vec::new(),
+                ..incident.clone()
+            })),
         }
     }
 
@@ -62,6 +95,7 @@ impl NotificationMessage {
             host,
             problems: Vec::new(),
             resolved: Vec::new(),
+            incident: None,
         }
     }
 
@@ -84,18 +118,15 @@ impl NotificationMessage {
             "problems": self.problems,
             "solved": self.resolved,
         });
+        if let Some(incident) = &self.incident {
+            body["incident"] = json!(incident);
+        }
         // Only for Gotify's endpoint: other services have a `priority` with another range.
         if url.path().trim_end_matches('/').ends_with("/message") {
             body["priority"] = GOTIFY_PRIORITY.into();
         }
         body
     }
-}
-
-/// Truncates a name and strips characters that chat services interpret as mentions, links or formatting.
-fn sanitize(name: &str) -> String {
-    let is_safe = |c: char| !c.is_control() && !"<>&@*`[]|".contains(c);
-    name.chars().filter(|c| is_safe(*c)).take(100).collect()
 }
 
 /// Returns a short summary of a problem.
@@ -259,16 +290,6 @@ pub fn describe_problem(problem: &Problem) -> String {
         Problem::Unknown => String::new(),
     };
     format!("{heading}. {details}")
-}
-
-/// Lists the first few instance names and counts the rest.
-fn list_names(names: &[String]) -> String {
-    const NAMES_MAX: usize = 5;
-    let listed: Vec<String> = names.iter().take(NAMES_MAX).map(|name| sanitize(name)).collect();
-    match names.len().saturating_sub(NAMES_MAX) {
-        0 => listed.join(", "),
-        more => format!("{} and {more} more", listed.join(", ")),
-    }
 }
 
 fn describe_obstacle(obstacle: HaObstacle) -> &'static str {

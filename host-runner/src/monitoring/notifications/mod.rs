@@ -5,7 +5,9 @@
 
 mod alerts;
 mod deliver;
+pub mod incident_text;
 mod message;
+mod names;
 mod target;
 
 use std::path::Path;
@@ -13,11 +15,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use api::client::Backoff;
-use api::{ApiError, ErrorCode, NotificationTarget, Notifications, Problem, Timestamp};
+use api::{ApiError, ErrorCode, Incident, NotificationTarget, Notifications, Problem, Timestamp};
 use serde::{Deserialize, Deserializer, Serialize};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+pub use self::alerts::IncidentScope;
 use self::alerts::{AlertChanges, SentAlert};
 use self::deliver::{DeliveryError, deliver};
 use self::message::NotificationMessage;
@@ -39,6 +42,16 @@ pub struct Notifier {
     /// Signalled when the target changes, so that the new one is notified promptly.
     target_changed: Notify,
     state: Mutex<NotifierState>,
+    incident_scope: Mutex<IncidentScope>,
+}
+
+/// Outcome of [`Notifier::notify_incident`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IncidentDelivery {
+    Delivered,
+    NoTarget,
+    /// The delivery failed, or an earlier failure is still being waited out.
+    Deferred,
 }
 
 #[derive(Debug, Default)]
@@ -48,6 +61,26 @@ struct NotifierState {
     failure: Option<DeliveryError>,
     /// Earliest time of the next attempt, and the delays after further failures.
     backoff: Option<(Instant, Backoff)>,
+}
+
+impl NotifierState {
+    fn is_backing_off(&self) -> bool {
+        matches!(self.backoff, Some((until, _)) if Instant::now() < until)
+    }
+
+    /// Returns whether the delivery succeeded.
+    fn record_delivery(&mut self, delivery: Result<(), DeliveryError>) -> bool {
+        if let Err(error) = &delivery {
+            tracing::warn!(%error, "cannot deliver a notification");
+            let initial = || (Instant::now(), Backoff::new(RETRY_DELAYS.0, RETRY_DELAYS.1));
+            let (retry_at, backoff) = self.backoff.get_or_insert_with(initial);
+            *retry_at = Instant::now() + backoff.after_failure(Backoff::NO_JITTER);
+        } else {
+            self.backoff = None;
+        }
+        self.failure = delivery.err();
+        self.failure.is_none()
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -132,6 +165,7 @@ impl Notifier {
             file,
             target_changed: Notify::new(),
             state: Mutex::new(state),
+            incident_scope: Mutex::default(),
         }
     }
 
@@ -262,19 +296,30 @@ impl Notifier {
         if state.settings.config != config {
             return;
         }
-        match delivery {
-            Ok(()) => {
-                state.failure = None;
-                state.backoff = None;
-                self.record_sent(&mut state, changes.sent);
-            }
-            Err(error) => {
-                tracing::warn!(%error, "cannot deliver a notification");
-                let initial = || (Instant::now(), Backoff::new(RETRY_DELAYS.0, RETRY_DELAYS.1));
-                let (retry_at, backoff) = state.backoff.get_or_insert_with(initial);
-                *retry_at = Instant::now() + backoff.after_failure(Backoff::NO_JITTER);
-                state.failure = Some(error);
-            }
+        if state.record_delivery(delivery) {
+            self.record_sent(&mut state, changes.sent);
+        }
+    }
+
+    /// Sets what the open incidents report, so that it is not also notified problem by problem.
+    pub fn set_incident_scope(&self, scope: IncidentScope) {
+        *self.incident_scope.lock().unwrap_or_else(PoisonError::into_inner) = scope;
+    }
+
+    /// Sends an incident's summary, or its resolution if the summary has been sent.
+    pub async fn notify_incident(&self, host_name: &str, incident: &Incident) -> IncidentDelivery {
+        let target = self.target().target;
+        let Some(target) = target.and_then(|target| DeliveryTarget::parse(&target).ok()) else {
+            return IncidentDelivery::NoTarget;
+        };
+        if self.lock().is_backing_off() {
+            return IncidentDelivery::Deferred;
+        }
+        let delivery = deliver(&target, &NotificationMessage::incident(host_name, incident)).await;
+        if self.lock().record_delivery(delivery) {
+            IncidentDelivery::Delivered
+        } else {
+            IncidentDelivery::Deferred
         }
     }
 
@@ -287,13 +332,15 @@ impl Notifier {
     ) -> Option<(NotificationTarget, AlertChanges)> {
         let mut state = self.lock();
         state.settings.config.target.as_ref()?;
-        let changes = alerts::diff(&state.settings.sent, problems, now);
+        let scope = self.incident_scope.lock().unwrap_or_else(PoisonError::into_inner);
+        let problems = alerts::outside_incidents(&state.settings.sent, problems, &scope);
+        drop(scope);
+        let changes = alerts::diff(&state.settings.sent, &problems, now);
         if changes.is_empty() {
             self.record_sent(&mut state, changes.sent);
             return None;
         }
-        let is_backing_off = matches!(state.backoff, Some((until, _)) if Instant::now() < until);
-        (!is_backing_off).then(|| (state.settings.config.clone(), changes))
+        (!state.is_backing_off()).then(|| (state.settings.config.clone(), changes))
     }
 
     fn record_sent(&self, state: &mut NotifierState, sent: Vec<SentAlert>) {

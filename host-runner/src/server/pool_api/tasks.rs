@@ -84,7 +84,7 @@ impl PoolApi {
     /// Returns a host's tasks, or none if it is unreachable or predates tasks.
     async fn host_tasks(&self, machine: Uuid) -> Vec<PooledTask> {
         let tasks = if machine == self.api.replication.host_id() {
-            self.api.instances.task_log.list()
+            self.api.history.tasks().await
         } else if let Some(client) = self.api.cluster_network.client(machine) {
             client
                 .tasks(&RequestContext::generate())

@@ -15,10 +15,10 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use api::{ApiError, EventBody, Task, TaskKind, TaskState, TaskStep, TaskStepKind, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -37,8 +37,8 @@ const STATE_FILE_NAME: &str = "tasks.json";
 const FORMAT_VERSION: u32 = 1;
 /// Minimum interval between writes, which merges a burst of changes into one.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
-/// How often an idle agent drops expired tasks and repeats a failed write.
-const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(10 * 60);
+/// How often an idle agent ages its tasks and repeats a failed write.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Contents of the state file.
 #[derive(Debug, Serialize, Deserialize)]
@@ -76,8 +76,23 @@ impl TaskLog {
 
     /// Returns all tasks, newest first.
     pub fn list(&self) -> Vec<Task> {
-        let table = self.table();
-        table.entries().rev().map(|entry| entry.task.clone()).collect()
+        let (table, now) = (self.table(), now());
+        table.entries().rev().map(|entry| entry.dated(now)).collect()
+    }
+
+    /// Returns the tasks of one instance, newest first.
+    pub fn of_instance(&self, id: Uuid) -> Vec<Task> {
+        let (table, now) = (self.table(), now());
+        let entries = table
+            .entries()
+            .rev()
+            .filter(|entry| entry.task.target.instance == Some(id));
+        entries.map(|entry| entry.dated(now)).collect()
+    }
+
+    /// Returns the instances of which a task has ended or was dismissed since the last call.
+    pub fn take_finished_instances(&self) -> BTreeSet<Uuid> {
+        self.table().take_finished_instances()
     }
 
     /// Returns how many tasks have ended since the agent started, by kind and final state.
@@ -87,12 +102,14 @@ impl TaskLog {
 
     /// Looks up a task by ID.
     pub fn get(&self, id: Uuid) -> Option<TaskEntry> {
-        self.table().get(id).cloned()
+        let mut entry = self.table().get(id).cloned()?;
+        entry.task = entry.dated(now());
+        Some(entry)
     }
 
     /// Returns the newest task of an operation, even if it is finished or dismissed.
     pub fn latest(&self, key: &TaskKey) -> Option<Task> {
-        self.table().latest_mut(key).map(|entry| entry.task.clone())
+        self.table().latest_mut(key).map(|entry| entry.dated(now()))
     }
 
     /// Returns the tasks of one kind that are running or need attention.
@@ -153,16 +170,19 @@ impl TaskLog {
 
     /// Persists changes and drops expired tasks until `stop` is cancelled.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let mut aged_at = Instant::now();
         while !stop.is_cancelled() {
             self.save().await;
             let next_change = async {
                 tokio::time::sleep(SAVE_INTERVAL).await;
                 tokio::select! {
                     () = self.save_requested.notified() => {}
-                    () = tokio::time::sleep(MAINTENANCE_INTERVAL) => self.table().prune(now()),
+                    () = tokio::time::sleep(MAINTENANCE_INTERVAL) => {}
                 }
             };
             stop.run_until_cancelled(next_change).await;
+            self.table()
+                .age(std::mem::replace(&mut aged_at, Instant::now()).elapsed());
         }
     }
 

@@ -2,7 +2,8 @@
 //!
 //! Reads no clock and performs no I/O.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Duration;
 
 use api::{
     ApiError, DownloadImage, ErrorCode, TASK_RETENTION_DAYS, TASKS_MAX, Task, TaskKind, TaskState, TaskStep,
@@ -15,6 +16,10 @@ use uuid::Uuid;
 /// Minimum interval between events that report only a new percentage.
 const PROGRESS_EVENT_INTERVAL_MS: u64 = 1_000;
 const RETENTION_MS: i64 = TASK_RETENTION_DAYS * 24 * 60 * 60 * 1_000;
+/// How often the file is written for the tasks' age alone.
+const AGE_SAVE_INTERVAL: Duration = Duration::from_secs(60 * 60);
+/// A time that is further in the future was read from a wrong clock.
+const CLOCK_TOLERANCE_MS: i64 = 60_000;
 
 /// Identifies an operation across attempts and agent restarts. At most one task per key is open.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -111,6 +116,10 @@ pub struct TaskEntry {
     /// possible.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub download: Option<DownloadImage>,
+    /// How long the agent has been running since the task last changed. Tasks expire by this, because the wall
+    /// clock can jump.
+    #[serde(default)]
+    idle_ms: i64,
     /// Tells the owner that a user has cancelled the task.
     #[serde(skip)]
     pub cancel: CancellationToken,
@@ -120,10 +129,10 @@ pub struct TaskEntry {
 }
 
 impl TaskEntry {
-    fn new(spec: TaskSpec, now: Timestamp) -> Self {
+    fn new(id: Uuid, spec: TaskSpec, now: Timestamp) -> Self {
         Self {
             task: Task {
-                id: Uuid::now_v7(),
+                id,
                 kind: spec.key.kind,
                 target: spec.target,
                 started_by: spec.started_by,
@@ -140,9 +149,30 @@ impl TaskEntry {
             },
             key: spec.key,
             download: spec.download,
+            idle_ms: 0,
             cancel: CancellationToken::new(),
             published_at: now,
         }
+    }
+
+    /// Returns the task, with the times that lie in the future estimated from its age. The stored times stay,
+    /// because it may be the present reading that is wrong.
+    pub(super) fn dated(&self, now: Timestamp) -> Task {
+        let mut task = self.task.clone();
+        let is_future = |time: Timestamp| time.unix_ms() > now.unix_ms() + CLOCK_TOLERANCE_MS;
+        let before = |time: Timestamp, ms: i64| Timestamp::from_unix_ms(time.unix_ms() - ms).unwrap_or(time);
+        let last = task.finished_at.unwrap_or(task.started_at);
+        let duration_ms = (last.unix_ms() - task.started_at.unix_ms()).max(0);
+        let last = if is_future(last) {
+            before(now, self.idle_ms.clamp(0, RETENTION_MS))
+        } else {
+            last
+        };
+        task.finished_at = task.finished_at.map(|_| last);
+        if is_future(task.started_at) {
+            task.started_at = before(last, duration_ms);
+        }
+        task
     }
 
     /// Begins another attempt. A dismissed failure stays dismissed, unless a user has requested the attempt.
@@ -175,6 +205,7 @@ impl TaskEntry {
         use TaskKind::{
             Backup, ImageDownload, ImageSave, ImageUpload, Migration, Plan, Replication, Restore, Snapshot,
         };
+        self.idle_ms = 0;
         let task = &mut self.task;
         task.updated_at = now.max(task.updated_at.next());
         let is_handing_over = (task.steps.last()).is_some_and(|step| step.kind == TaskStepKind::HandOver);
@@ -232,7 +263,7 @@ impl TaskEntry {
 /// All tasks of the host, and the changes that have yet to be published or saved.
 #[derive(Debug, Default)]
 pub(super) struct TaskTable {
-    /// Keyed by UUIDv7, and therefore oldest first.
+    /// Oldest first: each ID is greater than those before it, whatever the clock says.
     entries: BTreeMap<Uuid, TaskEntry>,
     /// The newest task of each key.
     latest: HashMap<TaskKey, Uuid>,
@@ -240,8 +271,11 @@ pub(super) struct TaskTable {
     expected: HashMap<TaskKey, String>,
     /// Number of tasks that have ended since the table was loaded, by kind and final state.
     finished: HashMap<(TaskKind, TaskState), u64>,
+    /// The instances whose finished tasks have changed.
+    finished_instances: BTreeSet<Uuid>,
     events: Vec<Task>,
     is_unsaved: bool,
+    unsaved_age: Duration,
 }
 
 impl TaskTable {
@@ -256,7 +290,7 @@ impl TaskTable {
             }
             table.insert(entry);
         }
-        table.prune(now);
+        table.prune();
         table
     }
 
@@ -306,11 +340,13 @@ impl TaskTable {
                 self.dismiss(id, now);
             }
         }
-        let entry = TaskEntry::new(spec, now);
-        let (id, cancel) = (entry.task.id, entry.cancel.clone());
+        let newest = self.entries.last_key_value().map_or(0, |(id, _)| id.as_u128());
+        let id = Uuid::now_v7().max(Uuid::from_u128(newest.saturating_add(1)));
+        let entry = TaskEntry::new(id, spec, now);
+        let cancel = entry.cancel.clone();
         self.insert(entry);
         self.record_change(id, now);
-        self.prune(now);
+        self.prune();
         cancel
     }
 
@@ -360,7 +396,7 @@ impl TaskTable {
             entry.touch(now);
             if now.unix_ms().abs_diff(entry.published_at.unix_ms()) >= PROGRESS_EVENT_INTERVAL_MS {
                 entry.published_at = now;
-                let task = entry.task.clone();
+                let task = entry.dated(now);
                 self.events.push(task);
             }
         }
@@ -414,14 +450,27 @@ impl TaskTable {
         }
     }
 
+    /// Adds running time of the agent to the age of all tasks.
+    pub(super) fn age(&mut self, elapsed: Duration) {
+        let elapsed_ms = i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX);
+        for entry in self.entries.values_mut() {
+            entry.idle_ms = entry.idle_ms.saturating_add(elapsed_ms);
+        }
+        self.unsaved_age += elapsed;
+        if self.unsaved_age >= AGE_SAVE_INTERVAL {
+            self.unsaved_age = Duration::ZERO;
+            self.is_unsaved |= !self.entries.is_empty();
+        }
+        self.prune();
+    }
+
     /// Drops expired tasks, and the oldest ones beyond [`TASKS_MAX`]. Scheduled backups and snapshots go
     /// first, because they would crowd out everything else. Failures that need attention go last, and running
     /// tasks never.
-    pub(super) fn prune(&mut self, now: Timestamp) {
+    fn prune(&mut self) {
         let count_before = self.entries.len();
-        self.entries.retain(|_, TaskEntry { task, .. }| {
-            task.state == TaskState::Running || now.unix_ms() - task.updated_at.unix_ms() < RETENTION_MS
-        });
+        (self.entries)
+            .retain(|_, entry| entry.task.state == TaskState::Running || entry.idle_ms < RETENTION_MS);
         let excess = self.entries.len().saturating_sub(TASKS_MAX);
         if excess > 0 {
             let tasks = self.entries.values().map(|entry| &entry.task);
@@ -443,6 +492,10 @@ impl TaskTable {
     /// Returns the changed tasks that have yet to be published.
     pub(super) fn take_events(&mut self) -> Vec<Task> {
         std::mem::take(&mut self.events)
+    }
+
+    pub(super) fn take_finished_instances(&mut self) -> BTreeSet<Uuid> {
+        std::mem::take(&mut self.finished_instances)
     }
 
     pub(super) fn is_unsaved(&self) -> bool {
@@ -472,7 +525,10 @@ impl TaskTable {
         if let Some(entry) = self.entries.get_mut(&id) {
             entry.touch(now);
             entry.published_at = now;
-            self.events.push(entry.task.clone());
+            self.events.push(entry.dated(now));
+            if entry.task.state != TaskState::Running {
+                self.finished_instances.extend(entry.task.target.instance);
+            }
             self.is_unsaved = true;
         }
     }

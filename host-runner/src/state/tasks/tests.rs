@@ -10,6 +10,16 @@ fn at(seconds: i64) -> Timestamp {
     Timestamp::from_unix_ms(seconds * 1_000).unwrap()
 }
 
+fn days(count: u64) -> Duration {
+    Duration::from_secs(count * DAY_S.unsigned_abs())
+}
+
+/// Returns the table as the next agent loads it.
+fn reload(table: &mut TaskTable, now: Timestamp) -> TaskTable {
+    let json = serde_json::to_string(&table.take_unsaved()).unwrap();
+    TaskTable::load(serde_json::from_str(&json).unwrap(), now)
+}
+
 fn spec(kind: TaskKind, instance: usize) -> TaskSpec {
     TaskSpec::for_instance(kind, Uuid::from_u128(instance as u128), "web-1")
 }
@@ -137,8 +147,7 @@ fn restart_interrupts_running_tasks_until_their_owner_resumes_them() {
     table.start(spec(TaskKind::Restore, 1), Some("ada".to_owned()), at(0));
     table.start(spec(TaskKind::ImageSave, 2), None, at(0));
     let id = tasks(&table)[0].id;
-    let json = serde_json::to_string(&table.take_unsaved()).unwrap();
-    let mut table = TaskTable::load(serde_json::from_str(&json).unwrap(), at(5));
+    let mut table = reload(&mut table, at(5));
     table.start(spec(TaskKind::Restore, 1), None, at(6));
     let [resumed, lost] = tasks(&table).try_into().unwrap();
     assert_eq!((resumed.id, resumed.state), (id, TaskState::Running));
@@ -157,11 +166,67 @@ fn finished_tasks_expire_after_30_days() {
         TaskOutcome::Succeeded,
         at(0),
     );
-    table.prune(at(29 * DAY_S));
+    table.age(days(29));
     assert_eq!(tasks(&table).len(), 2);
-    table.prune(at(31 * DAY_S));
+    let mut table = reload(&mut table, at(0));
+    table.start(spec(TaskKind::Migration, 1), None, at(0));
+    table.age(days(2));
     let [running] = tasks(&table).try_into().unwrap();
     assert_eq!(running.kind, TaskKind::Migration);
+}
+
+#[test]
+fn clock_that_jumps_ahead_and_back_neither_erases_nor_reorders_tasks() {
+    let (mut table, year) = (TaskTable::default(), 365 * DAY_S);
+    run(
+        &mut table,
+        spec(TaskKind::Backup, 1),
+        TaskOutcome::Succeeded,
+        at(0),
+    );
+    let mut table = reload(&mut table, at(year));
+    run(
+        &mut table,
+        spec(TaskKind::Backup, 2),
+        TaskOutcome::Succeeded,
+        at(year),
+    );
+    table.age(Duration::from_secs(100));
+    // The ID of a task also contains the time.
+    let mut stored = table.take_unsaved().unwrap();
+    stored[1].task.id = Uuid::from_u128(stored[1].task.id.as_u128() + (1 << 120));
+    let mut table = TaskTable::load(stored, at(500));
+    run(
+        &mut table,
+        spec(TaskKind::Backup, 3),
+        TaskOutcome::Succeeded,
+        at(500),
+    );
+    let dates = |now| -> Vec<_> {
+        let tasks = table.entries().map(|entry| entry.dated(now));
+        tasks
+            .map(|task| (task.started_at, task.finished_at.unwrap()))
+            .collect()
+    };
+    assert_eq!(
+        dates(at(500)),
+        [0, 400, 500].map(|second| (at(second), at(second)))
+    );
+}
+
+#[test]
+fn task_of_an_earlier_version_has_no_age_yet() {
+    let mut table = TaskTable::default();
+    run(
+        &mut table,
+        spec(TaskKind::Backup, 1),
+        TaskOutcome::Succeeded,
+        at(0),
+    );
+    let mut stored = serde_json::to_value(table.take_unsaved()).unwrap();
+    stored[0].as_object_mut().unwrap().remove("idle_ms").unwrap();
+    let table = TaskTable::load(serde_json::from_value(stored).unwrap(), at(0));
+    assert_eq!(tasks(&table).len(), 1);
 }
 
 #[test]

@@ -4,6 +4,7 @@ mod batch;
 mod clone;
 mod console;
 mod create;
+mod history;
 mod migrate;
 mod placement;
 mod ports;
@@ -44,6 +45,9 @@ pub async fn run(common: &CommonArgs, command: InstanceCommand) -> Result<ExitCo
             } else {
                 print(&show::format_details(&located))?;
             }
+        }
+        InstanceCommand::History { instance, output } => {
+            Box::pin(history::run(&locate(common, &instance).await?, output.json)).await?;
         }
         InstanceCommand::Create(args) if args.count.is_some() || args.names.len() > 1 => {
             Box::pin(batch::run(common, *args)).await?;
