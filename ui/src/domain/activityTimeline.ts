@@ -108,6 +108,13 @@ export function selectTimelineMarkers<Entry extends Pick<ActivityEntry, 'kind' |
  * Sorts entries by event time, which can differ from arrival order: a reconnecting host reports its earlier events
  * late.
  */
-export function sortNewestFirst(entries: readonly ActivityEntry[]): readonly ActivityEntry[] {
-  return [...entries].sort((a, b) => Date.parse(b.at) - Date.parse(a.at) || b.id - a.id);
+export function sortNewestFirst(entries: readonly ActivityEntry[], nowMs = Date.now()): readonly ActivityEntry[] {
+  let nextMs = nowMs;
+  const byId = [...entries].sort((a, b) => b.id - a.id);
+  const timed = byId.map((entry) => {
+    // An entry from the future was made under a wrong clock. It goes before the entry that was added after it.
+    nextMs = Date.parse(entry.at) > nowMs ? nextMs : Date.parse(entry.at);
+    return { entry, ms: nextMs };
+  });
+  return timed.sort((a, b) => b.ms - a.ms).map(({ entry }) => entry);
 }

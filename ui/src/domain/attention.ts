@@ -1,6 +1,6 @@
 // What needs the user's attention in the pool, each with its remedies.
 
-import type { HostFailureReport, PoolHost, ServiceState } from '../api/generated/contract';
+import type { HostFailureReport, Incident, PoolHost, Problem, ServiceState } from '../api/generated/contract';
 import type { MessageKey } from '../i18n/en';
 import type { I18n } from '../i18n/useI18n';
 import { listBackupCoverage, type BackupReports } from './backupCoverage';
@@ -11,6 +11,7 @@ import { findFailoverCleanups } from './failoverCleanup';
 import { formatList } from './format';
 import { isUnexpectedlyDown, listHostProblems, urgentProblems } from './health';
 import { summarizeHa } from './highAvailability';
+import { describeIncident, isDown } from './incidents';
 import { phaseOf } from './lifecycle';
 import type { Message } from './message';
 import { partitionByRecoverability } from './migration';
@@ -18,11 +19,11 @@ import { describeConnection } from './placement';
 import { describePlanProgress, planProgressPercent } from './planExecution';
 import { describeFailoverCapacity } from './plans';
 import { SECTION_FEATURES, type PlatformFeature } from './platformFeatures';
-import { countFailedInstances, type Pool } from './pool';
+import { countFailedInstances, NO_INSTANCES, type Pool } from './pool';
 import { degradedServices, describeServiceProblem } from './serviceMembers';
 import { listServices } from './services';
 import { listStoragePools } from './storagePools';
-import { describeSyncState, syncStateOf } from './synchronousReplication';
+import { describeSyncState, failsOverAutomatically, syncStateOf } from './synchronousReplication';
 
 /** The pages on which a problem can be fixed. */
 export type RemedyPage = 'storage' | 'network' | 'backups' | 'ha' | 'settings';
@@ -33,6 +34,7 @@ export type Remedy =
   | { readonly kind: 'open_host' | 'fail_over' | 'simulate_failure'; readonly host: string }
   | { readonly kind: 'set_up_backups' }
   | { readonly kind: 'open_instance'; readonly instance: string }
+  | { readonly kind: 'open_incident'; readonly incident: string }
   | { readonly kind: 'open_service'; readonly service: ServiceState }
   | { readonly kind: 'delete_orphans' | 'replicate'; readonly ids: readonly string[] }
   | { readonly kind: 'fail_back'; readonly host: string; readonly ids: readonly string[] }
@@ -52,6 +54,8 @@ export interface AttentionItem {
   readonly title: string;
   readonly detail: string;
   readonly progress?: { readonly text: string; readonly percent: number } | undefined;
+  /** Shown in place of `detail`. */
+  readonly incident?: Incident;
   readonly remedies: readonly Remedy[];
 }
 
@@ -61,27 +65,32 @@ export interface PoolObservation {
   /** The latest failover capacity check. */
   readonly report: HostFailureReport | undefined;
   readonly backups: BackupReports;
+  /** The open incidents. */
+  readonly incidents: readonly Incident[];
   /** False on a platform without backups. */
   readonly hasBackups?: boolean;
   readonly nowMs: number;
 }
 
 /** Lists the pool's alerts, most urgent first: what is broken now comes before what a host failure would break. */
-export function listAlerts({ pool, report, backups, nowMs }: PoolObservation, i18n: I18n): readonly AttentionItem[] {
+export function listAlerts({ pool, report, backups, incidents, nowMs }: PoolObservation, i18n: I18n): readonly AttentionItem[] {
   const hosts = [...pool.hosts.values()];
+  const failures = [...incidents.map((incident) => incidentAlert(incident, pool, i18n)), ...unrecordedFailureAlerts(pool, incidents, i18n)];
+  const isQuorumRiskTold = incidents.some(({ remaining }) => remaining.some(({ kind }) => kind === 'restore_voters')) || summarizeHa(pool)?.voters.some(isUnexpectedlyDown) === true;
   return [
     ...quorumAlerts(pool, i18n),
     ...hosts.flatMap((host) => refusedHostAlerts(host, nowMs, i18n)),
-    ...hosts.filter(isUnexpectedlyDown).map((host) => unreachableHostAlert(pool, host, i18n)),
+    ...failures,
     ...failedInstanceAlerts(pool, i18n),
-    ...outOfSyncItems(pool, 'stale', i18n),
+    ...outOfSyncItems(pool, incidents, 'stale', i18n),
     // A problem that several hosts report has one id.
-    ...new Map(hosts.flatMap((host) => hostProblemAlerts(host, i18n)).map((item) => [item.id, item])).values(),
+    ...new Map(hosts.flatMap((host) => hostProblemAlerts(withoutToldProblems(host, incidents), i18n)).map((item) => [item.id, item])).values(),
     ...failedBackupAlerts(pool, backups, i18n),
     ...serviceAlerts(pool, nowMs, i18n),
     ...failbackAlerts(pool, nowMs, i18n),
     ...missingHostAlerts(hosts, i18n),
-    ...failoverAlerts(pool, report, i18n),
+    ...capacityAlerts(pool, report, i18n),
+    ...(isQuorumRiskTold ? [] : quorumRiskAlerts(pool, i18n)),
   ];
 }
 
@@ -107,14 +116,57 @@ function refusedHostAlerts(host: PoolHost, nowMs: number, i18n: I18n): Attention
   return [{ id: `connection ${id}`, tone: 'no', title: i18n.t('attention.refused', { host: createHostNamer(i18n).within(host) }), detail, remedies: [{ kind: 'open_host', host: id }] }];
 }
 
+function incidentAlert(incident: Incident, pool: Pool, i18n: I18n): AttentionItem {
+  const remedies: Remedy[] = [...incidentRemedies(incident, pool), { kind: 'open_incident', incident: incident.id }];
+  return { id: `incident ${incident.id}`, tone: incident.instances.some(isDown) ? 'no' : 'warn', title: describeIncident(incident, i18n), detail: '', incident, remedies };
+}
+
+/** Returns the actions for what is left to do in an incident. */
+export function incidentRemedies({ host: failed, remaining }: Incident, pool: Pool): readonly Remedy[] {
+  const host = [...pool.hosts.values()].find((candidate) => candidate.host?.id === failed.id)?.id;
+  const remedies = remaining.flatMap(({ kind }): Remedy[] => {
+    switch (kind) {
+      case 'recover_instances':
+        return host !== undefined && partitionByRecoverability(pool, host).recoverable.length > 0 ? [{ kind: 'fail_over', host }] : [{ kind: 'open_page', page: 'backups' }];
+      case 'restore_host':
+        return host === undefined ? [] : [{ kind: 'open_host', host }];
+      case 'restore_voters':
+      case 'restore_replicas':
+        return [{ kind: 'open_page', page: 'ha' }];
+      case 'move_backups':
+        return [{ kind: 'open_page', page: 'backups' }];
+      case 'unknown':
+        return [];
+    }
+  });
+  // Only the most urgent step's page is offered.
+  return remedies.filter((remedy, index) => remedies.findIndex(({ kind }) => kind === remedy.kind) === index);
+}
+
+/** One alert for each host that the app or HA cannot reach and that has no incident: not yet, or not without HA. */
+function unrecordedFailureAlerts(pool: Pool, incidents: readonly Incident[], i18n: I18n): AttentionItem[] {
+  const hosts = [...pool.hosts.values()];
+  const silent = new Set(hosts.flatMap(({ link, host }) => (link.state === 'connected' ? (host?.failover?.silent ?? []) : [])));
+  const hasIncident = ({ host }: PoolHost) => incidents.some((incident) => incident.host.id === host?.id && incident.host_state === 'down');
+  const isSilent = ({ link, host }: PoolHost) => link.state === 'connected' && host !== null && silent.has(host.id);
+  return hosts.filter((host) => (isUnexpectedlyDown(host) || isSilent(host)) && !hasIncident(host)).map((host) => unreachableHostAlert(pool, host, i18n));
+}
+
 function unreachableHostAlert(pool: Pool, host: PoolHost, i18n: I18n): AttentionItem {
   const { id } = host;
   const canFailOver = partitionByRecoverability(pool, id).recoverable.length > 0;
+  const ha = summarizeHa(pool);
+  const restarted = ha?.state === 'ready' ? (pool.instances.get(id) ?? NO_INSTANCES).filter(failsOverAutomatically) : [];
+  const isQuorumAtRisk = ha?.state === 'ready' && !ha.toleratesFailure && ha.voters.includes(host);
   return {
     id: `connection ${id}`,
     tone: 'warn',
     title: i18n.t('attention.unreachable', { host: createHostNamer(i18n).title(host) }),
-    detail: i18n.t('host.unreachable.remedy'),
+    detail: i18n.join(
+      i18n.t('host.unreachable.remedy'),
+      restarted.length > 0 ? i18n.t('incident.expected', { names: formatNameList(restarted.map(({ spec }) => formatNameWithNote(spec)), i18n) }) : undefined,
+      isQuorumAtRisk && restarted.length === 0 ? i18n.t('ha.quorum_at_risk') : undefined,
+    ),
     remedies: [{ kind: 'open_host', host: id }, ...(canFailOver ? [{ kind: 'fail_over', host: id } as const] : [])],
   };
 }
@@ -132,10 +184,11 @@ function failedInstanceAlerts(pool: Pool, i18n: I18n): AttentionItem[] {
   }));
 }
 
-/** Names the instances of connected hosts whose synchronous replica is in `state`, which HA does not start. */
-export function outOfSyncItems(pool: Pool, state: 'stale' | 'resynchronizing', i18n: I18n): AttentionItem[] {
+/** Names the instances of connected hosts whose synchronous replica is in `state`, which HA does not start, unless an incident does. */
+export function outOfSyncItems(pool: Pool, incidents: readonly Incident[], state: 'stale' | 'resynchronizing', i18n: I18n): AttentionItem[] {
   const connected = [...pool.hosts.values()].filter(({ link }) => link.state === 'connected');
-  const instances = connected.flatMap(({ id }) => pool.instances.get(id) ?? []).filter((instance) => syncStateOf(instance) === state);
+  const told = new Set(incidents.flatMap((incident) => incident.instances.filter((affected) => !affected.is_protected).map(({ id }) => id)));
+  const instances = connected.flatMap(({ id }) => pool.instances.get(id) ?? []).filter((instance) => syncStateOf(instance) === state && !told.has(instance.id));
   const [first] = instances;
   if (!first) return [];
   const values = { names: formatNameList(instances.map(({ spec }) => formatNameWithNote(spec)), i18n), count: instances.length };
@@ -174,6 +227,16 @@ const PAGE_BY_PROBLEM: Readonly<Partial<Record<MessageKey, RemedyPage>>> = {
   'problem.ha_voter_failing': 'ha',
   'problem.notifications': 'settings',
 };
+
+/** Leaves out a replica's lateness while an incident waits for it, and its failure if its host has left the pool. */
+function withoutToldProblems(host: PoolHost, incidents: readonly Incident[]): PoolHost {
+  const told = incidents.flatMap(({ instances }) => instances.filter((instance) => !instance.is_protected).map(({ name }) => name));
+  if (told.length === 0 || !host.host?.health) return host;
+  const peers = host.host.links?.machines ?? [];
+  const isTold = (problem: Problem) =>
+    (problem.kind === 'replication_late' || (problem.kind === 'replication_failing' && !peers.some(({ name }) => name === problem.host))) && problem.instances.every((name) => told.includes(name));
+  return { ...host, host: { ...host.host, health: { ...host.host.health, problems: host.host.health.problems.filter((problem) => !isTold(problem)) } } };
+}
 
 function hostProblemAlerts(host: PoolHost, i18n: I18n): AttentionItem[] {
   // A storage's state arrives with the usage figures, up to a minute before the health report names it.
@@ -242,18 +305,17 @@ function missingHostAlerts(hosts: readonly PoolHost[], i18n: I18n): AttentionIte
   return [{ id: 'missing hosts', tone: 'warn', title: i18n.t('attention.missing_hosts', { count: names.length }), detail, remedies: [{ kind: 'add_hosts' }] }];
 }
 
-function failoverAlerts(pool: Pool, report: HostFailureReport | undefined, i18n: I18n): AttentionItem[] {
-  const alerts: AttentionItem[] = [];
+function capacityAlerts(pool: Pool, report: HostFailureReport | undefined, i18n: I18n): AttentionItem[] {
   const recovery = trustedFailureReport(pool, report)?.recovery;
   const failingHost = recovery?.verdict === 'stranding' ? pool.hosts.get(recovery.failure) : undefined;
-  if (recovery && failingHost) {
-    const title = i18n.format(describeFailoverCapacity(recovery, () => createHostNamer(i18n).within(failingHost)));
-    alerts.push({ id: 'capacity', tone: 'warn', title, detail: i18n.t('attention.capacity.line'), remedies: [{ kind: 'simulate_failure', host: failingHost.id }] });
-  }
-  // With HA enabled the user expects automatic failover, so warn if another failure would break quorum.
+  if (!recovery || !failingHost) return [];
+  const title = i18n.format(describeFailoverCapacity(recovery, () => createHostNamer(i18n).within(failingHost)));
+  return [{ id: 'capacity', tone: 'warn', title, detail: i18n.t('attention.capacity.line'), remedies: [{ kind: 'simulate_failure', host: failingHost.id }] }];
+}
+
+/** With HA enabled the user expects automatic failover, so warn if another failure would break quorum. */
+function quorumRiskAlerts(pool: Pool, i18n: I18n): AttentionItem[] {
   const ha = summarizeHa(pool);
-  if (ha?.state === 'ready' && !ha.toleratesFailure && unaddedPeerNames([...pool.hosts.values()]).length === 0) {
-    alerts.push({ id: 'quorum at risk', tone: 'warn', title: i18n.t('recovery.manual'), detail: i18n.t('ha.quorum_at_risk'), remedies: [{ kind: 'open_page', page: 'ha' }] });
-  }
-  return alerts;
+  if (ha?.state !== 'ready' || ha.toleratesFailure || unaddedPeerNames([...pool.hosts.values()]).length > 0) return [];
+  return [{ id: 'quorum at risk', tone: 'warn', title: i18n.t('recovery.manual'), detail: i18n.t('ha.quorum_at_risk'), remedies: [{ kind: 'open_page', page: 'ha' }] }];
 }

@@ -27,9 +27,16 @@ export interface HostProblem {
 export function listHostProblems(host: PoolHost, locale: string): readonly HostProblem[] {
   if (host.link.state !== 'connected') return [];
   const { health } = host.host ?? {};
-  const reported = health ? health.problems.map((problem) => describeProblem(problem, locale)) : legacyAgentProblems(host);
+  const own = health?.problems.filter((problem) => !isPartOfHostFailure(problem, host));
+  const reported = own ? own.map((problem) => describeProblem(problem, locale)) : legacyAgentProblems(host);
   const derived = [clusterNetworkProblem(host), notificationProblem(health?.notifications.failure), clockSkewProblem(host.clock_ahead_s, locale)];
   return [...host.doubles.map(duplicateInstanceProblem), ...reported, ...derived.filter((entry) => entry !== undefined)];
+}
+
+/** Whether the problem only says that another host has failed, which the pool's alerts tell once. */
+function isPartOfHostFailure(problem: Problem, { host }: PoolHost): boolean {
+  const peer = problem.kind === 'machine_silent' ? problem.machine : problem.kind === 'replication_failing' || problem.kind === 'replication_late' ? problem.host : undefined;
+  return (host?.links?.machines ?? []).some(({ machine, name }) => name === peer && host?.failover?.silent?.includes(machine) === true);
 }
 
 /** An older agent reports only its disk usage. */

@@ -10,7 +10,7 @@ import { syncStateOf } from './synchronousReplication';
 
 export function listNotices(observation: PoolObservation, hasAlerts: boolean, i18n: I18n): readonly AttentionItem[] {
   const downtimes = [...observation.pool.hosts.values()].flatMap((host) => downtimeNotices(host, i18n));
-  const resynchronizing = outOfSyncItems(observation.pool, 'resynchronizing', i18n);
+  const resynchronizing = outOfSyncItems(observation.pool, observation.incidents, 'resynchronizing', i18n);
   return [...resynchronizing, ...protectionNotices(observation, hasAlerts || resynchronizing.length > 0, i18n), ...downtimes];
 }
 

@@ -17,6 +17,7 @@ export const PLATFORM_FEATURES = [
   /** Images, stacks and template files. */
   'images',
   'import',
+  'incidents',
   /** A service's ports, request rates, schedules and rolling updates. */
   'load_balancers',
   'metrics',

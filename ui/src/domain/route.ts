@@ -2,7 +2,7 @@
 
 export const INSTANCE_TABS = ['overview', 'console', 'display', 'metrics', 'hardware', 'network', 'firewall', 'snapshots', 'backups', 'ha', 'tasks'] as const;
 export const HOST_TABS = ['overview', 'instances', 'metrics', 'storage', 'network', 'devices', 'shell', 'logs', 'system', 'tasks'] as const;
-export const TASKS_TABS = ['tasks', 'events', 'audit'] as const;
+export const TASKS_TABS = ['tasks', 'events', 'incidents', 'audit'] as const;
 export const LESSONS_TABS = ['course', 'guides', 'results', 'own'] as const;
 export const CLASS_TABS = ['students', 'screens'] as const;
 
@@ -25,7 +25,7 @@ export type Route =
   | { readonly page: 'pool'; readonly panel?: PoolPanel }
   | { readonly page: 'instance'; readonly id: string; readonly tab?: InstanceTab }
   | { readonly page: 'host'; readonly id: string; readonly tab?: HostTab }
-  /** `subject` is the task to select, or the host whose audit log to show. It requires `tab`. */
+  /** `subject` is the task or incident to select, or the host whose audit log to show. It requires `tab`. */
   | { readonly page: 'tasks'; readonly tab?: TasksTab; readonly subject?: string }
   /** `id` is the service ID or stack name whose details are shown. */
   | { readonly page: 'services'; readonly id?: string }

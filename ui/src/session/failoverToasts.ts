@@ -1,26 +1,22 @@
-// Toasts for pending and completed HA failovers, and for reassigned port forwards.
+// Toasts for failovers that no incident tells, and for reassigned port forwards.
 
 import type { Instance } from '../api/generated/contract';
-import { summarizeHa } from '../domain/highAvailability';
 import { formatList } from '../domain/format';
-import { isUnexpectedlyDown } from '../domain/health';
 import type { Message } from '../domain/message';
 import { instanceLabel, formatNameList } from '../domain/displayNames';
 import { NO_INSTANCES, type Pool, listDuplicateNotes } from '../domain/pool';
 import { endpointsOnHost } from '../domain/endpoints';
-import { failsOverAutomatically } from '../domain/synchronousReplication';
 import type { I18n } from '../i18n/useI18n';
+import type { IncidentStore } from './incidents';
 import type { PoolStore } from './pool';
 import type { ToastStore } from './toasts';
 
 /** Long enough for a user to return to the app and pass on the new address. */
 const TOAST_DURATION_MS = 120_000;
 
-/** The expected duration of a failover. */
-const PENDING_TOAST_DURATION_MS = 30_000;
-
 interface Dependencies {
   readonly pool: PoolStore;
+  readonly incidents: IncidentStore;
   readonly toasts: ToastStore;
   readonly getHostName: (host: string) => string;
   readonly words: () => Pick<I18n, 't' | 'locale'>;
@@ -44,29 +40,18 @@ function createGroupedToast({ toasts, words }: Pick<Dependencies, 'toasts' | 'wo
 }
 
 /**
- * Reports instances that are about to fail over or have done so, with their new addresses. Failovers from before
- * startup are not reported.
+ * Reports instances that have failed over, with their new addresses. Failovers from before startup and those of an
+ * open incident are not reported.
  */
-export function watchFailovers({ pool, toasts, getHostName, words }: Dependencies): { readonly dispose: () => void } {
+export function watchFailovers({ pool, incidents, toasts, getHostName, words }: Dependencies): { readonly dispose: () => void } {
   /** Keys of the failovers and port reassignments already observed, by host ID. */
   const eventsByHost = new Map<string, Set<string>>();
-  /** Unreachable hosts whose outage has already been handled. */
-  const unreachableHosts = new Set<string>();
   const reportFailover = createGroupedToast({ toasts, words }, 'ha.recovered.several');
   const reportPortChange = createGroupedToast({ toasts, words }, 'ha.ports_reassigned');
   const checkPool = (current: Pool) => {
     const displayName = (instance: Instance) => instanceLabel(instance, listDuplicateNotes(current));
     for (const host of current.hosts.values()) {
-      if (isUnexpectedlyDown(host) && !unreachableHosts.has(host.id)) {
-        const protectedInstances = (current.instances.get(host.id) ?? NO_INSTANCES).filter(failsOverAutomatically);
-        if (eventsByHost.has(host.id) && protectedInstances.length > 0 && summarizeHa(current)?.state === 'ready') {
-          const names = formatNameList(protectedInstances.map(displayName), words());
-          toasts.getState().show({ kind: 'said', message: { key: 'ha.pending', values: { host: getHostName(host.id), names } } }, { durationMs: PENDING_TOAST_DURATION_MS });
-        }
-        unreachableHosts.add(host.id);
-      }
       if (host.link.state !== 'connected') continue;
-      unreachableHosts.delete(host.id);
       const knownEvents = eventsByHost.get(host.id);
       const events = new Set(knownEvents);
       const recordIfNew = (eventKey: string) => {
@@ -81,6 +66,7 @@ export function watchFailovers({ pool, toasts, getHostName, words }: Dependencie
           reportPortChange(`${instance.id} ${String(previousPort)}`, values.name, { key: 'ha.port_reassigned', values });
         }
         if (!instance.recovered || instance.recovered.is_reset || !recordIfNew(`${instance.id} ${instance.recovered.at}`)) continue;
+        if (incidents.getState().open.some(({ host: failed }) => failed.id === instance.recovered?.from)) continue;
         const addresses = formatList(endpointsOnHost(current, instance, host, words()), words().locale);
         const values = { name: displayName(instance), host: getHostName(host.id), addresses };
         const key = addresses === '' ? 'ha.recovered.toast' : 'ha.recovered.toast.reached';

@@ -19,6 +19,7 @@ import { ConsoleServicesContext, type ConsoleServices } from './consoleServices'
 import { createDragStore, type DragStore } from './dragStore';
 import { createDragController, type DragController } from './dragController';
 import { createImportController, type ImportController } from './imports';
+import { watchIncidents, type IncidentStore } from './incidents';
 import { createInstanceActions, showCommandError, type InstanceActions } from './instances';
 import { createLayoutController, type LayoutController } from './layout';
 import { createPlanController, type PlanController } from './plans';
@@ -80,6 +81,7 @@ export interface Session {
   readonly installProgress: UseBoundStore<StoreApi<{ readonly status: InstallStatus | undefined }>>;
   /** Whether the pool could recover from the failure of any single host. */
   readonly recovery: RecoveryStore;
+  readonly incidents: IncidentStore;
   /** Unsubscribes from the backend and stops all watchers. */
   readonly dispose: () => void;
 }
@@ -128,7 +130,8 @@ export function startSession(platform: Platform, settings: Settings, initialStat
   const plans = createPlanController({ platform, pool: feed.store, view });
   const recovery = watchRecovery(platform, feed.store);
   const alerts = watchHealthAlerts({ platform, pool: feed.store, getHostName });
-  const failovers = watchFailovers({ pool: feed.store, toasts, getHostName, words: () => ({ t: (key, values) => i18next.t(key, { ...values }), locale: i18next.language }) });
+  const incidents = watchIncidents(platform, feed.store);
+  const failovers = watchFailovers({ pool: feed.store, incidents: incidents.store, toasts, getHostName, words: () => ({ t: (key, values) => i18next.t(key, { ...values }), locale: i18next.language }) });
   const failbacks = watchReturningHosts({ pool: feed.store, toasts, view, getHostName });
   const uploads = createUploadController({ platform, pool: feed.store, toasts });
   const installProgress = create<{ readonly status: InstallStatus | undefined }>(() => ({ status: undefined }));
@@ -201,6 +204,7 @@ export function startSession(platform: Platform, settings: Settings, initialStat
     imports,
     installProgress,
     recovery: recovery.store,
+    incidents: incidents.store,
     dispose: () => {
       unsubscribe();
       tasks.dispose();
@@ -210,6 +214,7 @@ export function startSession(platform: Platform, settings: Settings, initialStat
       simulation.dispose();
       recovery.dispose();
       alerts.dispose();
+      incidents.dispose();
       failovers.dispose();
       failbacks.dispose();
       services.dispose();

@@ -37,12 +37,6 @@ const TOASTS_MAX = 4;
 const INFO_DURATION_MS = 5_000;
 const ERROR_DURATION_MS = 12_000;
 
-/** Whether `incoming` makes `existing` obsolete: a completed failover replaces the toast for the pending one. */
-function supersedes(incoming: ToastBody, existing: ToastBody): boolean {
-  if (incoming.kind !== 'said' || existing.kind !== 'said') return false;
-  return existing.message.key === 'ha.pending' && incoming.message.key.startsWith('ha.recovered.');
-}
-
 export function createToastStore(): ToastStore {
   let lastId = 0;
   return create<ToastState>((set) => ({
@@ -55,7 +49,7 @@ export function createToastStore(): ToastStore {
         durationMs: durationMs ?? (body.kind === 'said' ? INFO_DURATION_MS : ERROR_DURATION_MS),
         ...(action ? { action } : {}),
       };
-      set(({ toasts }) => ({ toasts: [...toasts.filter((existing) => !supersedes(body, existing.body)), toast].slice(-TOASTS_MAX) }));
+      set(({ toasts }) => ({ toasts: [...toasts, toast].slice(-TOASTS_MAX) }));
       return toast.id;
     },
     dismiss: (id) => set(({ toasts }) => ({ toasts: toasts.filter((toast) => toast.id !== id) })),

@@ -542,6 +542,15 @@ export const VIEWS: Readonly<Record<string, View>> = {
       await clickAndWait('main section:has(table) button', 'dialog[open]');
     },
   },
+  'pool during a failover': { scene: 'failing_over', open: () => waitForElement('[role="timer"]') },
+  'incidents': {
+    scene: 'ha_enabled',
+    open: ({ session }) => {
+      session.view.getState().navigate({ page: 'tasks', tab: 'incidents' });
+      return waitForElement('main ol time');
+    },
+  },
+  'instance history': { scene: 'ha_enabled', open: ({ session }) => selectInstance(session, 'web', 'tasks') },
   'instance after failover': { scene: 'ha_enabled', open: ({ session }) => selectInstance(session, 'web', 'overview') },
   'orphaned instance': { scene: 'ha_enabled', open: ({ session }) => selectInstance(session, 'shop-before', 'overview') },
   'disable HA': { scene: 'ha_enabled', open: ({ session }) => showDialog(session, { kind: 'disable_ha' }) },

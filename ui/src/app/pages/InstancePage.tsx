@@ -12,7 +12,7 @@ import { OverviewTab } from '../../features/instances/OverviewTab';
 import { SnapshotsTab } from '../../features/instances/SnapshotsTab';
 import type { InstanceProps } from '../../features/instances/useInstance';
 import { InstanceMetrics } from '../../features/metrics/InstanceMetrics';
-import { TaskTable } from '../../features/tasks/TaskTable';
+import { InstanceHistory } from '../../features/tasks/InstanceHistory';
 import { useI18n } from '../../i18n/useI18n';
 import { useSession } from '../../session';
 import { onDemand } from '../onDemand';
@@ -67,7 +67,7 @@ function TabContent({ tab, host, instance }: InstanceProps & { tab: InstanceTab 
     case 'ha':
       return <HaTab host={host} instance={instance} />;
     case 'tasks':
-      return <TaskTable instanceId={instance.id} />;
+      return <InstanceHistory host={host} instance={instance} />;
     default:
       return <OverviewTab host={host} instance={instance} simulation={practice && <SimulatedInstanceCard id={instance.id} />} />;
   }

@@ -1,5 +1,6 @@
 import { TASKS_TABS, type TasksTab } from '../../domain/route';
 import { EventLog } from '../../features/activity/EventLog';
+import { IncidentHistory } from '../../features/attention/IncidentHistory';
 import { AuditLog } from '../../features/audit/AuditLog';
 import { TaskTable } from '../../features/tasks/TaskTable';
 import { useI18n } from '../../i18n/useI18n';
@@ -20,6 +21,7 @@ export function TasksPage({ tab, subject }: { tab: TasksTab; subject: string | u
       >
         {tab === 'tasks' && <TaskTable key={subject} initialTaskId={subject} />}
         {tab === 'events' && <EventLog />}
+        {tab === 'incidents' && <IncidentHistory key={subject} initialId={subject} />}
         {tab === 'audit' && <AuditLog hostId={subject} />}
       </Tabs>
     </Page>

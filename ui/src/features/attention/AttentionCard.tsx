@@ -10,11 +10,14 @@ import { Card, Item, Items } from '../../primitives/Page';
 import { Progress } from '../../primitives/Progress';
 import { useSession } from '../../session';
 import styles from './Attention.module.css';
+import { IncidentProgress } from './IncidentProgress';
 import { RemedyButton } from './RemedyButton';
 import { useAlerts } from './useAlerts';
 
 /** A power cut can raise hundreds of alerts. The rest appear on request. */
 const INITIAL_ITEM_COUNT = 8;
+/** The rest of an incident's instances are listed with its timeline. */
+const INCIDENT_INSTANCE_COUNT = 4;
 
 const ICONS: Readonly<Record<AttentionItem['tone'], IconName>> = { no: 'error', warn: 'warning', plain: 'info', ok: 'check' };
 
@@ -34,9 +37,9 @@ export function AttentionCard() {
       <Items>
         {!isCurrent && <Item icon="warning" tone="warn" title={i18n.t('attention.stale')} />}
         {isCurrent && alerts.length === 0 && <Item icon="check" tone="ok" title={i18n.t('attention.none')} />}
-        {shown.map(({ id, tone, title, detail, progress, remedies }) => (
+        {shown.map(({ id, tone, title, detail, incident, progress, remedies }) => (
           <Item key={id} icon={ICONS[tone]} tone={tone} title={title} actions={remedies.length > 0 ? remedies.map((remedy) => <RemedyButton key={remedy.kind} remedy={remedy} />) : undefined}>
-            {detail}
+            {incident ? <IncidentProgress incident={incident} instancesMax={INCIDENT_INSTANCE_COUNT} /> : detail}
             {progress && <Progress {...progress} />}
           </Item>
         ))}

@@ -14,12 +14,13 @@ export function useAlerts(): { readonly alerts: readonly AttentionItem[]; readon
   const pool = useSampledPool();
   const session = useSession();
   const report = session.recovery((state) => state.report);
+  const incidents = session.incidents((state) => state.open);
   const hasBackups = session.supports('backups');
   const backups = useBackupReports();
   // A service becomes degraded when a member has been unhealthy for some seconds.
   const nowMs = useNow(hasUnhealthyMember(pool) ? 1000 : 60_000);
   return useMemo(() => {
-    const observation = { pool, report, backups, hasBackups, nowMs };
+    const observation = { pool, report, backups, incidents, hasBackups, nowMs };
     return { alerts: listAlerts(observation, i18n), observation };
-  }, [pool, report, backups, hasBackups, nowMs, i18n]);
+  }, [pool, report, backups, incidents, hasBackups, nowMs, i18n]);
 }

@@ -41,7 +41,7 @@ export function TaskDetails({ row }: { row: TaskRow }) {
             </Fact>
           )}
           <Fact name={i18n.t('task.column.host')}>
-            <Link to={{ page: 'host', id: row.machine }}>{row.hostName}</Link>
+            {row.machine === '' ? row.hostName : <Link to={{ page: 'host', id: row.machine }}>{row.hostName}</Link>}
           </Fact>
           <Fact name={i18n.t('task.started_by')}>{task.started_by ?? i18n.t('task.automatic')}</Fact>
           <Fact name={i18n.t('task.column.started')}>{formatAt(task.started_at)}</Fact>

@@ -1,5 +1,6 @@
 import { useCallback, useEffect, useMemo, useRef, useState } from 'react';
 
+import type { InstanceTask } from '../../api/generated/contract';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
 import { formatError } from '../../domain/errors';
 import { filterRows } from '../../domain/table';
@@ -20,10 +21,10 @@ type FilterId = (typeof FILTER_IDS)[number];
 const FILTERS: Readonly<Record<FilterId, (row: TaskRow) => boolean>> = { all: () => true, running: isInProgress, failed: ({ task }) => hasFailed(task) };
 
 /** The tasks of the pool, of one instance or of one host, with the details of the selected one. */
-export function TaskTable({ initialTaskId, ...scope }: TaskScope & { initialTaskId?: string | undefined }) {
+export function TaskTable({ initialTaskId, recorded, ...scope }: TaskScope & { initialTaskId?: string | undefined; recorded?: readonly InstanceTask[] | undefined }) {
   const i18n = useI18n();
   const isLoaded = useSession().tasks.store((state) => state.isLoaded);
-  const all = useTaskRows(scope);
+  const all = useTaskRows(scope, recorded);
   const [query, setQuery] = useState('');
   const [filter, setFilter] = useState<FilterId>('all');
   const [selectedId, setSelectedId] = useState(initialTaskId);

@@ -72,7 +72,6 @@ export const ha = {
   'ha.lost_writes': 'The last {{time}} of writes were lost.',
   'ha.lost_writes.none': 'No writes were lost.',
   'ha.recovered.reached': 'LAN clients now reach the instance at {{addresses}}.',
-  'ha.pending': '{{host}} is unreachable. Unless it recovers, HA restarts {{names}} on another host within 30 seconds.',
   'ha.recovered.toast': '{{name}} failed over to {{host}} because its host was unreachable.',
   'ha.recovered.toast.reached': '{{name}} failed over to {{host}} because its host was unreachable. LAN clients now reach it at {{addresses}}.',
   'ha.port_reassigned': 'Port {{taken}} was in use on {{host}}, so {{name}} now uses port {{port}}.',

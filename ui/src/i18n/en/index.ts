@@ -16,6 +16,7 @@ import { health } from './health';
 import { hostPages } from './hostPages';
 import { hosts } from './hosts';
 import { images } from './images';
+import { incidents } from './incidents';
 import { ingress } from './ingress';
 import { install } from './install';
 import { instancePage } from './instancePage';
@@ -112,6 +113,7 @@ export const en = {
   ...plans,
   ...activity,
   ...tasks,
+  ...incidents,
   ...vmImport,
   ...practice,
   ...palette,

@@ -10,7 +10,7 @@ export const map = {
   'health.none': 'No hosts yet',
 
   'recovery.any': 'Failover capacity for one host failure',
-  'recovery.manual': 'No automatic failover',
+  'recovery.manual': 'HA would not survive a host failure',
   'recovery.any.lost_one': '1 instance has no replica',
   'recovery.any.lost_other': '{{count}} instances have no replica',
   'recovery.any.more': 'Checked for all {{count}} hosts: if any one fails, the others have capacity for its instances.',

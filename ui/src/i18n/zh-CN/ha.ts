@@ -75,7 +75,6 @@ export const ha: InWords<typeof english> = {
   'ha.lost_writes': '最后 {{time}} 内写入的数据已丢失。',
   'ha.lost_writes.none': '已写入的数据均未丢失。',
   'ha.recovered.reached': '局域网客户端现在通过 {{addresses}} 访问该实例。',
-  'ha.pending': '{{host}} 不可达。如果未能恢复，高可用将在 30 秒内在其他主机上重启 {{names}}。',
   'ha.recovered.toast': '原主机不可达，{{name}} 已故障转移到 {{host}}。',
   'ha.recovered.toast.reached': '原主机不可达，{{name}} 已故障转移到 {{host}}。局域网客户端现在通过 {{addresses}} 访问该实例。',
   'ha.port_reassigned': '{{host}} 的端口 {{taken}} 已被占用，{{name}} 已改用端口 {{port}}。',

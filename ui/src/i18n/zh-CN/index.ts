@@ -17,6 +17,7 @@ import { health } from './health';
 import { hostPages } from './hostPages';
 import { hosts } from './hosts';
 import { images } from './images';
+import { incidents } from './incidents';
 import { ingress } from './ingress';
 import { install } from './install';
 import { instancePage } from './instancePage';
@@ -110,6 +111,7 @@ export const zhCN: Catalogue = {
   ...plans,
   ...activity,
   ...tasks,
+  ...incidents,
   ...vmImport,
   ...practice,
   ...palette,

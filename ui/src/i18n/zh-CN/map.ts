@@ -12,7 +12,7 @@ export const map: InWords<typeof english> = {
   'health.connecting': '正在连接',
   'health.none': '暂无主机',
   'recovery.any': '容量可承受单台主机故障',
-  'recovery.manual': '无法自动故障转移',
+  'recovery.manual': '高可用无法承受主机故障',
   'recovery.any.lost_one': '{{count}} 个实例没有副本',
   'recovery.any.lost_other': '{{count}} 个实例没有副本',
   'recovery.any.more': '已检查全部 {{count}} 台主机：任一主机故障时，其余主机均有足够容量承载其实例。',

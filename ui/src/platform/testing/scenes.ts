@@ -515,6 +515,24 @@ export const SCENES: Readonly<Record<string, () => PoolSnapshot>> = {
       ],
     );
   },
+  /** A host has just failed, and HA is about to restart one of its two instances. */
+  failing_over: () => {
+    const [atlas, borea, cygnus] = [fixtureId(900_002), fixtureId(900_003), fixtureId(900_005)];
+    const member = { clusterPeers: [{ machine: atlas, name: 'atlas', state: 'up' as const }], failover: { state: 'ready' as const, machines: [atlas, borea, cygnus], decides: borea, silent: [atlas] } };
+    const problems: Problem[] = [{ kind: 'machine_silent', machine: 'atlas' }, { kind: 'replication_late', host: 'atlas', instances: ['wiki'] }];
+    const copy = { machine: borea, every_minutes: 15, taken_at: new Date(Date.now() - 95_000).toISOString(), failover: true, is_guarded: true };
+    return buildPool(
+      [
+        { number: 2, name: 'atlas', gib: 30, link: UNREACHABLE, ...member },
+        { number: 3, name: 'borea', gib: 30, problems, ...member },
+        { number: 5, name: 'cygnus', gib: 30, ...member },
+      ],
+      [
+        { number: 1, host: 2, name: 'shop', mib: GIB, snapshots: [], copy },
+        { number: 2, host: 2, name: 'scratch', mib: GIB, snapshots: [] },
+      ],
+    );
+  },
   /** Two of the three voting hosts are unreachable, so the pool has no quorum. */
   no_quorum: () => {
     const [atlas, borea, cygnus] = [fixtureId(900_002), fixtureId(900_003), fixtureId(900_005)];

@@ -20,6 +20,7 @@ import type {
   PlacedInstance,
   PlanValidity,
   PoolHost,
+  Incident,
   PlacedTask,
   PoolSnapshot,
   PoolToken,
@@ -62,6 +63,7 @@ import { fixtureId, buildInstance, buildHost, TEMPLATES, withAllocations } from 
 import { storageAddedBy } from './storageActions';
 import { applySnapshotAction, applySnapshotPolicy, completePendingSnapshots } from './snapshots';
 import { findHostGroup, listStackMemberIds, buildStackSecrets, buildRoleService, STACK_TEMPLATES, planStackPlacement, withServices } from './stacks';
+import { sceneHistory, sceneIncidents } from './incidents';
 import { applyTaskAction, buildImportTask, sceneTasks } from './tasks';
 import { isUserCommand, ScriptedUsers } from './users';
 
@@ -87,6 +89,8 @@ export interface Script {
   readonly refuse?: (command: Command) => ApiError | undefined;
   /** The hosts' tasks. By default, those of the scene. */
   readonly tasks?: readonly PlacedTask[];
+  /** The pool's incidents. By default, those of the scene. */
+  readonly incidents?: () => readonly Incident[];
   /** The platform's place among several pools. By default, it has no others. */
   readonly pools?: PoolMembership;
   /** Initial contents of the recycle bin. */
@@ -402,6 +406,10 @@ export class ScriptedPlatform implements Platform {
       case 'notifications_set':
       case 'notifications_test':
         return this.pool.machines.map(({ id }) => ({ machine: id, error: null }));
+      case 'incidents_list':
+        return (this.script.incidents?.() ?? sceneIncidents(this.pool)).filter(({ resolved_at: resolvedAt }) => resolvedAt === null || !command.args.open);
+      case 'instance_history_get':
+        return sceneHistory(this.pool, command.args.instance);
       case 'tasks_list': {
         const connected = this.pool.machines.filter(({ link }) => link.state === 'connected').map(({ id }) => id);
         return { tasks: this.tasks.filter(({ machine }) => connected.includes(machine)), machines: connected.map((machine) => ({ machine, error: null })) };
