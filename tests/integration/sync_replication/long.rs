@@ -413,3 +413,30 @@ async fn qemu_of_debian_13_loses_no_write_through_a_snapshot_a_stale_replica_and
     assert_never_restarted(&pool, ledger, REPLICA);
     assert_lossless_failover(&mut pool, ledger, REPLICA, OWNER).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn checkpoints_continue_with_the_most_snapshots() {
+    let (pool, ledger) = start_in_sync().await;
+    let taken_at = |instance: &Instance| instance.copy.as_ref().and_then(|copy| copy.taken_at);
+    let checkpoint = async || {
+        let before = pool
+            .instance(OWNER, ledger.id)
+            .await
+            .and_then(|state| taken_at(&state));
+        pool.enable_replication(ledger.id, REPLICATION_SYNCHRONOUS).await;
+        pool.wait_for(OWNER, ledger.id, "a checkpoint arrives", |state| {
+            taken_at(state) != before && super::is_in_sync(state)
+        })
+        .await;
+    };
+    // The mirror then starts above the disk's base, and keeps a layer of its own on the replica.
+    checkpoint().await;
+    take_snapshot(&pool, ledger, true).await;
+    checkpoint().await;
+    for _ in 1..api::DISK_SNAPSHOTS_MAX {
+        take_snapshot(&pool, ledger, false).await;
+    }
+    for _ in 0..3 {
+        checkpoint().await;
+    }
+}

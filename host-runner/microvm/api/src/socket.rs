@@ -8,7 +8,7 @@ use crate::DiskFormat;
 
 /// Maximum number of files below a disk's top layer, at launch and in a [`BackingChainRequest`]. No request
 /// has more file descriptors attached.
-pub const BACKING_FILES_MAX: usize = 15;
+pub const BACKING_FILES_MAX: usize = 23;
 
 /// An endpoint of the control socket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

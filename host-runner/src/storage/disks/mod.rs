@@ -51,7 +51,14 @@ use crate::sys::sparse::{self, ProgressCallback, SparseCopyError};
 
 /// Maximum number of layers in a chain, which is the most that the microVM's VMM opens. Each layer slows down
 /// reads that fall through to it.
-pub const MAX_CHAIN_LENGTH: usize = 16;
+pub const MAX_CHAIN_LENGTH: usize = microvm_api::BACKING_FILES_MAX + 1;
+/// Layers that compaction must preserve besides the snapshots: the base and the top layer, the start of a mirror, the
+/// replicated checkpoint and the next one, and the checkpoint of a backup.
+const RESERVED_LAYERS: usize = 6;
+const _: () = assert!(
+    api::DISK_SNAPSHOTS_MAX + RESERVED_LAYERS + 4 <= MAX_CHAIN_LENGTH,
+    "a chain must hold all layers that are in use at once, and a few that await compaction"
+);
 /// Chain length above which compaction also rewrites large layers.
 const LONG_CHAIN_THRESHOLD: usize = 8;
 /// File name prefixes of frozen layers and of image disks.

@@ -182,8 +182,8 @@ fn unsuitable_chain_is_rejected() {
     lock::lock(&writer, true).unwrap();
     images::create_empty(&dir.join("alone"), BYTES);
     let cases: [(&[(&str, DiskFormat)], &str); 11] = [
-        (&[], "must have 1 to 15 files, got 0"),
-        (&[("disk", Raw); 16], "must have 1 to 15 files, got 16"),
+        (&[], "must have 1 to 23 files, got 0"),
+        (&[("disk", Raw); 24], "must have 1 to 23 files, got 24"),
         (&[(".", Raw)], "it is a directory"),
         (
             &[("newer", Qcow2), ("top", Qcow2), ("disk", Raw)],

@@ -10,6 +10,7 @@ use super::guest::*;
 use super::images;
 use crate::config::{DiskConfig, DiskFormat};
 use crate::devices::virtio::block::fuzz::fuzz_qcow2;
+use crate::devices::virtio::block::qcow2::CHAIN_MAX;
 use crate::devices::virtio::block::{Block, GrowDiskError, OpenDiskError, Qcow2Error};
 
 const DISK_BYTES: u64 = 1 << 20;
@@ -116,7 +117,7 @@ fn overlong_backing_chain_is_rejected() {
     let dir = TempDir::new().unwrap();
     let layer_path = |number: usize| dir.path().join(format!("{number}"));
     images::create_empty(&layer_path(0), DISK_BYTES);
-    for number in 1..17 {
+    for number in 1..=CHAIN_MAX {
         images::create_overlay(
             &layer_path(number),
             DISK_BYTES,
@@ -124,8 +125,11 @@ fn overlong_backing_chain_is_rejected() {
             "qcow2",
         );
     }
-    open(&qcow2_config(&layer_path(15)));
-    assert!(matches!(open_error(&layer_path(16)), Qcow2Error::ChainTooLong));
+    open(&qcow2_config(&layer_path(CHAIN_MAX - 1)));
+    assert!(matches!(
+        open_error(&layer_path(CHAIN_MAX)),
+        Qcow2Error::ChainTooLong
+    ));
 }
 
 #[test]
