@@ -1,9 +1,13 @@
 //! Audit log: an append-only file of API requests and their callers, one JSON object per line.
+//!
+//! A full `audit.log` becomes `audit.log.N`, where N counts from 0. Files are never renumbered, so a position in
+//! the log stays valid when it is rotated.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use api::{AuditEntry, AuditPage};
 
@@ -11,11 +15,18 @@ use api::{AuditEntry, AuditPage};
 const FILE_NAME: &str = "audit.log";
 /// Bytes read per page: about 400 entries.
 const PAGE_BYTES: u64 = 64 * 1024;
+/// Size at which the file is rotated: about 100,000 entries.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+const ROTATED_FILES_MAX: usize = 9;
+/// A position is a file's number times this, plus a byte offset in that file.
+const POSITIONS_PER_FILE: u64 = 1 << 40;
 
 /// The audit log of this host.
 #[derive(Debug, Clone)]
 pub struct AuditLog {
     path: PathBuf,
+    /// Keeps the log from being rotated during another access.
+    lock: Arc<Mutex<()>>,
 }
 
 impl AuditLog {
@@ -23,11 +34,44 @@ impl AuditLog {
     pub fn new(state_dir: &Path) -> Self {
         Self {
             path: state_dir.join(FILE_NAME),
+            lock: Arc::default(),
         }
     }
 
-    /// Appends an entry with a single write, so that concurrent entries do not interleave.
+    fn rotated_path(&self, number: u64) -> PathBuf {
+        self.path.with_file_name(format!("{FILE_NAME}.{number}"))
+    }
+
+    /// Returns the numbers of the rotated files in ascending order, and that of the current file.
+    fn file_numbers(&self) -> io::Result<(Vec<u64>, u64)> {
+        let number = |entry: fs::DirEntry| {
+            let name = entry.file_name().into_string().ok()?;
+            let number: u64 = name.strip_prefix(FILE_NAME)?.strip_prefix('.')?.parse().ok()?;
+            (number < u64::MAX / POSITIONS_PER_FILE).then_some(number)
+        };
+        let entries = fs::read_dir(self.path.with_file_name("."))?;
+        let mut rotated: Vec<u64> = entries.flatten().filter_map(number).collect();
+        rotated.sort_unstable();
+        let current = rotated.last().map_or(0, |last| last + 1);
+        Ok((rotated, current))
+    }
+
+    fn rotate_if_full(&self) -> io::Result<()> {
+        if !fs::metadata(&self.path).is_ok_and(|metadata| metadata.len() >= FILE_BYTES_MAX) {
+            return Ok(());
+        }
+        let (rotated, current) = self.file_numbers()?;
+        fs::rename(&self.path, self.rotated_path(current))?;
+        let mut obsolete = rotated.into_iter().rev().skip(ROTATED_FILES_MAX - 1);
+        obsolete.try_for_each(|number| fs::remove_file(self.rotated_path(number)))
+    }
+
+    /// Appends an entry.
     pub fn append(&self, entry: &AuditEntry) -> io::Result<()> {
+        let _guard = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Err(error) = self.rotate_if_full() {
+            tracing::warn!(%error, "cannot rotate the audit log");
+        }
         let mut file = OpenOptions::new()
             .create(true)
             .read(true)
@@ -43,22 +87,36 @@ impl AuditLog {
         file.write_all(&line)
     }
 
-    /// Returns the entries before byte offset `before`, or the latest ones, newest first.
+    /// Returns the entries before the position `before`, or the latest ones, newest first.
     ///
     /// Skips lines that do not parse, because a power failure can leave a partial line.
     pub fn read_page(&self, before: Option<u64>) -> io::Result<AuditPage> {
-        let mut file = match File::open(&self.path) {
+        let _guard = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let (rotated, current) = self.file_numbers()?;
+        let position = before.unwrap_or(u64::MAX);
+        let (number, before) = match position / POSITIONS_PER_FILE {
+            number if number > current => (current, u64::MAX),
+            number => (number, position % POSITIONS_PER_FILE),
+        };
+        let older_file = rotated.into_iter().rfind(|older| *older < number);
+        let end_of_older_file = older_file.map(|older| (older + 1) * POSITIONS_PER_FILE - 1);
+        let path = if number == current {
+            self.path.clone()
+        } else {
+            self.rotated_path(number)
+        };
+        let mut file = match File::open(path) {
             Ok(file) => file,
             Err(err) if err.kind() == io::ErrorKind::NotFound => {
                 return Ok(AuditPage {
                     entries: Vec::new(),
-                    earlier: None,
+                    earlier: end_of_older_file.map(|position| position.to_string()),
                 });
             }
             Err(err) => return Err(err),
         };
         let length = file.metadata()?.len();
-        let end = before.map_or(length, |before| before.min(length));
+        let end = before.min(length);
         let start = end.saturating_sub(PAGE_BYTES);
         file.seek(SeekFrom::Start(start))?;
         let mut bytes = Vec::new();
@@ -69,7 +127,9 @@ impl AuditLog {
             _ => bytes
                 .iter()
                 .position(|byte| *byte == b'\n')
-                .map_or(bytes.len(), |at| at + 1),
+                // A power failure can leave a line that is longer than a page, and paging must get past it.
+                .filter(|at| at + 1 < bytes.len())
+                .map_or(0, |at| at + 1),
         };
         let lines = bytes
             .get(skipped..)
@@ -79,10 +139,10 @@ impl AuditLog {
             .filter_map(|line| serde_json::from_slice(line).ok())
             .collect();
         entries.reverse();
-        let earlier = start + skipped as u64;
+        let earlier = (start > 0).then_some(number * POSITIONS_PER_FILE + start + skipped as u64);
         Ok(AuditPage {
             entries,
-            earlier: (start > 0).then(|| earlier.to_string()),
+            earlier: earlier.or(end_of_older_file).map(|position| position.to_string()),
         })
     }
 }
@@ -154,5 +214,40 @@ mod tests {
         .unwrap();
         log.append(&entry(2)).unwrap();
         assert_eq!(log.read_page(None).unwrap().entries, [entry(2), entry(1)]);
+    }
+
+    #[test]
+    fn rotation_bounds_the_files_and_keeps_positions_valid() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = AuditLog::new(dir.path());
+        // A hole stands for many entries.
+        let append_and_fill = |number| {
+            log.append(&entry(number)).unwrap();
+            let file = File::options().write(true).open(&log.path).unwrap();
+            file.set_len(FILE_BYTES_MAX).unwrap();
+        };
+        let entries_before = |mut before: Option<u64>| {
+            let mut entries = Vec::new();
+            loop {
+                let page = log.read_page(before).unwrap();
+                entries.extend(page.entries);
+                let Some(earlier) = page.earlier else {
+                    return entries;
+                };
+                // Skip the hole, which would take long to read.
+                let earlier: u64 = earlier.parse().unwrap();
+                before = Some(earlier - (earlier % POSITIONS_PER_FILE).saturating_sub(PAGE_BYTES));
+            }
+        };
+        (0..5).for_each(append_and_fill);
+        let position = log.read_page(None).unwrap().earlier.unwrap().parse().ok();
+        (5..12).for_each(append_and_fill);
+        log.append(&entry(12)).unwrap();
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), ROTATED_FILES_MAX + 1);
+        assert_eq!(
+            entries_before(None),
+            (3..=12).rev().map(entry).collect::<Vec<_>>()
+        );
+        assert_eq!(entries_before(position), [entry(4), entry(3)]);
     }
 }
