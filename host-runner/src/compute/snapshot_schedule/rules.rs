@@ -133,6 +133,7 @@ fn start_run(
     let name = snapshot_name(&job.policy.schedule, now);
     let mut snapshot = SnapshotRecord::requested(Uuid::now_v7(), name, now);
     snapshot.info.scheduled = true;
+    snapshot.after_launch = Some(last_launch(record));
     (job.pending, job.next_run_at) = (Some(snapshot.info.id), next_run_at);
     record.snapshots.push(snapshot);
     Some(RunEvent::InProgress)
@@ -183,15 +184,20 @@ fn is_unchanged(record: &InstanceRecord) -> bool {
     let Some(last) = newest_first.find(|snapshot| is_completed_by_schedule(snapshot)) else {
         return false;
     };
-    let has_not_run = record.launch.as_ref().is_none_or(|launch| {
-        launch.ended
-            && launch
-                .started_at
-                .is_some_and(|started_at| started_at < last.info.taken_at)
-    });
-    has_not_run
+    // Which of two times is later says nothing once the clock has been set.
+    let is_same_launch = match last.after_launch {
+        Some(launch) => launch == last_launch(record),
+        None => last_launch(record) < last.info.taken_at,
+    };
+    is_same_launch
+        && record.launch.as_ref().is_none_or(|launch| launch.ended)
         && last.info.consistency == Some(Consistency::AtRest)
         && last.layers.len() == record.spec.disks.len()
+}
+
+fn last_launch(record: &InstanceRecord) -> Timestamp {
+    let started_at = record.launch.as_ref().and_then(|launch| launch.started_at);
+    started_at.unwrap_or_default()
 }
 
 fn was_clock_set_back(job: &SnapshotJob, now: Timestamp) -> bool {

@@ -210,3 +210,25 @@ fn changed_schedule_runs_at_its_next_occurrence() {
     let changed = with_policy(Some(job(&record)), policy(6, 5), at(30));
     assert_eq!(changed.next_run_at, at(6 * 60));
 }
+
+#[test]
+fn clock_that_was_ahead_costs_one_run_and_hides_no_later_changes() {
+    let ran_at = |minutes| LaunchRecord {
+        started_at: Some(at(minutes)),
+        ..launch(1, true)
+    };
+    let mut record = scheduled(2);
+    run(&mut record, 0);
+    run(&mut record, DAY);
+    record.launch = Some(ran_at(365 * DAY - 1));
+    run(&mut record, 365 * DAY);
+    assert_eq!(names(&record), ["auto-1970-01-02-0000", "auto-1971-01-01-0000"]);
+
+    run(&mut record, DAY + 1);
+    assert_eq!(run(&mut record, 2 * DAY), None, "the instance has not run since");
+    for day in [2, 3] {
+        record.launch = Some(ran_at(day * DAY + 1));
+        assert_eq!(run(&mut record, (day + 1) * DAY), Some(RunEvent::Succeeded));
+    }
+    assert_eq!(names(&record), ["auto-1970-01-04-0000", "auto-1970-01-05-0000"]);
+}

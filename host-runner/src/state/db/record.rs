@@ -464,6 +464,10 @@ pub struct SnapshotRecord {
     /// The instance's shape at the time, for a user snapshot with memory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shape: Option<HardwareShape>,
+    /// For a scheduled snapshot, identifies the guest's last launch before it by its start time, which is the Unix
+    /// epoch if there was none. Older agents omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after_launch: Option<Timestamp>,
 }
 
 /// The hardware that a guest detects at boot and relies on afterwards. Saved memory can only be resumed on
@@ -522,6 +526,7 @@ impl SnapshotRecord {
             is_replicated: false,
             with_memory: false,
             shape: None,
+            after_launch: None,
         }
     }
 
