@@ -3,7 +3,7 @@
 //! Claims outlive their instances and replicas, so a returning host can learn of a takeover from any member,
 //! even if the new owner is down.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -17,7 +17,7 @@ use crate::sys::state_file::{OnCorruption, StateFile};
 
 const CLAIMS_FILE: &str = "ownership.json";
 const FORMAT_VERSION: u32 = 1;
-/// Bounds the file and the response to a peer. Claims of the oldest instances are evicted first.
+/// Bounds the file and the response to a peer. Claims of instances that no longer exist are evicted first, oldest first.
 const CLAIMS_MAX: usize = 10_000;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -29,6 +29,8 @@ struct StoredClaims {
 #[derive(Debug, Default)]
 struct ClaimMap {
     by_instance: BTreeMap<Uuid, OwnershipClaim>,
+    /// The instances that this host or a peer has now.
+    existing: BTreeSet<Uuid>,
     is_dirty: bool,
 }
 
@@ -51,7 +53,7 @@ impl ClaimTable {
         let stored = file.load_or_log().into_iter().flat_map(|stored| stored.claims);
         let claims = ClaimMap {
             by_instance: stored.map(|claim| (claim.instance, claim)).collect(),
-            is_dirty: false,
+            ..ClaimMap::default()
         };
         Self {
             file: Mutex::new(file),
@@ -85,6 +87,11 @@ impl ClaimTable {
         self.lock().by_instance.values().copied().collect()
     }
 
+    /// Sets the instances that exist, whose claims must outlast those of any number of newer instances.
+    pub fn set_existing(&self, instances: BTreeSet<Uuid>) {
+        self.lock().existing = instances;
+    }
+
     /// Merges claims into the table and returns those that changed it.
     pub fn merge(&self, claims: impl IntoIterator<Item = OwnershipClaim>) -> Vec<OwnershipClaim> {
         let mut table = self.lock();
@@ -102,7 +109,10 @@ impl ClaimTable {
         }
         if table.by_instance.len() > CLAIMS_MAX {
             let mut newest_first: Vec<_> = table.by_instance.values().copied().collect();
-            newest_first.sort_by_key(|claim| std::cmp::Reverse((claim.created_at, claim.instance)));
+            newest_first.sort_by_cached_key(|claim| {
+                let exists = table.existing.contains(&claim.instance);
+                std::cmp::Reverse((exists, claim.created_at, claim.instance))
+            });
             for evicted in newest_first.iter().skip(CLAIMS_MAX) {
                 table.by_instance.remove(&evicted.instance);
             }
@@ -175,5 +185,11 @@ mod tests {
             "an evicted claim is not reported as new"
         );
         assert_eq!(table.list().len(), CLAIMS_MAX);
+        table.set_existing([Uuid::from_u128(1)].into());
+        assert_eq!(
+            table.merge([claim(1, 1, 7)]),
+            [claim(1, 1, 7)],
+            "an old instance that exists is kept"
+        );
     }
 }

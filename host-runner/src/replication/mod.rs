@@ -400,8 +400,11 @@ impl ReplicationManager {
                 .filter(|record| !record.intent.deleting && record.intent.superseded_by.is_none())
         };
         let owned = active().filter(|record| !record.is_incoming());
+        let announced = self.mesh.ownership_claims();
+        let remote = announced.iter().map(|claim| claim.instance);
+        (self.claims).set_existing(records.iter().map(|record| record.id).chain(remote).collect());
         self.publish_claims(owned.map(|record| record.claim(this_host)).collect());
-        self.claims.merge(self.mesh.ownership_claims());
+        self.claims.merge(announced);
         self.save_claims().await;
         for record in active() {
             // A handover determines its own outcome.
