@@ -62,6 +62,7 @@ use crate::sys::fs::FileError;
 use crate::sys::lockfile::{self, LockError};
 use crate::sys::paths::{AgentPaths, PathError};
 use crate::sys::runtime_dir::RuntimeDir;
+use crate::sys::steady_clock;
 use crate::updates::{HostUpdater, UpdateCoordinator};
 use crate::ups::UpsMonitor;
 use crate::users::UserManager;
@@ -253,13 +254,14 @@ async fn start(
     stop: &CancellationToken,
 ) -> Result<(axum::Router, RunningAgent), AgentError> {
     let paths = &config.paths;
+    let (tasks, boot_id) = (TaskTracker::new(), boot_id()?);
+    tasks.spawn(steady_clock::open(&paths.state_dir, &boot_id, stop));
     let (storage_pools, files) = open_storage(paths).await?;
     let images = Arc::new(ImageStore::open(&paths.state_dir)?);
     host::load_kvm_module().await;
     let events = Arc::new(EventLog::new(random_epoch()));
     let host_info =
         Arc::new(HostInfoCache::init(host_probe(config), Arc::clone(&images), Arc::clone(&events)).await?);
-    let tasks = TaskTracker::new();
     let task_log = TaskLog::open(&paths.state_dir, &events);
     let downloads = open_downloads(paths, &images, &events, &task_log, &tasks, stop);
     let db = InstanceDb::open(&paths.state_dir).await?;
@@ -281,12 +283,11 @@ async fn start(
     });
     tasks.spawn(Arc::clone(&admission).bind_stored_instances());
     let network = start_network(config, &registry, &tasks, stop);
-    let services = Arc::new(ServiceRegistry::open(&paths.state_dir));
+    let services = Arc::new(ServiceRegistry::open(&paths.state_dir, host_info.tombstones()));
     let mesh = ClusterNetwork::new(paths, &host_info, &registry, &events, &network, &services)?;
     let mesh = Arc::new(mesh.with_pool_networking(config.wants_pool_network));
     let watchdog = watchdog::WatchdogSupervisor::new(config.watchdog.clone(), paths);
     let leases = Arc::new(LeaseManager::new(&paths.runtime_dir, &files, watchdog));
-    let boot_id = boot_id()?;
     let replicas = ReplicaStore::new(&files, &boot_id);
     let boot_order = registry
         .read(|records| BootOrder::after_boot(records, &boot_id))
@@ -483,6 +484,7 @@ fn spawn_background_tasks(
     let health = health.with_network(api.cluster_network.network());
     let health = health.with_sources(&api.backups, &api.ha, &api.replication);
     tasks.spawn(Arc::clone(&api.instances.task_log).run(stop.clone()));
+    let health = health.with_peer_clocks(&api.cluster_network, tasks, stop);
     tasks.spawn(health.with_ups(&api.ups).run(stop.clone()));
     tasks.spawn(Arc::clone(&api.history).run(stop.clone()));
     let incidents = IncidentRecorder {
@@ -538,6 +540,7 @@ fn spawn_background_tasks(
         ));
         let mesh = Arc::clone(&api.cluster_network);
         tasks.spawn(Arc::clone(&mesh).run_firewall_gossip(stop.clone()));
+        tasks.spawn(Arc::clone(&mesh).run_tombstone_gossip(stop.clone()));
         tasks.spawn(mesh.run(server::peer_routers(api), stop.clone()));
     }
 }

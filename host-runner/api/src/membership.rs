@@ -18,6 +18,8 @@ pub use crate::deprecated::membership::*;
 
 /// Maximum length of a member's etcd certificate, in characters.
 const CERTIFICATE_CHARS_MAX: usize = 4000;
+/// By this factor a list may exceed its limit. Full lists of hosts that were apart must still be able to merge.
+const MERGE_HEADROOM: usize = 4;
 
 /// A host to be added to a pool.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -268,10 +270,12 @@ impl ClusterConfig {
                 && token.groups.len() <= TOKEN_GROUPS_MAX
                 && token.groups.iter().all(|group| is_valid_text(group))
         };
-        if self.tokens.len() > TOKENS_MAX || !self.tokens.iter().all(is_valid_token) {
+        if self.tokens.len() > MERGE_HEADROOM * TOKENS_MAX || !self.tokens.iter().all(is_valid_token) {
             return Err("the pool has too many tokens, or a token has an invalid name or too many groups");
         }
-        if self.members.len() > POOL_MEMBERS_MAX || self.active_members().count() > HOST_NUMBER_MAX as usize {
+        if self.members.len() > MERGE_HEADROOM * POOL_MEMBERS_MAX
+            || self.active_members().count() > HOST_NUMBER_MAX as usize
+        {
             return Err("the pool has too many members");
         }
         Ok(())
@@ -582,6 +586,18 @@ mod tests {
             2,
             "the host must keep its number"
         );
+    }
+
+    #[test]
+    fn host_numbers_are_reused_once_all_have_been_given_out() {
+        let mut pool = pool(1, &[1]);
+        for host in 2..=HOST_NUMBER_MAX + 1 {
+            pool = pool.with_host(&joining(host.into()), at(host.into()));
+            let member = pool.member(Uuid::from_u128(host.into())).unwrap().clone();
+            assert_eq!(member.number, if host <= HOST_NUMBER_MAX { host } else { 2 });
+            pool = pool.with_member(PoolMember { left: true, ..member });
+        }
+        assert_eq!(pool.check(), Ok(()));
     }
 
     #[test]

@@ -3,7 +3,6 @@
 //! Of two versions of a group's rules, the later one wins. Removed rules stay as an empty version, so that a host
 //! that was offline cannot bring them back.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,6 +13,7 @@ use uuid::Uuid;
 
 use crate::cluster::pool_scope::PoolScope;
 use crate::network::PoolNetwork;
+use crate::state::tombstones::{Deletable, Tombstones, key_for_name};
 use crate::state::validation::{ValidationError, check_firewall, check_label};
 use crate::sys::fs::FileError;
 use crate::sys::state_file::{OnCorruption, StateFile};
@@ -90,10 +90,43 @@ impl StoredGroups {
                 None => self.groups.push(group),
             }
         }
-        (self.groups).sort_by_key(|group| (group.firewall.is_default(), Reverse(group.changed_at)));
-        self.groups.truncate(STORED_GROUPS_MAX);
         self.groups.sort_by(|a, b| a.group.cmp(&b.group));
     }
+
+    /// Applies the recorded removals after a change, and drops removed versions from a full list.
+    fn settle(&mut self, before: &Self, tombstones: &Tombstones) -> Result<(), FileError> {
+        let pool = self.scope.pool();
+        let key = |stored: &GroupFirewall| key_for_name(pool, &stored.group);
+        tombstones.settle(&mut self.groups, &before.groups, STORED_GROUPS_MAX, key)?;
+        self.groups.truncate(STORED_GROUPS_MAX);
+        Ok(())
+    }
+
+    /// Returns `now`, or a time after the group's dropped removal if the clock is behind that.
+    fn after_removal(&self, group: &str, now: Timestamp, tombstones: &Tombstones) -> Timestamp {
+        let removal = tombstones.version(key_for_name(self.scope.pool(), group));
+        removal.map_or(now, |version| now.max(to_timestamp(version).next()))
+    }
+}
+
+impl Deletable for GroupFirewall {
+    fn version(&self) -> u64 {
+        u64::try_from(self.changed_at.unix_ms()).unwrap_or(0)
+    }
+
+    fn is_deleted(&self) -> bool {
+        self.firewall.is_default()
+    }
+
+    fn mark_deleted(&mut self, version: u64) {
+        self.firewall = Firewall::default();
+        self.changed_at = to_timestamp(version).max(self.changed_at.next());
+    }
+}
+
+fn to_timestamp(version: u64) -> Timestamp {
+    let ms = i64::try_from(version).ok();
+    ms.and_then(Timestamp::from_unix_ms).unwrap_or_default()
 }
 
 /// Stores the groups' rules, and passes every change on to the network.
@@ -102,6 +135,7 @@ pub struct GroupFirewalls {
     file: StateFile<StoredGroups>,
     stored: Mutex<StoredGroups>,
     network: Arc<PoolNetwork>,
+    tombstones: Arc<Tombstones>,
 }
 
 impl GroupFirewalls {
@@ -109,7 +143,11 @@ impl GroupFirewalls {
     ///
     /// # Errors
     /// Fails if the file is unreadable. Continuing without it would remove the rules of running guests.
-    pub fn open(state_dir: &Path, network: &Arc<PoolNetwork>) -> Result<Self, FileError> {
+    pub fn open(
+        state_dir: &Path,
+        network: &Arc<PoolNetwork>,
+        tombstones: &Arc<Tombstones>,
+    ) -> Result<Self, FileError> {
         let remedy =
             "copy it from another host of the pool, or delete it and set the groups' firewall rules again";
         let on_corruption = OnCorruption::Fail { remedy };
@@ -120,6 +158,7 @@ impl GroupFirewalls {
             file,
             stored: Mutex::new(stored),
             network: Arc::clone(network),
+            tombstones: Arc::clone(tombstones),
         })
     }
 
@@ -140,7 +179,7 @@ impl GroupFirewalls {
     /// Replaces a group's rules.
     pub fn set(&self, group: &str, request: SetFirewall, now: Timestamp) -> Result<GroupFirewall, ApiError> {
         check_group(group, &request.firewall).map_err(|error| error.to_api())?;
-        self.update(|stored| stored.set(group, request, now))
+        self.update(|stored| stored.set(group, request, stored.after_removal(group, now, &self.tombstones)))
     }
 
     /// Merges other hosts' versions. Invalid ones are reported after the others are stored.
@@ -176,6 +215,7 @@ impl GroupFirewalls {
         let mut stored = self.stored();
         let mut changed = stored.clone();
         let result = change(&mut changed)?;
+        (changed.settle(&stored, &self.tombstones)).map_err(|error| error.to_api())?;
         if changed != *stored {
             changed.version = FORMAT_VERSION;
             self.file.save(&changed).map_err(|error| error.to_api())?;
@@ -266,5 +306,46 @@ mod tests {
         assert_eq!(repeated.unwrap(), saved);
         let outdated = stored.set("web", from_no_rules(FirewallAction::Reject), at(3));
         assert_eq!(outdated.unwrap_err().code, ErrorCode::ConflictingSpec);
+    }
+
+    #[test]
+    fn dropped_removal_still_wins_but_only_in_its_pool_and_over_earlier_rules() {
+        let dir = tempfile::tempdir().unwrap();
+        let (tombstones, mut stored) = (Tombstones::open(dir.path()), StoredGroups::default());
+        let settle = |stored: &mut StoredGroups| stored.settle(&stored.clone(), &tombstones).unwrap();
+        let has_rules = |stored: &StoredGroups| stored.find("db").is_some_and(|group| !group.is_deleted());
+        let stale = stored.set("db", request(FirewallAction::Drop), at(800)).unwrap();
+        let removal = stored.set("db", SetFirewall::default(), at(900)).unwrap();
+        let other = |number| GroupFirewall {
+            group: format!("web-{number}"),
+            ..removal.clone()
+        };
+        stored.merge((0..STORED_GROUPS_MAX).map(other).collect());
+        settle(&mut stored);
+        assert_eq!(
+            (stored.find("db"), stored.groups.len()),
+            (None, STORED_GROUPS_MAX)
+        );
+
+        let [mut returned, mut renewed, mut elsewhere] = [(); 3].map(|()| stored.clone());
+        returned.merge(vec![stale.clone()]);
+        let now = renewed.after_removal("db", at(1), &tombstones);
+        renewed.set("db", request(FirewallAction::Drop), now).unwrap();
+        elsewhere.follow_pool(Uuid::from_u128(2), false, &BTreeSet::new());
+        elsewhere.merge(vec![stale]);
+        let kept = [returned, renewed, elsewhere].map(|mut stored| {
+            settle(&mut stored);
+            has_rules(&stored)
+        });
+        assert_eq!(kept, [false, true, true]);
+    }
+
+    #[test]
+    fn only_groups_with_rules_count_towards_the_limit() {
+        let mut stored = StoredGroups::default();
+        let mut set = |number: usize, request| stored.set(&format!("web-{number}"), request, at(1)).is_ok();
+        assert!((0..FIREWALL_GROUPS_MAX).all(|number| set(number, request(FirewallAction::Drop))));
+        assert!(!set(FIREWALL_GROUPS_MAX, request(FirewallAction::Drop)));
+        assert!(set(0, SetFirewall::default()) && set(FIREWALL_GROUPS_MAX, request(FirewallAction::Drop)));
     }
 }

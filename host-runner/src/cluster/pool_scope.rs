@@ -14,6 +14,11 @@ pub struct PoolScope {
 }
 
 impl PoolScope {
+    /// Returns the ID of the pool that the state came from; nil if this host has always been alone.
+    pub fn pool(self) -> Uuid {
+        self.shared_in.unwrap_or_default()
+    }
+
     /// Returns whether the host is alone after leaving the pool that the state came from.
     pub fn has_left(self) -> bool {
         self.has_left

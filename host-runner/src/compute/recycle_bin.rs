@@ -24,6 +24,7 @@ use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock;
 use crate::sys::fs::{FileError, create_private_dir, file_error, rename, sync_dir};
 use crate::sys::periodic::Periodic;
+use crate::sys::steady_clock::{expiry_time, untrusted_jump_ms};
 
 /// How long a deleted instance is retained, unless its space is needed.
 pub const RETENTION_PERIOD: Duration = Duration::from_secs(7 * 24 * 60 * 60);
@@ -31,6 +32,8 @@ const PURGE_INTERVAL: Duration = Duration::from_secs(2);
 /// Free space to maintain: about what guests can write to a fast disk within [`PURGE_INTERVAL`]. Capped at 5%
 /// of a small file system.
 const FREE_SPACE_MARGIN: Mib = Mib(2048);
+/// How far a deletion time may lie in the future before it is corrected.
+const FUTURE_TOLERANCE_MS: i64 = 60_000;
 /// Suffix of a directory that is being purged.
 const PURGING_SUFFIX: &str = ".going";
 
@@ -257,6 +260,23 @@ impl RecycleBin {
 }
 
 impl RecycleBin {
+    /// Dates the entries that were deleted while the clock was ahead to `now`, in their order. They would otherwise
+    /// outlast all later ones.
+    fn redate_future_entries(&self, now: Timestamp) -> Result<(), FileError> {
+        let _guard = self.lock_renames();
+        let is_in_future = |at: Timestamp| at.unix_ms() - now.unix_ms() > FUTURE_TOLERANCE_MS;
+        let mut manifests = self.manifests()?;
+        manifests.retain(|manifest| manifest.deleted_at.is_some_and(is_in_future));
+        manifests.sort_by_key(|manifest| manifest.deleted_at);
+        let mut at = now;
+        for mut manifest in manifests {
+            at = at.next();
+            manifest.deleted_at = Some(at);
+            manifest.write(&self.entry_dir(manifest.id))?;
+        }
+        Ok(())
+    }
+
     /// Purges the oldest entries with a disk on the storage pool `storage` until the pool has its free space
     /// margin.
     ///
@@ -312,7 +332,10 @@ pub async fn reclaim_space(recycle_bin: &Arc<RecycleBin>, admission: &AdmissionC
         Ok(space) => {
             let recycle_bin = Arc::clone(recycle_bin);
             let work = move || {
-                recycle_bin.reclaim(needed, space, clock::now())?;
+                recycle_bin.reclaim(needed, space, expiry_time(RETENTION_PERIOD))?;
+                if untrusted_jump_ms() == 0 {
+                    recycle_bin.redate_future_entries(clock::now())?;
+                }
                 let pools = recycle_bin.files.storages().list();
                 // Use the last observed status, to avoid touching a pool that has just become unreachable.
                 let is_full = |storage: &&StorageStatus| {
@@ -454,5 +477,22 @@ mod tests {
         bin.reclaim(Mib(20), space(Mib::ZERO), clock::now()).unwrap();
         assert_eq!(names(&bin), Vec::<String>::new());
         assert!(!files.recycle_bin_dir().exists());
+    }
+
+    #[test]
+    fn entries_from_the_future_keep_their_order_and_expire_a_week_after_the_correction() {
+        let (_dir, files, bin) = open_bin();
+        for (name, days) in [("second", -366), ("earlier", 1), ("first", -365)] {
+            delete(&files, &bin, name, days);
+        }
+        let now = clock::now();
+        bin.redate_future_entries(now).unwrap();
+        let names_after = |ms| {
+            let then = Timestamp::from_unix_ms(now.unix_ms() + ms).unwrap();
+            bin.reclaim(Mib::ZERO, space(Mib(90)), then).unwrap();
+            names(&bin)
+        };
+        assert_eq!(names_after(7 * DAY_MS), ["second", "first"]);
+        assert!(names_after(7 * DAY_MS + 2).is_empty());
     }
 }

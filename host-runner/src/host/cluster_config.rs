@@ -9,13 +9,17 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use api::membership::JoiningHost;
-use api::{ApiError, ClusterConfig, ErrorCode, PoolMembership, Timestamp};
+use api::{
+    ApiError, ClusterConfig, ErrorCode, POOL_MEMBERS_MAX, PoolMember, PoolMembership, PoolToken, TOKENS_MAX,
+    Timestamp,
+};
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
 use super::HostError;
 use super::error::read_text;
+use crate::state::tombstones::{Deletable, FINAL_VERSION, Tombstones};
 use crate::sys::fs::FileError;
 use crate::sys::state_file::{OnCorruption, StateFile};
 
@@ -145,6 +149,47 @@ pub(super) fn merge_received(
         return Err(ApiError::new(ErrorCode::ConflictingSpec, message).with("pool", current.name.as_str()));
     }
     Ok(received.clone())
+}
+
+/// Applies the recorded deletions to a changed configuration, and makes room in its full lists.
+pub(super) fn settle(
+    mut changed: ClusterConfig,
+    before: &ClusterConfig,
+    tombstones: &Tombstones,
+) -> Result<ClusterConfig, HostError> {
+    tombstones.settle(&mut changed.tokens, &before.tokens, TOKENS_MAX, |token| token.id)?;
+    let host_id = |member: &PoolMember| member.machine;
+    tombstones.settle(&mut changed.members, &before.members, POOL_MEMBERS_MAX, host_id)?;
+    Ok(changed)
+}
+
+impl Deletable for PoolToken {
+    fn version(&self) -> u64 {
+        FINAL_VERSION
+    }
+
+    fn is_deleted(&self) -> bool {
+        self.revoked
+    }
+
+    fn mark_deleted(&mut self, _: u64) {
+        (self.revoked, self.generation) = (true, self.generation.saturating_add(1));
+        self.digest.clear();
+    }
+}
+
+impl Deletable for PoolMember {
+    fn version(&self) -> u64 {
+        u64::try_from(self.joined_at.unix_ms()).unwrap_or(0)
+    }
+
+    fn is_deleted(&self) -> bool {
+        self.left
+    }
+
+    fn mark_deleted(&mut self, _: u64) {
+        self.left = true;
+    }
 }
 
 fn write_config(state_dir: &Path, config: &ClusterConfig) -> Result<(), HostError> {
@@ -304,5 +349,61 @@ mod tests {
             Err(HostError::Malformed { .. })
         ));
         assert_eq!(fs::read_to_string(config_path(dir.path())).unwrap(), "{");
+    }
+
+    #[test]
+    fn full_lists_make_room_and_a_stale_copy_revives_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let (tombstones, host_id) = (Tombstones::open(dir.path()), Uuid::max());
+        let own = single_host_pool(host_id, "atlas");
+        let with_entries = |ids: std::ops::Range<u128>, is_deleted: bool| {
+            let mut config = own.clone();
+            for id in ids.map(Uuid::from_u128) {
+                config.members.push(PoolMember {
+                    machine: id,
+                    left: is_deleted,
+                    number: 2,
+                    ..own.members[0].clone()
+                });
+                config.tokens.push(PoolToken {
+                    id: Uuid::from_u128(id.as_u128() << 32),
+                    generation: 1 + u32::from(is_deleted),
+                    name: "ci".to_owned(),
+                    digest: String::new(),
+                    rights: Vec::new(),
+                    groups: Vec::new(),
+                    created_at: Timestamp::default(),
+                    ends_at: None,
+                    revoked: is_deleted,
+                });
+            }
+            config
+        };
+        let merge = |current: &ClusterConfig, received| {
+            settle(
+                merge_received(current, &received, host_id).unwrap(),
+                current,
+                &tombstones,
+            )
+            .unwrap()
+        };
+        let full = merge(&own, with_entries(1..1_500, true));
+        assert_eq!(
+            (full.members.len(), full.tokens.len()),
+            (POOL_MEMBERS_MAX, TOKENS_MAX)
+        );
+        assert!(full.members.iter().all(|member| member.machine.as_u128() != 1));
+
+        let stale = with_entries(1..2, false);
+        let merged = merge(&full, stale.clone());
+        // The deletions are listed again, so the stale host learns of them even with an older agent.
+        for config in [stale.merged(&merged), merged] {
+            assert!(config.is_alone(host_id) && config.tokens.iter().all(|token| token.revoked));
+        }
+        let joined = merge(&full, with_entries(2_000..2_001, false));
+        assert_eq!(
+            (joined.members.len(), joined.active_members().count()),
+            (POOL_MEMBERS_MAX, 2)
+        );
     }
 }

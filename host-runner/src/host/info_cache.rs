@@ -17,6 +17,7 @@ use super::peer_cpu_models::PeerCpuModels;
 use super::{HostError, HostProbe, cluster_config};
 use crate::images::ImageStore;
 use crate::state::events::EventLog;
+use crate::state::tombstones::Tombstones;
 use crate::sys::periodic::Periodic;
 
 /// Interval for refreshing the facts that are cheap to read.
@@ -32,6 +33,7 @@ pub struct HostInfoCache {
     events: Arc<EventLog>,
     latest: RwLock<Arc<HostInfo>>,
     peer_cpu_models: PeerCpuModels,
+    tombstones: Arc<Tombstones>,
     /// Serializes updates to the cluster configuration.
     config_lock: Mutex<()>,
 }
@@ -57,6 +59,7 @@ impl HostInfoCache {
         let initial = probe.facts(&images).await?;
         Ok(Self {
             peer_cpu_models: PeerCpuModels::load(probe.state_dir()),
+            tombstones: Arc::new(Tombstones::open(probe.state_dir())),
             probe,
             images,
             events,
@@ -80,6 +83,11 @@ impl HostInfoCache {
     /// Returns this host's copy of the cluster configuration.
     pub fn cluster_config(&self) -> Result<ClusterConfig, HostError> {
         self.probe.cluster_config(&self.current())
+    }
+
+    /// Returns the pool's lasting record of deletions.
+    pub(crate) fn tombstones(&self) -> &Arc<Tombstones> {
+        &self.tombstones
     }
 
     /// Returns the CPU models to announce to the other hosts. An emulated CPU must not restrict their guests,
@@ -119,6 +127,7 @@ impl HostInfoCache {
         }
         let merged =
             cluster_config::merge_received(&config, received, facts.id).map_err(MergeConfigError::Refused)?;
+        let merged = cluster_config::settle(merged, &config, &self.tombstones)?;
         // A host that was removed reverts to a single-host pool, so that it can join another one.
         let merged = if merged.member(facts.id).is_some() {
             merged
@@ -161,7 +170,7 @@ impl HostInfoCache {
         let _guard = self.config_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let facts = self.current();
         let config = self.probe.cluster_config(&facts)?;
-        let changed = change(&config);
+        let changed = cluster_config::settle(change(&config), &config, &self.tombstones)?;
         if changed != config {
             self.probe.save_cluster_config(&changed)?;
             self.store_probed(self.probe.refresh(&facts)?);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::client::RequestContext;
-use api::{InstancePresence, StoredReplica, Timestamp};
+use api::{InstancePresence, StoredReplica};
 use tokio::sync::OwnedMutexGuard;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -18,8 +18,8 @@ use super::shared_storage::CurrentDisks;
 use super::{ReplicationError, ReplicationManager};
 use crate::compute::recycle_bin::RETENTION_PERIOD;
 use crate::sys::blocking::spawn_blocking_thread;
-use crate::sys::clock::now;
 use crate::sys::periodic::Periodic;
+use crate::sys::steady_clock::has_elapsed;
 
 const GC_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -44,7 +44,9 @@ impl ReplicationManager {
             let (this, id) = (Arc::clone(self), replica.id);
             // Spawned, because turning a replica into an instance must not be cancelled.
             let collected = tokio::spawn(async move {
-                if is_past_retention(replica.taken_at, now()) && this.is_absent_from_pool(&replica).await {
+                let received_at = this.replicas.received_at(id);
+                let is_past_retention = received_at.is_some_and(|at| has_elapsed(at, RETENTION_PERIOD));
+                if is_past_retention && this.is_absent_from_pool(&replica).await {
                     tracing::info!(instance = %id, name = replica.spec.name, "removing the replica of a deleted instance");
                     return this.replicas.remove(id).await;
                 }
@@ -188,27 +190,5 @@ impl ReplicationManager {
             }
         }
         true
-    }
-}
-
-/// Returns whether a replica is older than the recycle bin's retention period.
-fn is_past_retention(taken_at: Timestamp, now: Timestamp) -> bool {
-    let retention_ms = i64::try_from(RETENTION_PERIOD.as_millis()).unwrap_or(i64::MAX);
-    now.unix_ms() - taken_at.unix_ms() > retention_ms
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn replica_outlasts_recycle_bin_retention() {
-        let day =
-            |days: i64| Timestamp::from_unix_ms(1_800_000_000_000 + days * 24 * 60 * 60 * 1000).unwrap();
-        assert!(!is_past_retention(day(0), day(7)) && is_past_retention(day(0), day(8)));
-        assert!(
-            !is_past_retention(day(8), day(0)),
-            "a clock that was set back expires nothing"
-        );
     }
 }

@@ -189,6 +189,16 @@ impl ReplicaStore {
         last_write().unwrap_or_default().max(metadata.offer.taken_at)
     }
 
+    /// Returns when a replica last received a checkpoint or a mirror. Unlike the time of its data, this is by the
+    /// local clock.
+    pub fn received_at(&self, id: Uuid) -> Option<Timestamp> {
+        let modified = fs::metadata(self.dir(id).join(METADATA_FILE))
+            .ok()?
+            .modified()
+            .ok()?;
+        modified.try_into().ok().map(Timestamp)
+    }
+
     /// Lists the complete replicas, sorted by name.
     pub fn list(&self) -> Vec<StoredReplica> {
         let entries = fs::read_dir(self.files.replicas_dir())

@@ -2,9 +2,10 @@
 //! gateway role.
 
 use api::{
-    ApiError, ClusterConfig, IngressConfig, IngressStatus, JoinClusterNetwork, PeerAnnouncement,
-    PeerAnnouncementQuery,
+    ApiError, ClockReading, ClusterConfig, IngressConfig, IngressStatus, JoinClusterNetwork,
+    PeerAnnouncement, PeerAnnouncementQuery, TombstoneSet,
 };
+use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 
@@ -12,6 +13,8 @@ use super::ApiState;
 use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, QueryParams};
+use crate::sys::clock::now;
+use crate::sys::steady_clock::untrusted_jump_ms;
 
 /// Joins the host to the cluster network.
 ///
@@ -94,4 +97,23 @@ pub async fn announcement(
             .poll_announcement(query.known.as_deref())
             .await?,
     ))
+}
+
+/// Returns the host's clock, for a peer to compare with its own.
+#[utoipa::path(get, path = "/v1/clock", responses((status = 200)))]
+pub async fn clock() -> Json<ClockReading> {
+    Json(ClockReading {
+        now: now(),
+        is_steady: untrusted_jump_ms() == 0,
+    })
+}
+
+/// Returns the deletions that the host's gossiped stores no longer list.
+#[utoipa::path(get, path = "/v1/tombstones", params(PeerAnnouncementQuery), responses((status = 200)))]
+pub async fn tombstones(
+    State(api): State<ApiState>,
+    QueryParams(query): QueryParams<PeerAnnouncementQuery>,
+) -> Json<TombstoneSet> {
+    let tombstones = api.cluster_network.host_info().tombstones();
+    Json(tombstones.for_peer(query.known.as_deref()))
 }

@@ -2,6 +2,7 @@
 
 use api::strict::{self, Malformed};
 use api::{ApiError, BODY_BYTES_MAX, CHUNK_BYTES_MAX, ErrorCode, Instance, RunState};
+use axum::Extension;
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use axum::http::header;
 use axum::http::request::Parts;
@@ -80,8 +81,15 @@ fn invalid_id() -> ErrorResponse {
     .into()
 }
 
-/// A JSON body of at most [`BODY_BYTES_MAX`]. Unknown fields are rejected, and an empty body is treated as
-/// `{}`.
+/// Replaces the size limit of a route's [`JsonBody`].
+#[derive(Debug, Clone, Copy)]
+pub struct BodyLimit(usize);
+
+/// The layer for routes that receive a whole cluster configuration, with up to a thousand tokens and members.
+pub const CLUSTER_CONFIG_LIMIT: Extension<BodyLimit> = Extension(BodyLimit(32 << 20));
+
+/// A JSON body of at most [`BODY_BYTES_MAX`], or the route's [`BodyLimit`]. Unknown fields are rejected, and an
+/// empty body is treated as `{}`.
 #[derive(Debug)]
 pub struct JsonBody<T>(pub T);
 
@@ -89,7 +97,9 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
     type Rejection = ErrorResponse;
 
     async fn from_request(request: Request, _: &S) -> Result<Self, ErrorResponse> {
-        parse_json(&read_body(request, BODY_BYTES_MAX).await?).map(Self)
+        let limit = request.extensions().get::<BodyLimit>();
+        let bytes_max = limit.map_or(BODY_BYTES_MAX, |limit| limit.0);
+        parse_json(&read_body(request, bytes_max).await?).map(Self)
     }
 }
 

@@ -13,7 +13,7 @@ use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId, PathText};
 use super::handlers::run_write;
 use crate::compute::manager::{InstanceError, InstanceManager};
-use crate::sys::clock::now;
+use crate::sys::steady_clock::trusted_now;
 
 /// Returns an instance's firewall rules, those of its group, whether they are in effect, and their hit counters.
 #[utoipa::path(
@@ -96,7 +96,7 @@ pub async fn set_group(
 ) -> Result<Json<SavedGroupFirewall>, ErrorResponse> {
     let cluster = &api.cluster_network;
     cluster.scope_group_firewalls().await?;
-    let saved = cluster.group_firewalls.set(&group, request, now())?;
+    let saved = cluster.group_firewalls.set(&group, request, trusted_now())?;
     let (unconfirmed_hosts, ()) = tokio::join!(cluster.announce_group_firewall(&saved), apply_now(&api));
     Ok(Json(SavedGroupFirewall {
         saved,

@@ -81,7 +81,7 @@ use axum::{Router, http::Uri};
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouterExt as _};
 use utoipa_axum::routes;
 
 use self::error::ErrorResponse;
@@ -181,8 +181,8 @@ impl ApiState {
 fn endpoints() -> OpenApiRouter<ApiState> {
     openapi::base_router()
         .routes(routes!(handlers::host, handlers::update_host))
-        .routes(routes!(membership::pool, membership::join_pool))
-        .routes(routes!(membership::enter))
+        .routes(routes!(membership::pool, membership::join_pool).layer(extract::CLUSTER_CONFIG_LIMIT))
+        .routes(routes!(membership::enter).layer(extract::CLUSTER_CONFIG_LIMIT))
         .routes(routes!(membership::add, membership::remove))
         .routes(routes!(cluster_network::join, cluster_network::leave))
         .routes(routes!(
@@ -350,6 +350,8 @@ fn admin_router(api: ApiState) -> Router {
 fn peer_endpoints() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
         .routes(routes!(cluster_network::announcement))
+        .routes(routes!(cluster_network::clock))
+        .routes(routes!(cluster_network::tombstones))
         .routes(routes!(
             replication::handle_offer,
             replication::presence,

@@ -18,6 +18,7 @@ use super::tokens::{bearer_secret, find_token};
 use crate::monitoring::prometheus::listener::scrape_target;
 use crate::monitoring::prometheus::{CONTENT_TYPE, ScrapeInputs, render};
 use crate::sys::clock::now;
+use crate::sys::steady_clock::trusted_now;
 
 type StatusResult = Result<JsonResponse<MetricsListenerStatus>, ErrorResponse>;
 
@@ -121,7 +122,7 @@ async fn scrape_with_token(State(api): State<ApiState>, headers: HeaderMap) -> R
         )
             .into_response();
     };
-    match bearer_secret(&headers).and_then(|secret| find_token(pool.tokens, secret, now())) {
+    match bearer_secret(&headers).and_then(|secret| find_token(pool.tokens, secret, trusted_now())) {
         Ok(token) if may_scrape(&token) => scrape(State(api)).await.into_response(),
         Ok(_) => {
             let reason = "use a token that has only the read permission and is not restricted to groups\n";

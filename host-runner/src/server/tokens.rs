@@ -14,7 +14,8 @@ use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId};
 use crate::host::hex;
-use crate::sys::clock::now;
+use crate::state::tombstones::Deletable as _;
+use crate::sys::steady_clock::trusted_now;
 
 /// Makes secrets recognizable to people and to secret scanners.
 const SECRET_PREFIX: &str = "millpond_";
@@ -94,29 +95,46 @@ pub async fn create(
         digest: hash_secret(&secret),
         rights: request.rights,
         groups: request.groups,
-        created_at: now(),
+        created_at: trusted_now(),
         ends_at: request.ends_at,
         revoked: false,
     };
     let mut is_full = false;
     api.instances.admission.facts.update_cluster_config(|config| {
         let mut changed = config.clone();
-        is_full = changed.tokens.len() >= TOKENS_MAX;
-        if !is_full {
-            changed.tokens.push(token.clone());
-            changed.tokens.sort_by_key(|token| token.id);
-        }
+        is_full = !add_token(&mut changed.tokens, &token);
         changed
     })?;
     if is_full {
         return Err(invalid_field(
             "name",
             format!(
-                "cannot create the token: a pool can have at most {TOKENS_MAX} tokens, including revoked ones"
+                "cannot create the token: a pool can have at most {TOKENS_MAX} valid tokens; revoke one first"
             ),
         ));
     }
     Ok((StatusCode::CREATED, JsonResponse(CreatedToken { token, secret })))
+}
+
+/// Adds a token and returns whether there was room. If the valid and expired tokens leave none, it revokes the expired.
+fn add_token(tokens: &mut Vec<PoolToken>, added: &PoolToken) -> bool {
+    let is_full = |tokens: &[PoolToken]| tokens.iter().filter(|token| !token.revoked).count() >= TOKENS_MAX;
+    if is_full(tokens) {
+        let has_expired = |token: &&mut PoolToken| token.ends_at.is_some_and(|end| end <= added.created_at);
+        tokens.iter_mut().filter(has_expired).for_each(mark_revoked);
+    }
+    if is_full(tokens) {
+        return false;
+    }
+    tokens.push(added.clone());
+    tokens.sort_by_key(|token| token.id);
+    true
+}
+
+fn mark_revoked(token: &mut PoolToken) {
+    if !token.revoked {
+        token.mark_deleted(token.version());
+    }
 }
 
 /// Revokes a token. Succeeds if it does not exist.
@@ -130,13 +148,8 @@ pub async fn create(
 pub async fn revoke(State(api): State<ApiState>, PathId(id): PathId) -> Result<StatusCode, ErrorResponse> {
     api.instances.admission.facts.update_cluster_config(|config| {
         let mut changed = config.clone();
-        for token in &mut changed.tokens {
-            if token.id == id && !token.revoked {
-                token.revoked = true;
-                token.generation = token.generation.saturating_add(1);
-                token.digest.clear();
-            }
-        }
+        let tokens = changed.tokens.iter_mut();
+        tokens.filter(|token| token.id == id).for_each(mark_revoked);
         changed
     })?;
     Ok(StatusCode::NO_CONTENT)
@@ -175,7 +188,7 @@ fn validate(request: &CreateToken) -> Result<(), ErrorResponse> {
             format!("a token can be restricted to at most {TOKEN_GROUPS_MAX} groups, each with a valid name");
         return Err(invalid_field("groups", message));
     }
-    if request.ends_at.is_some_and(|end| end <= now()) {
+    if request.ends_at.is_some_and(|end| end <= trusted_now()) {
         return Err(invalid_field(
             "ends_at",
             "the token's expiry time must be in the future".to_owned(),
@@ -188,4 +201,32 @@ fn invalid_field(field: &'static str, message: String) -> ErrorResponse {
     ApiError::new(ErrorCode::OutOfRange, message)
         .with("field", field)
         .into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_valid_tokens_count_towards_the_limit() {
+        let at = |ms| Timestamp::from_unix_ms(ms).unwrap();
+        let token = |created_ms, ends_at| PoolToken {
+            id: Uuid::now_v7(),
+            generation: 1,
+            name: "ci".to_owned(),
+            digest: "0".repeat(64),
+            rights: Vec::new(),
+            groups: Vec::new(),
+            created_at: at(created_ms),
+            ends_at,
+            revoked: false,
+        };
+        let mut tokens = vec![token(0, None); TOKENS_MAX - 1];
+        assert!(add_token(&mut tokens, &token(0, Some(at(10)))));
+        assert!(!add_token(&mut tokens, &token(9, None)));
+        assert!(add_token(&mut tokens, &token(10, None)), "one has expired");
+        assert!(!add_token(&mut tokens, &token(11, None)));
+        mark_revoked(&mut tokens[0]);
+        assert!(add_token(&mut tokens, &token(11, None)), "one is revoked");
+    }
 }

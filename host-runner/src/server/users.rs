@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use super::ApiState;
 use super::error::ErrorResponse;
 use super::extract::{JsonBody, PathId, RawBody, parse_json};
-use crate::sys::clock::now;
+use crate::sys::steady_clock::trusted_now;
 
 /// Lists the pool's users with their usage, ordered by name.
 #[utoipa::path(get, path = "/v1/users",
@@ -38,7 +38,7 @@ pub async fn set(
 ) -> Result<Json<Vec<SavedUser>>, ErrorResponse> {
     // New users must not be mistaken for those of a pool that this host has just left.
     api.users.follow_pool();
-    let saved = api.users.registry.save(request, now())?;
+    let saved = api.users.registry.save(request, trusted_now())?;
     api.users.announce().await;
     Ok(Json(saved))
 }
@@ -51,7 +51,7 @@ pub async fn set(
     responses((status = 204, description = "The user is removed"))
 )]
 pub async fn remove(State(api): State<ApiState>, PathId(id): PathId) -> Result<StatusCode, ErrorResponse> {
-    api.users.registry.remove(id, now())?;
+    api.users.registry.remove(id, trusted_now())?;
     api.users.announce().await;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -67,7 +67,7 @@ pub async fn issue_secret(
     State(api): State<ApiState>,
     PathId(id): PathId,
 ) -> Result<Json<SavedUser>, ErrorResponse> {
-    let saved = api.users.registry.issue_secret(id, now())?;
+    let saved = api.users.registry.issue_secret(id, trusted_now())?;
     api.users.announce().await;
     Ok(Json(saved))
 }

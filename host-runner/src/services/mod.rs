@@ -29,8 +29,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use api::{
-    ApiError, ClusterConfig, IngressPortStatus, InstanceSpec, Mib, PeerState, SERVICES_MAX, ScalingEvent,
-    Service, ServiceRevision, ServiceScale, ServiceSpec, ServiceState, SetService, VirtualIpStatus,
+    ApiError, ClusterConfig, IngressPortStatus, InstanceSpec, PeerState, SERVICES_MAX, ScalingEvent, Service,
+    ServiceRevision, ServiceScale, ServiceSpec, ServiceState, SetService, VirtualIpStatus,
 };
 use jiff::tz::TimeZone;
 use tokio_util::sync::CancellationToken;
@@ -45,7 +45,7 @@ use self::stacks::roles::pending_dependencies;
 use self::status::service_status;
 use self::virtual_ip::{VirtualIp, interface_addresses, vrrp_config};
 use crate::cluster::mesh::ClusterNetwork;
-use crate::cluster::service_registry::{ServiceError, ServiceRegistry, validate_service};
+use crate::cluster::service_registry::{ServiceError, ServiceRegistry, tombstone, validate_service};
 use crate::cluster::view::PoolView;
 use crate::compute::manager::InstanceManager;
 use crate::host::HostInfoCache;
@@ -163,11 +163,10 @@ impl ServiceManager {
         if let Some(current) = current.as_ref().filter(is_repeat) {
             return Ok(current.clone());
         }
-        if let Some(current) = current
-            .as_ref()
-            .filter(|current| current.generation >= generation)
-        {
-            let (current, given) = (current.generation, generation);
+        let listed = current.as_ref().map(|current| current.generation);
+        let latest = listed.max(self.registry.dropped_generation(id));
+        if let Some(current) = latest.filter(|latest| *latest >= generation) {
+            let given = generation;
             return Err(ServiceError::StaleGeneration { current, given });
         }
         let current = current.filter(|current| !current.ended);
@@ -475,27 +474,6 @@ fn ipv4_ports(services: &[Service], conflicts: &BackendErrors) -> BTreeSet<u16> 
         .collect()
 }
 
-/// Returns the tombstone of a service. It is gossiped further, so it omits the members' configuration.
-fn tombstone(current: Service) -> Service {
-    let ServiceSpec {
-        name,
-        member,
-        member_port,
-        scale,
-        ..
-    } = current.spec;
-    let member = InstanceSpec::new(member.name, member.image, 1, Mib(128));
-    let scale = ServiceScale::of(scale.members_max, scale.members_max);
-    let spec = ServiceSpec {
-        port: current.spec.port,
-        ..ServiceSpec::new(name, member, member_port, scale)
-    };
-    Service {
-        ended: true,
-        ..Service::new(current.id, current.generation.saturating_add(1), spec)
-    }
-}
-
 /// Applies a new spec. A changed member spec starts a new revision, which triggers a rolling update; the
 /// previous revision is retained for rollback.
 fn with_new_spec(current: &Service, generation: u32, spec: ServiceSpec) -> Service {
@@ -534,6 +512,8 @@ fn with_new_spec(current: &Service, generation: u32, spec: ServiceSpec) -> Servi
 
 #[cfg(test)]
 mod tests {
+    use api::Mib;
+
     use super::*;
 
     fn spec(image: &str) -> ServiceSpec {

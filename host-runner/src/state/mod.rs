@@ -9,5 +9,6 @@ pub mod manifest;
 pub mod port_forwards;
 pub mod registry;
 pub mod tasks;
+pub(crate) mod tombstones;
 pub mod user_data;
 pub mod validation;

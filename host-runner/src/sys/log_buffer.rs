@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::fmt::{self, Write as _};
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use api::{LogLevel, LogLine};
 use tracing::field::{Field, Visit};
@@ -14,13 +15,14 @@ use tracing_subscriber::layer::Context;
 use tracing_subscriber::registry::LookupSpan;
 
 use crate::sys::clock::now;
+use crate::sys::steady_clock::has_elapsed;
 
 /// Maximum number of buffered lines.
 const LINES_MAX: usize = 1000;
 /// Longer lines are truncated.
 const LINE_BYTES_MAX: usize = 2000;
 /// Period over which [`errors_in_last_day`] counts.
-const DAY_MS: i64 = 24 * 60 * 60 * 1000;
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Global, because the tracing subscriber is.
 static LINES: Mutex<VecDeque<LogLine>> = Mutex::new(VecDeque::new());
@@ -127,11 +129,10 @@ pub fn lines_after(number: u32) -> Vec<LogLine> {
 
 /// Counts the buffered errors from the last 24 hours.
 pub fn errors_in_last_day() -> u32 {
-    let since = now().unix_ms() - DAY_MS;
     let lines = LINES.lock().unwrap_or_else(PoisonError::into_inner);
     let errors = lines
         .iter()
-        .filter(|line| line.level == LogLevel::Error && line.at.unix_ms() > since);
+        .filter(|line| line.level == LogLevel::Error && !has_elapsed(line.at, DAY));
     u32::try_from(errors.count()).unwrap_or(u32::MAX)
 }
 

@@ -17,6 +17,7 @@ pub mod process_stat;
 pub mod runtime_dir;
 pub mod sparse;
 pub mod state_file;
+pub(crate) mod steady_clock;
 pub(crate) mod subprocess;
 pub mod users;
 pub mod which;

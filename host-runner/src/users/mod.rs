@@ -25,8 +25,8 @@ use self::ledger::QuotaLedger;
 use self::registry::UserRegistry;
 use crate::cluster::mesh::ClusterNetwork;
 use crate::compute::manager::InstanceManager;
-use crate::sys::clock::now;
 use crate::sys::periodic::Periodic;
+use crate::sys::steady_clock::trusted_now;
 
 const GOSSIP_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of peers whose users are fetched in each pass.
@@ -56,7 +56,7 @@ impl UserManager {
         cluster_network: &Arc<ClusterNetwork>,
     ) -> Self {
         Self {
-            registry: UserRegistry::open(state_dir),
+            registry: UserRegistry::open(state_dir, instances.admission.facts.tombstones()),
             ledger: QuotaLedger::open(state_dir),
             instances: Arc::clone(instances),
             cluster_network: Arc::clone(cluster_network),
@@ -67,7 +67,7 @@ impl UserManager {
     pub async fn run_expiry(self: Arc<Self>, cancel: CancellationToken) {
         let mut schedule = Periodic::fixed_delay(EXPIRY_INTERVAL, &cancel);
         while schedule.next_pass().await {
-            log_failure(self.stop_expired_instances(now()).await);
+            log_failure(self.stop_expired_instances(trusted_now()).await);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use api::{
     ApiError, ErrorCode, RemovedUser, SavedUser, SecretDigest, SetUsers, Timestamp, USERS_MAX, User,
@@ -14,6 +14,7 @@ use uuid::Uuid;
 use super::lock;
 use crate::cluster::pool_scope::PoolScope;
 use crate::host::hex;
+use crate::state::tombstones::{FINAL_VERSION, Tombstones};
 use crate::state::validation::check_name;
 use crate::sys::state_file::{OnCorruption, StateFile};
 
@@ -41,15 +42,17 @@ struct StoredUsers {
 pub struct UserRegistry {
     file: StateFile<StoredUsers>,
     stored: Mutex<StoredUsers>,
+    tombstones: Arc<Tombstones>,
 }
 
 impl UserRegistry {
-    pub fn open(state_dir: &Path) -> Self {
+    pub fn open(state_dir: &Path, tombstones: &Arc<Tombstones>) -> Self {
         // Without the file nobody has access, and the other hosts have the users too.
         let file = StateFile::<StoredUsers>::new(state_dir.join(FILE), VERSION, OnCorruption::SetAside);
         Self {
             stored: Mutex::new(file.load_or_log().unwrap_or_default()),
             file,
+            tombstones: Arc::clone(tombstones),
         }
     }
 
@@ -167,8 +170,17 @@ impl UserRegistry {
             is_valid
         });
         self.update(|stored| {
-            stored.set.merge(incoming);
-            stored.set.users.truncate(STORED_USERS_MAX);
+            let set = &mut stored.set;
+            let removals = set.removed.iter().chain(&incoming.removed);
+            let mut dropped: BTreeSet<Uuid> = removals.map(|removed| removed.id).collect();
+            set.merge(incoming);
+            for listed in &set.removed {
+                dropped.remove(&listed.id);
+            }
+            let recorded = (self.tombstones).record(dropped.into_iter().map(|id| (id, FINAL_VERSION)));
+            recorded.map_err(|error| error.to_api())?;
+            (set.users).retain(|record| self.tombstones.version(record.user.id).is_none());
+            set.users.truncate(STORED_USERS_MAX);
             Ok(())
         })
     }
@@ -263,6 +275,10 @@ fn name_taken(name: &str, cause: &str) -> ApiError {
 mod tests {
     use super::*;
 
+    fn open(dir: &Path) -> UserRegistry {
+        UserRegistry::open(dir, &Arc::new(Tombstones::open(dir)))
+    }
+
     fn save(registry: &UserRegistry, names: &[&str]) -> Result<Vec<SavedUser>, ErrorCode> {
         let request = SetUsers {
             users: names
@@ -279,7 +295,7 @@ mod tests {
     #[test]
     fn roster_is_saved_completely_or_not_at_all() {
         let dir = tempfile::tempdir().unwrap();
-        let registry = UserRegistry::open(dir.path());
+        let registry = open(dir.path());
         save(&registry, &["mei"]).unwrap();
         assert_eq!(save(&registry, &["omar", "mei"]), Err(ErrorCode::NameTaken));
         assert_eq!(save(&registry, &["omar", "omar"]), Err(ErrorCode::NameTaken));
@@ -287,13 +303,13 @@ mod tests {
         let many: Vec<String> = (0..USERS_MAX).map(|number| number.to_string()).collect();
         let many: Vec<&str> = many.iter().map(String::as_str).collect();
         assert_eq!(save(&registry, &many), Err(ErrorCode::OutOfRange));
-        assert_eq!(UserRegistry::open(dir.path()).filter(|_| true).len(), 1);
+        assert_eq!(open(dir.path()).filter(|_| true).len(), 1);
     }
 
     #[test]
     fn stale_copy_revives_neither_a_secret_nor_a_user() {
         let dir = tempfile::tempdir().unwrap();
-        let registry = UserRegistry::open(dir.path());
+        let registry = open(dir.path());
         let first = save(&registry, &["mei"]).unwrap().remove(0);
         let stale = registry.user_set();
         let second = registry
@@ -315,7 +331,7 @@ mod tests {
     #[test]
     fn users_added_after_leaving_a_pool_are_kept() {
         let dir = tempfile::tempdir().unwrap();
-        let registry = UserRegistry::open(dir.path());
+        let registry = open(dir.path());
         save(&registry, &["mei"]).unwrap();
         registry.follow_pool(Uuid::from_u128(1), false).unwrap();
         registry.follow_pool(Uuid::from_u128(2), true).unwrap();
@@ -328,7 +344,7 @@ mod tests {
     #[test]
     fn name_that_two_users_share_cannot_be_updated() {
         let dir = tempfile::tempdir().unwrap();
-        let registry = UserRegistry::open(dir.path());
+        let registry = open(dir.path());
         save(&registry, &["mei"]).unwrap();
         let mut namesake = registry.user_set();
         namesake.users[0].user.id = Uuid::max();
@@ -344,11 +360,48 @@ mod tests {
     #[test]
     fn users_do_not_follow_a_removed_host_into_another_pool() {
         let dir = tempfile::tempdir().unwrap();
-        let registry = UserRegistry::open(dir.path());
+        let registry = open(dir.path());
         save(&registry, &["mei"]).unwrap();
         for (pool, is_alone, remaining) in [(1, false, 1), (2, true, 1), (3, false, 0)] {
             registry.follow_pool(Uuid::from_u128(pool), is_alone).unwrap();
             assert_eq!(registry.filter(|_| true).len(), remaining);
         }
+    }
+
+    #[test]
+    fn user_stays_removed_after_the_set_has_dropped_the_removal() {
+        let dir = tempfile::tempdir().unwrap();
+        let registry = open(dir.path());
+        let id = save(&registry, &["mei"]).unwrap()[0].user.id;
+        let stale = registry.user_set();
+        // These removals are dated later, so the next one is dropped at once.
+        let removed_at = Timestamp::default().next();
+        let removed = (0..10_000)
+            .map(Uuid::from_u128)
+            .map(|id| RemovedUser { id, removed_at });
+        let (users, removed) = (Vec::new(), removed.collect());
+        registry.merge(UserSet { users, removed }).unwrap();
+        registry.remove(id, Timestamp::default()).unwrap();
+        assert!(registry.user_set().removed.iter().all(|removed| removed.id != id));
+
+        let registry = open(dir.path());
+        registry.merge(stale).unwrap();
+        assert_eq!(registry.filter(|_| true), []);
+    }
+
+    #[test]
+    fn largest_set_fits_into_a_request() {
+        let text = "\u{10000}".repeat(api::USER_TEXT_CHARS_MAX);
+        let spec = UserSpec {
+            display_name: text.clone(),
+            class: Some(text),
+            ..UserSpec::new("m".repeat(api::USER_NAME_CHARS_MAX), UserRole::Operator)
+        };
+        let (id, removed_at) = (Uuid::nil(), Timestamp::default().next());
+        let user_bytes = serde_json::to_vec(&create_user(spec, removed_at).0)
+            .unwrap()
+            .len();
+        let removal_bytes = serde_json::to_vec(&RemovedUser { id, removed_at }).unwrap().len();
+        assert!(STORED_USERS_MAX * user_bytes + 10_000 * removal_bytes < api::CHUNK_BYTES_MAX);
     }
 }

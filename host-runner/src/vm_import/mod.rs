@@ -21,7 +21,7 @@ mod workspace;
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use api::{
     ImportChunk, ImportKey, ImportSource, SourceVm, StartImport, Task, TaskKind, TaskStepKind, UploadedFile,
@@ -46,6 +46,7 @@ use crate::state::tasks::{TaskKey, TaskOutcome, TaskSpec};
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::fs::{create_private_dir, file_error, rename};
 use crate::sys::periodic::Periodic;
+use crate::sys::steady_clock::file_expiry_time;
 
 /// More copies at once would only compete for the same link and drive.
 const CONCURRENT_COPIES_MAX: usize = 2;
@@ -370,9 +371,10 @@ impl VmImporter {
         };
         let workspace = Arc::clone(&self.workspace);
         let pruned = spawn_blocking_thread(move || {
-            workspace
-                .uploads
-                .prune(&uploads.into_iter().flatten().collect(), SystemTime::now())?;
+            workspace.uploads.prune(
+                &uploads.into_iter().flatten().collect(),
+                file_expiry_time(uploads::RETENTION),
+            )?;
             let mut leftovers = workspace.job_ids().into_iter().filter(|id| !kept.contains(id));
             leftovers.try_for_each(|id| workspace.discard(id))
         });

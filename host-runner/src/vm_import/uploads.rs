@@ -23,7 +23,7 @@ use crate::sys::fs::{
 };
 
 /// Time after its last chunk at which an upload that no import uses is deleted.
-const RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
+pub const RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
 /// A 2 TiB disk that is split into 2 GiB extents has a quarter of this.
 const FILES_MAX: usize = 4096;
 /// Leaves room for the size within the file system's limit of 255.

@@ -47,6 +47,12 @@ it('reports clock skew with its size', () => {
   expect(clock?.title).toEqual({ key: 'problem.clock_behind', values: { time: '2 h' } });
 });
 
+it('shows a skew that the agent reports once, as urgent', () => {
+  const problems = listHostProblems({ ...atlas([{ kind: 'clock_skew', seconds: 7200, is_ahead: true }]), clock_ahead_s: 7200 }, 'en');
+  expect(problems.map(({ title }) => title)).toEqual([{ key: 'problem.clock_ahead', values: { time: '2 h' } }]);
+  expect(urgentProblems(problems)).toHaveLength(1);
+});
+
 it('derives low disk space from the usage of an older agent', () => {
   const { host, usage, ...rest } = atlas([]);
   if (!host || !usage) throw new Error('fixture host has no info or usage');

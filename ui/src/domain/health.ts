@@ -29,7 +29,10 @@ export function listHostProblems(host: PoolHost, locale: string): readonly HostP
   const { health } = host.host ?? {};
   const own = health?.problems.filter((problem) => !isPartOfHostFailure(problem, host));
   const reported = own ? own.map((problem) => describeProblem(problem, locale)) : legacyAgentProblems(host);
-  const derived = [clusterNetworkProblem(host), notificationProblem(health?.notifications.failure), clockSkewProblem(host.clock_ahead_s, locale)];
+  // The agent's comparison with the other hosts says more than one with this computer.
+  const hasReportedSkew = health?.problems.some(({ kind }) => kind === 'clock_skew');
+  const clock = hasReportedSkew ? undefined : clockSkewProblem(host.clock_ahead_s, locale);
+  const derived = [clusterNetworkProblem(host), notificationProblem(health?.notifications.failure), clock];
   return [...host.doubles.map(duplicateInstanceProblem), ...reported, ...derived.filter((entry) => entry !== undefined)];
 }
 
@@ -176,6 +179,14 @@ function describeProblem(problem: Problem, locale: string): HostProblem {
       return createProblem(kind, { key: 'problem.memory_pressure' }, { key: 'problem.memory_pressure.line', values: { percent: problem.stalled_percent } });
     case 'clock_unset':
       return { ...createProblem(kind, { key: 'problem.clock_unset' }, { key: 'problem.clock_unset.line' }), canWait: true };
+    case 'clock_skew': {
+      const values = { time: formatDuration(problem.seconds * 1000, locale) };
+      return createProblem(kind, { key: problem.is_ahead ? 'problem.clock_ahead' : 'problem.clock_behind', values }, { key: 'problem.clock_skew.line' });
+    }
+    case 'clock_jumped': {
+      const values = { time: formatDuration(problem.seconds * 1000, locale) };
+      return { ...createProblem(kind, { key: 'problem.clock_jumped', values }, { key: 'problem.clock_jumped.line' }), canWait: true };
+    }
     case 'restart_pending':
       return { ...createProblem(kind, { key: 'problem.restart_pending' }, { key: 'problem.restart_pending.line' }), canWait: true };
     case 'ups_on_battery':

@@ -6,10 +6,12 @@ use hyper::Method;
 use uuid::Uuid;
 
 use super::http::ApiCall;
-use super::{Client, ClientError, LIST_BYTES_MAX, RequestContext, build_call, get, percent_encode};
+use super::{
+    Client, ClientError, ITEM_BYTES_MAX, LIST_BYTES_MAX, RequestContext, build_call, get, percent_encode,
+};
 use crate::{
-    ClusterConfig, EnterPool, IngressConfig, IngressStatus, JoinClusterNetwork, JoinPool, NewMember,
-    PeerAnnouncement,
+    ClockReading, ClusterConfig, EnterPool, IngressConfig, IngressStatus, JoinClusterNetwork, JoinPool,
+    NewMember, PeerAnnouncement, TombstoneSet,
 };
 
 /// Longer than the agent holds a long poll for instance changes.
@@ -178,5 +180,22 @@ impl Client {
             ..get("get the peer announcement", path, LIST_BYTES_MAX)
         };
         self.call_json(context, call).await
+    }
+
+    /// Reads a peer's clock: `GET /v1/clock`.
+    pub async fn clock(&self, context: &RequestContext) -> Result<ClockReading, ClientError> {
+        let call = get("read the clock", "/v1/clock".into(), ITEM_BYTES_MAX);
+        self.call_json(context, call).await
+    }
+
+    /// Returns the deletions that a peer has recorded, unless it has `known_revision`: `GET /v1/tombstones`.
+    pub async fn tombstones(
+        &self,
+        context: &RequestContext,
+        known_revision: &str,
+    ) -> Result<TombstoneSet, ClientError> {
+        let path = format!("/v1/tombstones?known={}", percent_encode(known_revision));
+        self.call_json(context, get("list deletions", path, LIST_BYTES_MAX))
+            .await
     }
 }

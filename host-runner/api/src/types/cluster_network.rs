@@ -1,5 +1,6 @@
 //! The cluster network (a WireGuard mesh between hosts) and the state that peers gossip over it.
 
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
@@ -168,4 +169,22 @@ pub struct PeerAnnouncementQuery {
     /// revision changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known: Option<String>,
+}
+
+/// A host's clock, which its peers compare with their own. Response of `GET /v1/clock`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClockReading {
+    /// The time that the clock shows.
+    pub now: Timestamp,
+    /// Whether the host trusts it, which it does not for a while after a jump.
+    pub is_steady: bool,
+}
+
+/// The deletions that a host's gossiped stores no longer list. Response of `GET /v1/tombstones`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TombstoneSet {
+    /// Opaque value that is equal on hosts with equal sets.
+    pub revision: String,
+    /// The version at which each entry was deleted, by its key. Empty if the caller already has this revision.
+    pub deleted: BTreeMap<Uuid, u64>,
 }

@@ -70,6 +70,19 @@ pub enum Problem {
     },
     /// The host's clock is not synchronized.
     ClockUnset,
+    /// The host's clock differs from those of most other hosts.
+    ClockSkew {
+        /// The difference, rounded to ten seconds.
+        seconds: u32,
+        /// Whether this host's clock is the later one.
+        is_ahead: bool,
+    },
+    /// The host's clock has jumped forward, or the host was off for long, and no other host confirms the new time.
+    /// Tokens and users' access expire as if that had not happened.
+    ClockJumped {
+        /// The size of the jump, rounded to ten seconds.
+        seconds: u32,
+    },
     /// The host needs a reboot: a newer kernel is installed, or the operating system requests one.
     RestartPending,
     /// The host's UPS is on battery.
@@ -248,6 +261,8 @@ impl Problem {
             Self::HaUnavailable { cause, .. } => format!("{cause:?}"),
             Self::MemoryPressure { .. }
             | Self::ClockUnset
+            | Self::ClockSkew { .. }
+            | Self::ClockJumped { .. }
             | Self::RestartPending
             | Self::HaVotersMissing { .. }
             | Self::HaVoterFailing { .. }

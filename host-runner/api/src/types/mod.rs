@@ -76,8 +76,8 @@ pub use backup_target::{
 };
 pub use bounds::{Bounds, SPEC_BOUNDS, STOP_DEADLINE_MS, SpecBounds};
 pub use cluster_network::{
-    AddressReservation, ClusterNetworkStatus, ClusterPeer, JoinClusterNetwork, PeerAnnouncement,
-    PeerAnnouncementQuery, PeerState, RemoteInstance, VirtualIpPort,
+    AddressReservation, ClockReading, ClusterNetworkStatus, ClusterPeer, JoinClusterNetwork,
+    PeerAnnouncement, PeerAnnouncementQuery, PeerState, RemoteInstance, TombstoneSet, VirtualIpPort,
 };
 pub use device::{DeviceBus, DeviceObstacle, DeviceRequest, HostDevice, SharedFolder, SharedFolderMount};
 pub use disk_move::{DiskMoveStatus, MoveDisk};

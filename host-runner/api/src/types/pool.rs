@@ -12,7 +12,7 @@ use super::{IngressGateway, PoolToken, Timestamp};
 
 /// Highest host number in a pool. The number is an octet of the addresses that the host assigns.
 pub const HOST_NUMBER_MAX: u32 = 254;
-/// Maximum number of member entries per pool, including hosts that have left.
+/// Maximum number of member entries per pool. Hosts that have left are listed until their place is needed.
 pub const POOL_MEMBERS_MAX: usize = 1000;
 /// Maximum length of a pool, host or site name, in characters.
 pub const POOL_TEXT_CHARS_MAX: usize = 100;

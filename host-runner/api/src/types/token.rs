@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::{HostInfo, HostUsage, Instance, Timestamp};
 
-/// Maximum number of tokens per pool, including revoked ones.
+/// Maximum number of valid tokens per pool. Revoked and expired ones are listed until their place is needed.
 pub const TOKENS_MAX: usize = 1_000;
 /// Maximum number of groups that a token can be restricted to.
 pub const TOKEN_GROUPS_MAX: usize = 32;

@@ -18,7 +18,7 @@ pub const USER_NAME_CHARS_MAX: usize = 32;
 pub const USER_TEXT_CHARS_MAX: usize = 100;
 /// Path below which the agent's socket serves the pool API.
 pub const POOL_API_PREFIX: &str = "/pool-api";
-/// Number of removals that are remembered for hosts that were offline.
+/// Number of removals that the set lists. Agents record the others apart from it.
 const REMOVALS_MAX: usize = 10_000;
 
 /// What a user may do in the pool API.

@@ -23,6 +23,7 @@ mod peers;
 mod removed_hosts;
 mod same_lan;
 mod tls;
+mod tombstone_gossip;
 mod virtual_ip_ports;
 mod wireguard;
 
@@ -138,7 +139,7 @@ impl ClusterNetwork {
             events: Arc::clone(events),
             network: Arc::clone(network),
             services: Arc::clone(services),
-            group_firewalls: GroupFirewalls::open(&paths.state_dir, network)?,
+            group_firewalls: GroupFirewalls::open(&paths.state_dir, network, host_info.tombstones())?,
             is_enabled: false,
             announced: Mutex::new(announced),
             peer_networks: PeerNetworks::load(&paths.runtime_dir),

@@ -8,22 +8,25 @@ mod validation;
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use api::{SERVICES_MAX, Service};
+use api::{InstanceSpec, Mib, SERVICES_MAX, Service, ServiceScale, ServiceSpec};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use uuid::Uuid;
 
 pub use self::error::ServiceError;
 pub use self::validation::validate_service;
+use crate::state::tombstones::{Deletable, Tombstones};
 use crate::sys::fs::FileError;
 use crate::sys::state_file::{OnCorruption, StateFile};
 
 const STATE_FILE_NAME: &str = "services.json";
 const FORMAT_VERSION: u32 = 1;
-/// Number of deleted services retained, so that a host that was offline learns of the deletion.
-const TOMBSTONES_MAX: usize = 100;
+/// Number of entries above which deleted services are dropped. An older agent reads no more of a peer's list.
+const LISTED_SERVICES_MAX: usize = 2 * SERVICES_MAX;
+/// Bounds what a peer can add. Hosts that created services while they were apart must still converge.
+const GOSSIPED_SERVICES_MAX: usize = 4 * SERVICES_MAX;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct StoredServices {
@@ -36,12 +39,13 @@ struct StoredServices {
 pub struct ServiceRegistry {
     file: StateFile<StoredServices>,
     services: Mutex<BTreeMap<Uuid, Service>>,
+    tombstones: Arc<Tombstones>,
     changed: watch::Sender<()>,
 }
 
 impl ServiceRegistry {
     /// Loads the services stored in `state_dir`.
-    pub fn open(state_dir: &Path) -> Self {
+    pub fn open(state_dir: &Path, tombstones: &Arc<Tombstones>) -> Self {
         // A corrupt file can be set aside, because the peers gossip the services again.
         let file = StateFile::<StoredServices>::new(
             state_dir.join(STATE_FILE_NAME),
@@ -52,6 +56,7 @@ impl ServiceRegistry {
         Self {
             file,
             services: Mutex::new(services.map(|service| (service.id, service)).collect()),
+            tombstones: Arc::clone(tombstones),
             changed: watch::Sender::new(()),
         }
     }
@@ -68,6 +73,12 @@ impl ServiceRegistry {
     /// Returns a service, even if it is deleted.
     pub fn get(&self, id: Uuid) -> Option<Service> {
         self.services().get(&id).cloned()
+    }
+
+    /// Returns the generation at which a service was deleted, if it has been dropped from the list since.
+    pub fn dropped_generation(&self, id: Uuid) -> Option<u32> {
+        let version = self.tombstones.version(id)?;
+        Some(u32::try_from(version).unwrap_or(u32::MAX))
     }
 
     /// Merges service definitions; of two versions, the one with the higher [`merge_rank`] wins. Returns
@@ -88,18 +99,12 @@ impl ServiceRegistry {
                 merged.insert(service.id, service);
             }
         }
-        let tombstones: Vec<Uuid> = merged
-            .values()
-            .filter(|service| service.ended)
-            .map(|service| service.id)
-            .collect();
-        // Prune in ID order, so that all hosts drop the same tombstones.
-        for id in tombstones
-            .iter()
-            .take(tombstones.len().saturating_sub(TOMBSTONES_MAX))
-        {
-            merged.remove(id);
-        }
+        let mut listed: Vec<Service> = merged.into_values().collect();
+        (self.tombstones).settle(&mut listed, services.values(), LISTED_SERVICES_MAX, |service| {
+            service.id
+        })?;
+        let merged: BTreeMap<Uuid, Service> =
+            listed.into_iter().map(|service| (service.id, service)).collect();
         if merged == *services {
             return Ok(false);
         }
@@ -117,7 +122,7 @@ impl ServiceRegistry {
 
     /// Merges the services gossiped by a peer, ignoring invalid ones. Returns whether the registry changed.
     pub fn merge_gossip(&self, mut incoming: Vec<Service>) -> Result<bool, FileError> {
-        incoming.truncate(SERVICES_MAX + TOMBSTONES_MAX);
+        incoming.truncate(GOSSIPED_SERVICES_MAX);
         incoming.retain(|service| {
             let result = validate_service(service);
             if let Err(error) = &result {
@@ -151,6 +156,37 @@ impl ServiceRegistry {
     }
 }
 
+/// Returns the entry that deletes a service.
+pub fn tombstone(mut current: Service) -> Service {
+    current.mark_deleted(current.version() + 1);
+    current
+}
+
+impl Deletable for Service {
+    fn version(&self) -> u64 {
+        self.generation.into()
+    }
+
+    fn is_deleted(&self) -> bool {
+        self.ended
+    }
+
+    /// The entry is gossiped further, so it loses the members' configuration.
+    fn mark_deleted(&mut self, version: u64) {
+        let ServiceSpec { name, member, .. } = &self.spec;
+        let member = InstanceSpec::new(member.name.clone(), member.image.clone(), 1, Mib(128));
+        let scale = ServiceScale::of(self.spec.scale.members_max, self.spec.scale.members_max);
+        let spec = ServiceSpec {
+            port: self.spec.port,
+            ..ServiceSpec::new(name, member, self.spec.member_port, scale)
+        };
+        *self = Self {
+            ended: true,
+            ..Self::new(self.id, u32::try_from(version).unwrap_or(u32::MAX), spec)
+        };
+    }
+}
+
 /// Orders the versions of a service. The order is total, so that hosts converge even if two clients change a
 /// service concurrently.
 fn merge_rank(service: &Service) -> (u32, bool, String) {
@@ -160,9 +196,11 @@ fn merge_rank(service: &Service) -> (u32, bool, String) {
 
 #[cfg(test)]
 mod tests {
-    use api::{InstanceSpec, Mib, ServiceScale, ServiceSpec};
-
     use super::*;
+
+    fn open(dir: &Path) -> ServiceRegistry {
+        ServiceRegistry::open(dir, &Arc::new(Tombstones::open(dir)))
+    }
 
     fn service(generation: u32, port: u16, ended: bool) -> Service {
         let scale = ServiceScale::of(2, 2);
@@ -180,7 +218,7 @@ mod tests {
     #[test]
     fn merge_converges_in_any_order() {
         let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
-        let [first, second] = [0, 1].map(|index| ServiceRegistry::open(dirs[index].path()));
+        let [first, second] = [0, 1].map(|index| open(dirs[index].path()));
         let incoming = [
             service(1, 80, false),
             service(2, 81, false),
@@ -194,7 +232,7 @@ mod tests {
             !first.merge(second.list()).unwrap(),
             "the registries are already equal"
         );
-        assert_eq!(ServiceRegistry::open(dirs[0].path()).list(), first.list());
+        assert_eq!(open(dirs[0].path()).list(), first.list());
         assert!(first.merge(vec![service(3, 80, true)]).unwrap());
         assert!(first.get(Uuid::from_u128(1)).unwrap().ended);
     }
@@ -210,7 +248,7 @@ mod tests {
             [service(2, 81, false), with_members],
         ] {
             let dir = tempfile::tempdir().unwrap();
-            let registry = ServiceRegistry::open(dir.path());
+            let registry = open(dir.path());
             registry.merge(incoming.to_vec()).unwrap();
             let merged = registry.list().remove(0);
             assert_eq!((merged.generation, merged.members_made), (2, 2));
@@ -220,7 +258,7 @@ mod tests {
     #[test]
     fn gossiped_role_with_script_injection_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
-        let registry = ServiceRegistry::open(dir.path());
+        let registry = open(dir.path());
         let with_role = |name: &str, secret: &str, password: &str| {
             let mut service = service(1, 80, false);
             service.spec.role = Some(api::Role {
@@ -246,7 +284,7 @@ mod tests {
     #[test]
     fn gossiped_service_is_validated_like_a_request() {
         let dir = tempfile::tempdir().unwrap();
-        let registry = ServiceRegistry::open(dir.path());
+        let registry = open(dir.path());
         let mut invalid = service(1, 80, false);
         invalid.spec.check_path = Some("/\nprogram x\n  command id".to_owned());
         assert!(!registry.merge_gossip(vec![invalid]).unwrap());
@@ -257,9 +295,7 @@ mod tests {
     fn damaged_file_is_set_aside_instead_of_overwritten() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join(STATE_FILE_NAME), "{").unwrap();
-        ServiceRegistry::open(dir.path())
-            .merge(vec![service(1, 80, false)])
-            .unwrap();
+        open(dir.path()).merge(vec![service(1, 80, false)]).unwrap();
         assert_eq!(
             std::fs::read(dir.path().join("services.json.damaged")).unwrap(),
             b"{"
@@ -269,7 +305,7 @@ mod tests {
     #[test]
     fn gossiped_service_with_unusable_certificate_is_accepted() {
         let dir = tempfile::tempdir().unwrap();
-        let registry = ServiceRegistry::open(dir.path());
+        let registry = open(dir.path());
         let mut gossiped = service(1, 443, false);
         gossiped.spec.certificate = Some("not a certificate".to_owned());
         registry.merge_gossip(vec![gossiped.clone()]).unwrap();
@@ -279,25 +315,55 @@ mod tests {
     #[test]
     fn clear_removes_services_from_memory_and_disk() {
         let dir = tempfile::tempdir().unwrap();
-        let registry = ServiceRegistry::open(dir.path());
+        let registry = open(dir.path());
         registry.merge(vec![service(1, 80, false)]).unwrap();
         registry.clear().unwrap();
         assert_eq!(registry.list(), []);
-        assert_eq!(ServiceRegistry::open(dir.path()).list(), []);
+        assert_eq!(open(dir.path()).list(), []);
+    }
+
+    /// Returns a service with the lowest ID, and a registry that has deleted it and then dropped its entry.
+    fn deleted_long_ago(dir: &Path) -> (Service, ServiceRegistry) {
+        let (old, registry) = (service(1, 80, false), open(dir));
+        let trial = |number| Service {
+            id: Uuid::from_u128(number),
+            ..service(2, 81, true)
+        };
+        registry.merge(vec![old.clone()]).unwrap();
+        registry.merge((2..500).map(trial).collect()).unwrap();
+        registry.merge(vec![tombstone(old.clone())]).unwrap();
+        assert!(registry.get(old.id).unwrap().ended, "peers must see the deletion");
+        registry.merge(vec![trial(500)]).unwrap();
+        assert_eq!(
+            (registry.get(old.id), registry.list().len()),
+            (None, LISTED_SERVICES_MAX)
+        );
+        (old, open(dir))
     }
 
     #[test]
-    fn oldest_tombstones_are_pruned() {
+    fn stale_copy_of_a_dropped_service_is_deleted_again() {
         let dir = tempfile::tempdir().unwrap();
-        let registry = ServiceRegistry::open(dir.path());
-        for number in 0..150 {
-            let deleted = Service {
-                id: Uuid::from_u128(number),
-                ..service(2, 80, true)
-            };
-            registry.merge(vec![deleted]).unwrap();
-        }
-        assert_eq!(registry.list().len(), TOMBSTONES_MAX);
-        assert!(registry.get(Uuid::from_u128(149)).is_some());
+        let (old, registry) = deleted_long_ago(dir.path());
+        registry.merge_gossip(vec![old.clone()]).unwrap();
+        assert_eq!(registry.get(old.id), Some(tombstone(old.clone())));
+        registry.merge(vec![service(3, 80, false)]).unwrap();
+        assert!(
+            !registry.get(old.id).unwrap().ended,
+            "a later generation creates it anew"
+        );
+    }
+
+    #[test]
+    fn returning_host_deletes_a_service_that_its_peers_have_dropped() {
+        let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let ((old, peer), returning) = (deleted_long_ago(dirs[0].path()), open(dirs[1].path()));
+        returning.merge(vec![old]).unwrap();
+        returning
+            .tombstones
+            .record(peer.tombstones.for_peer(None).deleted)
+            .unwrap();
+        returning.merge(Vec::new()).unwrap();
+        assert!(returning.list().iter().all(|service| service.ended));
     }
 }

@@ -15,7 +15,7 @@ use crate::state::db::LaunchRecord;
 
 /// Time after power-on during which only the console signals readiness, because a port may accept connections
 /// before logins work.
-const PROBE_DELAY_MS: i64 = 60_000;
+const PROBE_DELAY_MS: u64 = 60_000;
 /// Short, because the guest is on this host.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(250);
 
@@ -24,7 +24,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(250);
 /// Only guests on the pool network are probed. In user-mode networking, the hypervisor accepts connections
 /// whether or not the guest is listening.
 pub async fn accepts_connections(launch: &LaunchRecord, now: Timestamp) -> bool {
-    let is_past_delay = |since: Timestamp| now.unix_ms().saturating_sub(since.unix_ms()) >= PROBE_DELAY_MS;
+    let is_past_delay = |since: Timestamp| now.unix_ms().abs_diff(since.unix_ms()) >= PROBE_DELAY_MS;
     let should_probe = launch.has_port
         && launch.progress < BootProgress::Ready
         && launch.started_at.is_some_and(is_past_delay);

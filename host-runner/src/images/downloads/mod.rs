@@ -15,7 +15,6 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::SystemTime;
 
 use api::{ApiError, DownloadImage, DownloadStep, ErrorCode, EventBody, ImageDownload, UploadChunk};
 use catalogue::Catalogue;
@@ -30,6 +29,7 @@ use self::upload::UploadState;
 use crate::images::{ImageStore, tiny};
 use crate::state::events::EventLog;
 use crate::state::tasks::{TaskKey, TaskLog, TaskOutcome};
+use crate::sys::steady_clock::file_expiry_time;
 
 /// Further downloads queue until a transfer slot is free.
 const CONCURRENT_TRANSFERS_MAX: usize = 2;
@@ -97,7 +97,10 @@ impl DownloadManager {
             tasks,
             cancel,
         });
-        pending::prune_stale(&this.images.downloads_dir(), SystemTime::now());
+        pending::prune_stale(
+            &this.images.downloads_dir(),
+            file_expiry_time(pending::RETENTION_PERIOD),
+        );
         for (image, request) in pending::load_all(&this.images.downloads_dir()) {
             if let Err(error) = this.request_download(&image, &request) {
                 tracing::warn!(image, %error, "cannot resume a download");

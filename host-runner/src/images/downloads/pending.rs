@@ -9,7 +9,7 @@ use crate::sys::fs::file_error;
 use crate::sys::state_file::{OnCorruption, StateFile};
 
 /// How long the files of an abandoned download are retained.
-const RETENTION_PERIOD: Duration = Duration::from_secs(7 * 24 * 3600);
+pub(super) const RETENTION_PERIOD: Duration = Duration::from_secs(7 * 24 * 3600);
 
 const REQUEST_FILE_SUFFIX: &str = ".json";
 

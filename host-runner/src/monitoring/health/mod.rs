@@ -7,6 +7,7 @@
 mod clock;
 mod disks;
 mod kernel;
+mod peer_clocks;
 mod problems;
 mod reboot;
 
@@ -18,10 +19,12 @@ use std::time::{Duration, Instant};
 use api::{Health, Problem, RunState};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use self::disks::DiskUsageTracker;
 use self::problems::{HealthObservations, ceph_problem, evaluate};
 use crate::backup::BackupManager;
+use crate::cluster::mesh::ClusterNetwork;
 use crate::compute::start_checks::AdmissionController;
 use crate::ha::HaManager;
 use crate::host::{FsUsage, HostInfoCache, fs_usage};
@@ -51,6 +54,7 @@ pub struct HealthMonitor {
     failover: Option<Arc<HaManager>>,
     replication: Option<watch::Receiver<Vec<Problem>>>,
     ups: Option<watch::Receiver<Vec<Problem>>>,
+    clock: Option<watch::Receiver<Vec<Problem>>>,
     state_dir: PathBuf,
 }
 
@@ -71,6 +75,7 @@ impl HealthMonitor {
             failover: None,
             replication: None,
             ups: None,
+            clock: None,
             state_dir: state_dir.to_owned(),
         }
     }
@@ -109,6 +114,22 @@ impl HealthMonitor {
         }
     }
 
+    /// Also reports a clock that has jumped or differs from those of the peers. Spawns the task that compares them.
+    #[must_use]
+    pub fn with_peer_clocks(
+        self,
+        network: &Arc<ClusterNetwork>,
+        tasks: &TaskTracker,
+        cancel: &CancellationToken,
+    ) -> Self {
+        let (problems, clock) = watch::channel(Vec::new());
+        tasks.spawn(peer_clocks::run(Arc::clone(network), problems, cancel.clone()));
+        Self {
+            clock: Some(clock),
+            ..self
+        }
+    }
+
     /// Runs health checks until `cancel` is triggered.
     pub async fn run(self, cancel: CancellationToken) {
         let mut disk_usage = DiskUsageTracker::open(&self.state_dir);
@@ -121,6 +142,7 @@ impl HealthMonitor {
         let mut replication = self.replication.clone();
         let mut voters = self.failover.as_ref().map(|failover| failover.problems());
         let mut ups = self.ups.clone();
+        let mut clock = self.clock.clone();
         let mut schedule = Periodic::fixed_rate(CHECK_INTERVAL, &cancel);
         loop {
             let source_changed = async {
@@ -131,6 +153,7 @@ impl HealthMonitor {
                     () = changed(&mut replication) => {}
                     () = changed(&mut voters) => {}
                     () = changed(&mut ups) => {}
+                    () = changed(&mut clock) => {}
                 }
             };
             if !schedule.next_pass_or(source_changed).await {
@@ -174,6 +197,7 @@ impl HealthMonitor {
                 unreachable_hosts: latest(&mut unreachable_hosts),
                 replication: [latest(&mut replication), latest(&mut voters)].concat(),
                 ups: latest(&mut ups),
+                clock: latest(&mut clock),
                 unreadable_instances: self.registry.quarantined_rows().len(),
                 damaged_state_files,
                 agent_errors: errors_in_last_day(),

@@ -30,6 +30,7 @@ pub(super) struct HealthObservations<'a> {
     pub(super) unreachable_hosts: Vec<String>,
     pub(super) replication: Vec<Problem>,
     pub(super) ups: Vec<Problem>,
+    pub(super) clock: Vec<Problem>,
     pub(super) unreadable_instances: usize,
     /// State files that were set aside as unreadable.
     pub(super) damaged_state_files: Vec<PathBuf>,
@@ -85,6 +86,7 @@ pub(super) fn evaluate(observations: &HealthObservations<'_>) -> Vec<Problem> {
             stalled_percent: round_to_tens(kernel.stalled_percent),
         });
     }
+    problems.extend(observations.clock.iter().cloned());
     if kernel.clock_unsynchronized {
         problems.push(Problem::ClockUnset);
     }
@@ -163,6 +165,7 @@ mod tests {
             unreachable_hosts: Vec::new(),
             replication: Vec::new(),
             ups: Vec::new(),
+            clock: Vec::new(),
             unreadable_instances: 0,
             damaged_state_files: Vec::new(),
             agent_errors: 0,

@@ -158,6 +158,8 @@ fn summary(problem: &Problem) -> String {
         }
         Problem::MemoryPressure { .. } => "memory pressure is high".to_owned(),
         Problem::ClockUnset => "the clock is not synchronized".to_owned(),
+        Problem::ClockSkew { .. } => "the clock differs from the other hosts' clocks".to_owned(),
+        Problem::ClockJumped { .. } => "the clock has jumped forward".to_owned(),
         Problem::RestartPending => "a reboot is required".to_owned(),
         Problem::UpsOnBattery { ups } => format!("UPS {} is on battery", sanitize(ups)),
         Problem::UpsUnreachable { ups } => format!("UPS {} cannot be read", sanitize(ups)),
@@ -219,7 +221,8 @@ pub fn describe_problem(problem: &Problem) -> String {
         Problem::MemoryPressure { stalled_percent } => {
             format!("Processes are stalled on memory {stalled_percent}% of the time. Stop or migrate an instance.")
         }
-        Problem::ClockUnset => "Enable time synchronization: timedatectl set-ntp true.".to_owned(),
+        Problem::ClockUnset | Problem::ClockSkew { .. } => "Enable time synchronization: timedatectl set-ntp true.".to_owned(),
+        Problem::ClockJumped { .. } => "Check it with timedatectl. Tokens and end dates follow the new time after 24 hours.".to_owned(),
         Problem::RestartPending => "Reboot the host to apply an installed update.".to_owned(),
         Problem::UpsOnBattery { .. } => "The host shuts down when the battery is low.".to_owned(),
         Problem::UpsUnreachable { .. } => "A power failure would go unnoticed. Check the NUT server.".to_owned(),

@@ -3,6 +3,8 @@
 //! Every change to an arrival happens under its instance's replica lock. The commit point is the insertion of the
 //! instance record, whose lineage term is the arrival's ID; the table only remembers that for longer.
 
+use std::time::Duration;
+
 use api::{
     Ancestor, ApiError, ArrivalState, CommitArrival, MissingFiles, OpenArrival, Placement, PoolArrival,
     ReplicaChunk, ReplicaOffer, TaskKind, TaskStepKind,
@@ -22,10 +24,11 @@ use crate::state::db::{InstanceIntent, InstanceRecord};
 use crate::state::manifest::InstanceManifest;
 use crate::state::tasks::{TaskKey, TaskOutcome, TaskSpec};
 use crate::sys::clock::now;
+use crate::sys::steady_clock::has_elapsed;
 
 /// Time after which an arrival that has received nothing is aborted. One that has data waits for an
 /// administrator, because the source may have been destroyed.
-const UNUSED_ARRIVAL_LIFETIME_MS: i64 = 60 * 60 * 1000;
+const UNUSED_ARRIVAL_LIFETIME: Duration = Duration::from_secs(60 * 60);
 const NAME_CHARS_MAX: usize = 63;
 
 impl ReplicationManager {
@@ -300,7 +303,7 @@ impl ReplicationManager {
                 self.report_arrival(&listed);
             } else if !is_running && let Ok((arrival, _lock)) = self.lock_arrival(listed.id).await {
                 self.report_arrival(&arrival);
-            } else if now().unix_ms() - listed.opened_at.unix_ms() > UNUSED_ARRIVAL_LIFETIME_MS
+            } else if has_elapsed(listed.opened_at, UNUSED_ARRIVAL_LIFETIME)
                 && !self.replicas.dir(listed.instance).exists()
                 && let Err(error) = self.abort_arrival(listed.id).await
             {

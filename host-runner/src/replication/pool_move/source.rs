@@ -18,11 +18,12 @@ use crate::state::registry::InstanceRecords;
 use crate::state::tasks::{TaskKey, TaskOutcome, TaskSpec};
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock::now;
+use crate::sys::steady_clock::has_elapsed;
 
 /// Delay before an unreachable destination is told again that a move has ended.
 const RELEASE_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// Age of a link after which an unreachable destination is no longer told.
-const LINK_LIFETIME_MS: i64 = 30 * 24 * 60 * 60 * 1000;
+const LINK_LIFETIME: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 impl ReplicationManager {
     /// Starts moving an instance to an arrival in another pool, and returns the task. Idempotent.
@@ -309,7 +310,7 @@ impl ReplicationManager {
         if let Ok(Some(link)) = self.load_link(arrival).await
             && let Err(error) = link.client.release_arrival(&RequestContext::generate()).await
             && !error.needs_user_action()
-            && now().unix_ms() - link.created_at.unix_ms() < LINK_LIFETIME_MS
+            && !has_elapsed(link.created_at, LINK_LIFETIME)
         {
             return Err(error.into());
         }

@@ -198,8 +198,11 @@ fn has_recent_activity(snapshots: &[HostSnapshot], local_plans: &[api::PlanExecu
             .iter()
             .any(|instance| instance.moving.is_some())
     };
-    let is_recent =
-        |plan: &api::PlanExecution| is_cooling_down(plan.begun_at.unix_ms().div_euclid(1000), now_s);
+    let is_recent = |plan: &api::PlanExecution| {
+        // A plan that began while a clock was ahead must not hold back the next one until that date.
+        let begun_s = plan.begun_at.unix_ms().div_euclid(1000);
+        is_cooling_down(begun_s.min(now_s), begun_s.max(now_s))
+    };
     let is_active = |plan: &api::PlanExecution| {
         matches!(
             plan.progress,

@@ -44,7 +44,7 @@ use super::{ApiState, quotas};
 use crate::cluster::view::{deduplicate_instances, place_instance};
 use crate::cluster::wake_on_lan;
 use crate::compute::error::InstanceError;
-use crate::sys::clock::now;
+use crate::sys::steady_clock::trusted_now;
 
 /// Instance endpoints that upgrade the connection, with their protocols.
 const UPGRADE_ENDPOINTS: [(&str, &str); 2] = [("console", CONSOLE_PROTOCOL), ("screen", SCREEN_PROTOCOL)];
@@ -179,7 +179,7 @@ impl PoolApi {
     fn authenticate(&self, headers: &HeaderMap) -> Result<Principal, ErrorResponse> {
         let secret = bearer_secret(headers)?;
         if let Some(user) = self.api.users.registry.find_by_secret(secret) {
-            if user.has_expired(now()) {
+            if user.has_expired(trusted_now()) {
                 let error =
                     ApiError::new(ErrorCode::NotAllowed, "your access has ended").with("why", "expired");
                 return Err(ErrorResponse::with_status(StatusCode::UNAUTHORIZED, error));
@@ -187,7 +187,7 @@ impl PoolApi {
             return Ok(Principal::User(user));
         }
         let tokens = self.api.instances.admission.facts.cluster_config()?.tokens;
-        Ok(Principal::Token(find_token(tokens, secret, now())?))
+        Ok(Principal::Token(find_token(tokens, secret, trusted_now())?))
     }
 
     /// Lists all hosts. A token that is restricted to groups sees only their IDs and names.

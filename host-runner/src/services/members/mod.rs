@@ -34,6 +34,7 @@ use crate::compute::manager::Precondition;
 use crate::state::db::{InstanceRecord, UnixUser};
 use crate::state::registry::InstanceRecords;
 use crate::sys::clock::now;
+use crate::sys::steady_clock::has_elapsed;
 
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(3);
 /// Number of passes between cleanups of orphaned members and, if no service is left, of deleted services.
@@ -44,7 +45,7 @@ const DRAIN_PERIOD: Duration = Duration::from_secs(10);
 /// repeated.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Minimum age of a member before it is removed because its service is unknown.
-const ORPHAN_AGE_MIN_MS: i64 = 120_000;
+const ORPHAN_AGE_MIN: Duration = Duration::from_secs(120);
 /// Minimum time between passes, however many requests arrive for a service that is scaled to zero.
 const ACTIVATION_DEBOUNCE: Duration = Duration::from_millis(200);
 /// How often demand is recorded for predictive autoscaling.
@@ -111,7 +112,9 @@ impl ServiceManager {
     /// Removes local members of unknown services. These remain after this host has left the peers that manage
     /// the services.
     async fn remove_orphans(&self, services: &[Service]) {
-        let orphaned = |records: &InstanceRecords| orphaned_members(records, services, now());
+        let is_old = |created_at| has_elapsed(created_at, ORPHAN_AGE_MIN);
+        let is_deleted = |service| self.registry.dropped_generation(service).is_some();
+        let orphaned = |records: &InstanceRecords| orphaned_members(records, services, is_old, is_deleted);
         for id in self.instances.registry.read(orphaned).await {
             tracing::info!(instance = %id, "removing a member whose service is unknown on this host");
             self.remove_member(id).await;
@@ -472,18 +475,19 @@ impl ServiceManager {
 }
 
 /// Returns the members of unknown services. Spares new members, which may have arrived before their service
-/// was gossiped, and stateful ones, which only a user may delete.
-fn orphaned_members(records: &InstanceRecords, services: &[Service], now: Timestamp) -> Vec<Uuid> {
-    let is_known = |id: &Uuid| services.iter().any(|service| service.id == *id);
-    let is_old = |record: &&InstanceRecord| now.unix_ms() - record.created_at.unix_ms() > ORPHAN_AGE_MIN_MS;
-    let has_unknown_service =
-        |record: &&InstanceRecord| record.spec.placement.service.is_some_and(|id| !is_known(&id));
-    let is_stateless = |record: &&InstanceRecord| !record.spec.placement.keeps_data;
-    let orphaned = records
-        .values()
-        .filter(is_old)
-        .filter(has_unknown_service)
-        .filter(is_stateless);
+/// was gossiped, and stateful ones unless a user has deleted their service.
+fn orphaned_members(
+    records: &InstanceRecords,
+    services: &[Service],
+    is_old: impl Fn(Timestamp) -> bool,
+    is_deleted: impl Fn(Uuid) -> bool,
+) -> Vec<Uuid> {
+    let is_unknown = |id: &Uuid| services.iter().all(|service| service.id != *id);
+    let orphaned = records.values().filter(|record| {
+        let service = record.spec.placement.service.filter(is_unknown);
+        service.is_some_and(|id| !record.spec.placement.keeps_data || is_deleted(id))
+            && is_old(record.created_at)
+    });
     orphaned.map(|record| record.id).collect()
 }
 
@@ -646,17 +650,23 @@ mod tests {
         let service = Service::new(Uuid::from_u128(9), 1, spec);
         let (mut member, plain) = (record(128, 1_000), record(128, 1_000));
         member.spec.placement.service = Some(service.id);
-        let (id, created_ms) = (member.id, member.created_at.unix_ms());
+        let id = member.id;
         let mut stateful = record(128, 1_000);
         (
             stateful.spec.placement.service,
             stateful.spec.placement.keeps_data,
         ) = (Some(service.id), true);
-        stateful.created_at = member.created_at;
         let records = InstanceRecords::from([(id, member), (plain.id, plain), (stateful.id, stateful)]);
-        let at = |ms: i64| Timestamp::from_unix_ms(created_ms + ms).unwrap();
-        assert!(orphaned_members(&records, &[], at(ORPHAN_AGE_MIN_MS)).is_empty());
-        assert_eq!(orphaned_members(&records, &[], at(ORPHAN_AGE_MIN_MS + 1)), [id]);
-        assert!(orphaned_members(&records, &[service], at(ORPHAN_AGE_MIN_MS + 1)).is_empty());
+        let orphaned = |services: &[Service], is_old: bool, is_deleted: bool| {
+            orphaned_members(&records, services, |_| is_old, |_| is_deleted)
+        };
+        assert!(orphaned(&[], false, true).is_empty());
+        assert_eq!(orphaned(&[], true, false), [id]);
+        assert_eq!(
+            orphaned(&[], true, true).len(),
+            2,
+            "a deleted service takes its stateful members along"
+        );
+        assert!(orphaned(&[service], true, true).is_empty());
     }
 }

@@ -34,7 +34,7 @@ const IMAGES_DIR: &str = "images";
 const INSTANCES_DIR: &str = "instances";
 const HEARTBEATS_DIR: &str = "alive";
 /// Time for which an unused image is retained, because another host may be about to use it.
-const UNUSED_IMAGE_RETENTION: Duration = Duration::from_secs(60 * 60);
+pub(super) const UNUSED_IMAGE_RETENTION: Duration = Duration::from_secs(60 * 60);
 const MAX_NAME_LENGTH: usize = 63;
 const WRITE_ACCESS_REMEDY: &str = "give the user that host-runner runs as write access to the directory";
 const FILE_SYSTEM_REMEDY: &str =

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use api::{CephHealth, Mib};
 use uuid::Uuid;
@@ -10,6 +10,7 @@ use uuid::Uuid;
 use super::{StorageConfig, StorageSpace, layout};
 use crate::storage::ceph::{self, CephPool, PoolStatus};
 use crate::storage::share::{MountFailure, MountPoint};
+use crate::sys::steady_clock::file_expiry_time;
 
 /// Each poll starts two Python programs, which is too costly for every round.
 pub const CEPH_POLL_INTERVAL: Duration = Duration::from_secs(20);
@@ -84,7 +85,12 @@ pub fn run(
             },
         };
     }
-    let result = layout::probe(&config.path, config.id, local_instances, SystemTime::now());
+    let result = layout::probe(
+        &config.path,
+        config.id,
+        local_instances,
+        file_expiry_time(layout::UNUSED_IMAGE_RETENTION),
+    );
     if let Some(heartbeat_host) = heartbeat_host.filter(|_| result.is_ok())
         && let Err(error) = layout::write_heartbeat(&config.path, heartbeat_host)
     {

@@ -29,6 +29,7 @@ use super::volume::{DiskBackend, LiveSnapshot, PinnedVolume, RunningGuest, Volum
 use crate::state::device_name::device_name;
 use crate::sys::fs::{FileError, file_error, remove_file_if_exists, rename, sync_dir};
 use crate::sys::sparse::ProgressCallback;
+use crate::sys::steady_clock::file_expiry_time;
 
 /// Stands for an image's current contents among the layers of a replica's checkpoint. It names no snapshot.
 pub const CURRENT_LAYER: &str = "layer-current.rbd";
@@ -316,7 +317,10 @@ impl Volume for RbdVolume {
         _on_progress: ProgressCallback<'_>,
     ) -> Result<bool, FileError> {
         // List first: a snapshot that a later owner has taken is then either not listed, or not ours to remove.
-        let (names, now) = (self.image()?.snapshots()?.into_keys(), SystemTime::now());
+        let (names, now) = (
+            self.image()?.snapshots()?.into_keys(),
+            file_expiry_time(READ_SNAPSHOT_AGE_MAX),
+        );
         for name in names.filter(|name| is_leftover(name, retained, now)) {
             self.consistent_image()?.remove_snapshot(&name)?;
         }

@@ -16,6 +16,7 @@ mod trust;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use api::client::RequestContext;
 use api::{
@@ -42,6 +43,7 @@ use crate::sys::fs::{FileError, create_private_dir, write_private};
 use crate::sys::packages::{search_path, upgrade_script};
 use crate::sys::power::request_action;
 use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::steady_clock::expiry_time;
 
 const FORMAT_VERSION: u32 = 1;
 /// After this time, a script counts as failed. It is not killed, which would leave packages half installed.
@@ -169,7 +171,13 @@ impl HostUpdater {
         let outcome = if current.is_preparing {
             Ok(TaskState::Running)
         } else {
-            evaluate(record, self.script.state(), &self.boot_id, now())
+            let longest_timeout = Duration::from_secs(SCRIPT_TIMEOUT_MINUTES.unsigned_abs() * 60);
+            evaluate(
+                record,
+                self.script.state(),
+                &self.boot_id,
+                expiry_time(longest_timeout),
+            )
         };
         let (state, error) = match outcome {
             Ok(state) => (state, None),
