@@ -4,7 +4,8 @@ use std::path::Path;
 
 use api::{
     BackupDestination, BackupJob, BackupJobSet, BackupJobSpec, BackupLocation, BackupRetention, DiskSpec,
-    InstanceSpec, Mib, PromoteReplica, RemoteTargetSpec, S3Bucket, Schedule, SetRemoteTarget, Timestamp,
+    InstanceSpec, Mib, PromoteReplica, RemoteTargetSpec, RestorePoint, S3Bucket, Schedule, SetRemoteTarget,
+    Timestamp,
 };
 use millpond::contract::{BackupAction, Command, InstanceRequest};
 use support::{ExecTarget, wait_until_async};
@@ -103,6 +104,15 @@ async fn remote_target_reaches_a_peer_with_its_secret_and_the_peer_deletes_it_fo
 mod long {
     use super::*;
 
+    async fn wait_for_restore_points(host: &AgentHost, count: usize) -> Vec<RestorePoint> {
+        let wait = wait_until_async("the restore points are listed", BOOT_TIMEOUT, async || {
+            let list = host.client.restore_points(&host.context).await.ok()?;
+            Some(list.points).filter(|points| points.len() == count)
+        });
+        wait.await
+            .unwrap_or_else(|err| panic!("{err}\n{}", host.agent.log()))
+    }
+
     #[tokio::test(flavor = "multi_thread")]
     async fn job_follows_a_migration_and_its_deletion_reaches_a_host_that_was_offline() {
         let (mut atlas, borea, id, _) = start_two_hosts_with_instance().await;
@@ -116,10 +126,19 @@ mod long {
             None,
             "borea has nothing to back up"
         );
-        wait_for_backup(&atlas, id, None).await;
+        let first = wait_for_backup(&atlas, id, None).await;
 
         migrate(&atlas, &borea, id).await;
-        wait_for_backup(&borea, id, None).await;
+        let points = wait_for_restore_points(&atlas, 2).await;
+        assert_eq!(
+            (points[0].taken_by, points[0].info.machine),
+            (borea.info().await.id, atlas.info().await.id),
+            "the new host continues in the repository of the old one"
+        );
+        wait_for_backup(&borea, id, Some(first)).await;
+        let status = (borea.client.backups(&borea.context).await).expect("status is returned");
+        let backup = &status.instances[0];
+        assert!(backup.added_mib.0 * 2 < backup.size_mib.0, "{backup:?}");
 
         atlas.agent.kill();
         let deleted = borea.client.delete_backup_job(&borea.context, job_id).await;
@@ -133,9 +152,10 @@ mod long {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn job_follows_a_failover() {
+    async fn job_and_restore_points_follow_a_failover() {
         let (atlas, borea, id, _) = start_two_hosts_with_instance().await;
         let dir = tempfile::tempdir().expect("temporary directory is created");
+        write_marker(&atlas, id, "saved").await;
         replicate(&atlas, &borea, id).await;
         let key = (atlas.client.recovery_key(&atlas.context).await).expect("recovery key is generated");
         let jobs = with_missed_run(daily_job(dir.path()), key.public);
@@ -143,12 +163,18 @@ mod long {
         merged.expect("job is stored");
         wait_for_backup(&atlas, id, None).await;
         wait_for_job_count(&borea, 1).await;
+        let before = wait_for_restore_points(&borea, 1).await.remove(0).info;
 
         disconnect(&atlas);
         let request = PromoteReplica::for_failover(true);
         let promoted = borea.client.promote_replica(&borea.context, id, request).await;
         promoted.unwrap_or_else(|err| panic!("{err:?}\n{}", borea.agent.log()));
-        wait_for_backup(&borea, id, None).await;
+        assert_eq!(wait_for_restore_points(&borea, 2).await[1].info, before);
+        let restored = restore_and_wait(&borea, &before, &BackupLocation::default(), Some("web-2")).await;
+        restored.expect("the failed host's backup is restored without the recovery key");
+        let restored_id = find_instance_id(&borea, "web-2").await;
+        borea.wait_until_ready(restored_id).await;
+        assert!(read_marker(&borea, restored_id).await.contains("saved"));
     }
 
     #[tokio::test(flavor = "multi_thread")]

@@ -320,6 +320,10 @@ impl Contract1Response for BackupJobSet {
     fn to_contract_1(_answer: &mut Value) {}
 }
 
+impl Contract1Response for crate::RestorePointList {
+    fn to_contract_1(_answer: &mut Value) {}
+}
+
 impl Contract1Response for crate::RestoreTest {
     fn to_contract_1(_answer: &mut Value) {}
 }

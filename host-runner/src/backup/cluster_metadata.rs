@@ -22,9 +22,8 @@ use super::restore::OpenRepository;
 use super::restore_queue::{PendingRestore, RestoreSource};
 use super::settings::TargetConfig;
 use super::target::{BackupTarget, CLUSTER_METADATA_FILE};
-use super::{BackupError, BackupManager, RETRY_DELAY, lock, recovery_key};
+use super::{BackupError, BackupManager, RETRY_DELAY, job_rules, lock, recovery_key};
 use crate::host::revision;
-use crate::state::registry::InstanceRecords;
 use crate::sys::clock::now;
 use crate::sys::state_file::{OnCorruption, StateFile};
 
@@ -188,6 +187,10 @@ impl BackupManager {
         repositories: &[OpenRepository],
         private_key: &str,
     ) -> Option<ClusterMetadata> {
+        let date = |metadata: &ClusterMetadata| {
+            let credible = job_rules::unless_in_future(Some(metadata.written_at), now());
+            (credible, metadata.written_at)
+        };
         let mut newest: Option<ClusterMetadata> = None;
         for opened in repositories {
             let encrypted = self.read_cluster_metadata(&opened.target).await.ok().flatten();
@@ -196,7 +199,7 @@ impl BackupManager {
             if let Some(metadata) = metadata
                 && newest
                     .as_ref()
-                    .is_none_or(|newest| newest.written_at < metadata.written_at)
+                    .is_none_or(|newest| date(newest) < date(&metadata))
             {
                 newest = Some(metadata);
             }
@@ -243,28 +246,23 @@ impl BackupManager {
     /// Fails if there are no backups, the recovery key does not open them, or another restore is in progress.
     pub async fn restore_all(&self, location: &BackupLocation) -> Result<RestoreAllResponse, BackupError> {
         let repositories = self.open_repositories(location).await?;
-        let mut newest: BTreeMap<Uuid, (BackupInfo, Option<RestoreSource>)> = BTreeMap::new();
-        let mut unreadable = None;
+        let (mut backups, mut unreadable) = (Vec::new(), None);
         for entry in &repositories {
-            let listed = match self.list_restorable(&entry.repository, &entry.owner).await {
-                Ok(listed) => listed,
-                Err(error) => {
-                    unreadable = Some(error);
-                    continue;
-                }
-            };
-            for backup in listed {
-                let known = newest.get(&backup.instance);
-                if known.is_none_or(|(known, _)| known.taken_at < backup.taken_at) {
-                    newest.insert(backup.instance, (backup, entry.source.clone()));
-                }
+            match self.list_restorable(&entry.repository).await {
+                Ok(listed) => backups.extend(listed.into_iter().map(|backup| (backup, entry))),
+                Err(error) => unreadable = Some(error),
             }
+        }
+        api::sort_backups(&mut backups, |(backup, _)| backup.order());
+        let mut newest: BTreeMap<Uuid, (BackupInfo, Option<RestoreSource>)> = BTreeMap::new();
+        for (backup, OpenRepository { owner, source, .. }) in backups {
+            (newest.entry(backup.instance))
+                .or_insert_with(|| (backup.to_api(owner.id, &owner.name), source.clone()));
         }
         if let Some(error) = unreadable.filter(|_| newest.is_empty()) {
             return Err(error);
         }
-        let local_ids = |records: &InstanceRecords| records.keys().copied().collect::<Vec<Uuid>>();
-        let local_ids = self.instances.registry.read(local_ids).await;
+        let local_ids = self.local_instances().await;
         newest.retain(|id, _| {
             !local_ids.contains(id)
                 && self.replication.replicas.get(*id).is_none()

@@ -43,6 +43,18 @@ pub enum BackupError {
     RunEnded,
     #[error("cannot restore backup {backup}: it was removed, or is unreadable; choose another one")]
     NoSuchBackup { backup: String },
+    #[error("restore point {backup} does not exist or was deleted")]
+    NoSuchRestorePoint { backup: String },
+    #[error("cannot delete restore point {backup}: it is pinned; unpin it first")]
+    Pinned { backup: String },
+    #[error(
+        "cannot open the backup: the pool lacks the password of {host}'s repository; enter the recovery key"
+    )]
+    NeedsRecoveryKey { host: String },
+    #[error(
+        "cannot delete the restore point: the pool lacks the password of {host}'s repository; update that host, or remove it from the pool and list its backups with the recovery key"
+    )]
+    UnmanagedRepository { host: String },
     /// The data does not fit on the chosen storage, or on any if none was chosen.
     #[error(
         "cannot restore to storage {storage}: needs {needed}, {free} usable; free some space or choose another storage"
@@ -181,6 +193,11 @@ impl BackupError {
         }
     }
 
+    /// Returns whether another restic process has locked the repository.
+    pub(super) fn is_locked(&self) -> bool {
+        matches!(self, Self::Restic { reason } if reason.contains("already locked"))
+    }
+
     /// Returns the error for a backup interval that is out of range.
     pub fn invalid_interval() -> Self {
         Self::InvalidField {
@@ -217,6 +234,9 @@ impl BackupError {
             Self::File(error) => error.to_api(),
             Self::RestoreInProgress => {
                 ApiError::new(ErrorCode::WrongState, message).with("action", "restore")
+            }
+            Self::Migrating { .. } => {
+                ApiError::new(ErrorCode::BackupFailed, message).with("why", "migrating")
             }
             Self::Cancelled => ApiError::new(ErrorCode::Cancelled, message),
             Self::BlockingTask(_) => ApiError::new(ErrorCode::Internal, message),

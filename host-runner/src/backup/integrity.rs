@@ -155,6 +155,11 @@ impl BackupManager {
                 *lock(&self.last_check) = Some(LastCheck::Finished(Instant::now()));
                 outcome == CheckOutcome::Repaired
             }
+            // Another host is writing a backup. The check stays due, or counts as failed again.
+            Err(error) if error.is_locked() && attempts == 0 => {
+                *lock(&self.last_check) = None;
+                false
+            }
             Err(error) => {
                 self.record_failure(attempts, &error);
                 false
@@ -164,7 +169,7 @@ impl BackupManager {
 
     async fn check(&self, setup: &BackupSetup, is_full: bool) -> Result<CheckOutcome, BackupError> {
         self.ensure_repository_exists(&setup.target).await?;
-        setup.repository.unlock().await?;
+        self.unlock_own(setup).await?;
         let subset = if is_full {
             DataSubset::ALL
         } else {
@@ -276,14 +281,16 @@ impl BackupManager {
         if !integrity.needs_assessment || self.is_waiting_to_retry() {
             return;
         }
-        if let Err(error) = self.assess(setup, &integrity).await {
+        if let Err(error) = self.assess(setup, &integrity).await
+            && !error.is_locked()
+        {
             self.record_failure(self.failed_check_attempts(), &error);
         }
     }
 
     async fn assess(&self, setup: &BackupSetup, previous: &IntegrityState) -> Result<(), BackupError> {
         let repository = &setup.repository;
-        repository.unlock().await?;
+        self.unlock_own(setup).await?;
         let mut damaged = Vec::new();
         if repository.check_integrity(None).await?.is_some() {
             for backup in repository.list(&self.owner()).await? {
@@ -299,9 +306,8 @@ impl BackupManager {
             (confirmed, damaged) = damaged
                 .into_iter()
                 .partition(|backup| previous.damaged_backups().contains(backup));
-            for backup in &confirmed {
-                repository.forget_backup(&backup.backup).await?;
-            }
+            let ids: Vec<String> = confirmed.into_iter().map(|backup| backup.backup).collect();
+            repository.forget(&ids).await?;
         }
         self.update_if_same_target(setup, |settings| {
             let integrity = &mut settings.integrity;

@@ -164,6 +164,11 @@ fn was_scheduled(job: &BackupJob, start: Timestamp, now: Timestamp) -> bool {
     !job.spec.is_paused && (start > job.scheduled_since || is_from_future)
 }
 
+/// Discards a time that was read from a clock far ahead, which says nothing about the age of what it dates.
+pub fn unless_in_future(time: Option<Timestamp>, now: Timestamp) -> Option<Timestamp> {
+    time.filter(|time| time.unix_ms() - now.unix_ms() <= CLOCK_SKEW_MAX_MS)
+}
+
 /// Returns the scheduled run that is open. Only the latest start time counts, so missed runs are caught up once.
 pub fn scheduled_run(job: &BackupJob, now: Timestamp) -> Option<RunKey> {
     let scheduled_at = job.spec.schedule.previous_at(now)?;
@@ -331,5 +336,39 @@ mod tests {
             choose_target(&jobs, Some(&second), |_| true),
             Some(TargetConfig::from_job(&jobs[1]))
         );
+    }
+
+    #[test]
+    fn job_beyond_the_limit_is_refused_while_the_others_can_be_edited() {
+        let jobs = (0..).take(BACKUP_JOBS_MAX).map(|id| job(id, "/a")).collect();
+        let mut set = BackupJobSet {
+            jobs,
+            ..BackupJobSet::default()
+        };
+        let save = |set: &BackupJobSet, id| {
+            let BackupJob {
+                id,
+                spec,
+                recovery_key,
+                ..
+            } = job(id, "/a");
+            edit(set, id, SetBackupJob { spec, recovery_key }, hour(2))
+        };
+        assert!(matches!(save(&set, 99), Err(BackupError::TooManyJobs)) && save(&set, 0).is_ok());
+        set.jobs.pop();
+        assert!(save(&set, 99).is_ok());
+    }
+
+    #[test]
+    fn largest_set_of_jobs_fits_into_one_request() {
+        let mut full = job(1, "/a");
+        full.spec.selection = Some(api::BackupSelection {
+            instances: vec![Uuid::nil(); api::BACKUP_SELECTION_MAX],
+            groups: vec!["g".repeat(63); api::BACKUP_SELECTION_MAX],
+        });
+        let mut set = BackupJobSet::default();
+        set.deleted = vec![set.deletion(Uuid::nil(), hour(1)); 1_000];
+        set.jobs = vec![full; BACKUP_JOBS_MAX];
+        assert!(serde_json::to_vec(&set).unwrap().len() < api::CHUNK_BYTES_MAX);
     }
 }

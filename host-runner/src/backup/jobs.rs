@@ -3,13 +3,11 @@
 //! Every host stores all jobs and backs up the selected instances that it has at the time. There is no
 //! coordinator, so a job needs no quorum and follows its instances through migration and failover.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use api::client::RequestContext;
-use api::{
-    ApiError, BackupJob, BackupJobSet, BackupJobStatus, BackupRun, ClusterConfig, DeletedBackupJob,
-    SetBackupJob,
-};
+use api::{ApiError, BackupJob, BackupJobSet, BackupJobStatus, BackupRun, ClusterConfig, SetBackupJob};
 use futures::future::join_all;
 use rand::seq::SliceRandom as _;
 use tokio_util::sync::CancellationToken;
@@ -39,9 +37,8 @@ impl BackupManager {
     }
 
     /// Returns this host's part of a job's runs, newest first.
-    pub fn runs(&self, job: Uuid) -> Vec<BackupRun> {
-        self.run_store
-            .read(|history| history.of_job(job).into_iter().cloned().collect())
+    pub async fn runs(&self, job: Uuid) -> Vec<BackupRun> {
+        self.runs_of(job, &self.local_instances().await)
     }
 
     /// Creates or changes a job.
@@ -81,12 +78,9 @@ impl BackupManager {
         Ok(())
     }
 
-    /// Deletes a job, including one that has not reached this host yet. Its backups are kept.
+    /// Deletes a job, including one that has not reached this host yet. Its backups expire by the pool's rule.
     pub async fn delete_job(&self, id: Uuid) -> Result<(), BackupError> {
-        let deleted = vec![DeletedBackupJob {
-            id,
-            deleted_at: now(),
-        }];
+        let deleted = vec![self.jobs().deletion(id, now())];
         self.merge_jobs(BackupJobSet {
             deleted,
             ..BackupJobSet::default()
@@ -123,6 +117,7 @@ impl BackupManager {
         let Ok(pool) = self.host_info.cluster_config() else {
             return;
         };
+        self.follow_pool_with_catalog(&pool);
         let is_alone = pool.is_alone(self.replication.host_id());
         if let Err(error) = self.targets.follow_pool(pool.id, is_alone) {
             tracing::warn!(%error, "cannot record the pool of the backup targets");
@@ -166,16 +161,14 @@ impl BackupManager {
         jobs
     }
 
-    pub(super) fn job_statuses(&self) -> Vec<BackupJobStatus> {
+    pub(super) fn job_statuses(&self, instances: &BTreeSet<Uuid>) -> Vec<BackupJobStatus> {
         let status = |job: BackupJob| BackupJobStatus {
             next_run_at: job
                 .spec
                 .schedule
                 .next_after(now())
                 .filter(|_| !job.spec.is_paused),
-            last_run: self
-                .run_store
-                .read(|history| history.of_job(job.id).into_iter().next().cloned()),
+            last_run: self.runs_of(job.id, instances).into_iter().next(),
             restore_tests: self.job_restore_tests(&job),
             problem: self.target_problem(&job),
             offsite: self.offsite_status(job.id),
@@ -272,15 +265,16 @@ impl BackupManager {
             .collect()
     }
 
-    /// Merges the remote targets and the jobs of those peers that respond.
+    /// Merges the remote targets, the jobs and the catalogs of those peers that respond.
     pub(super) async fn fetch_jobs(&self, peers: Vec<Uuid>) {
-        let requests = peers.into_iter().map(|peer| async move {
+        let requests = peers.iter().map(|&peer| async move {
             // The targets go first, because the jobs refer to them.
             Box::pin(self.gossip_targets(peer)).await;
             let client = self.replication.client(peer).ok()?;
             client.backup_jobs(&RequestContext::generate()).await.ok()
         });
-        for jobs in join_all(requests).await.into_iter().flatten() {
+        let (fetched, ()) = tokio::join!(join_all(requests), Box::pin(self.fetch_catalogs(&peers)));
+        for jobs in fetched.into_iter().flatten() {
             if let Err(error) = self.store_jobs(jobs).await {
                 tracing::warn!(
                     error = &error as &dyn std::error::Error,

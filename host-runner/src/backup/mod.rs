@@ -7,6 +7,7 @@
 //!                              damaged/        files quarantined by a repair
 //! STATE/backups.json                           configuration, password and per-instance state
 //!       backups-spare.json                     spare copy of the password and the configuration
+//!       backups-catalog.json                   the restore points and passwords of the pool's repositories
 //!       backups-jobs.json                      the pool's backup jobs
 //!       backups-runs.json                      this host's part of their runs
 //!       backups-targets.json                   the pool's S3 and SFTP targets, and its off-site copies
@@ -15,18 +16,21 @@
 //!       backups-appliance/                     the cached image of the VM that reads them
 //! ```
 //!
-//! Each host has its own repository and password, so a compromised host cannot read the backups of the
-//! others. restic is given only immutable disk layers, so it reads and stores new layers and skips the rest.
+//! Each host has its own repository, and an instance's backups stay in the one where they began. The [`catalog`] lists
+//! them all. restic is given only immutable disk layers, so it reads and stores new layers and skips the rest.
 //! A restore unpacks a backup into a [replica](crate::replication) and promotes it.
 
 mod browse;
+mod catalog;
 mod ceph_placement;
 mod cluster_metadata;
 mod diagnostics;
 mod error;
 mod group_firewall;
+mod history;
 mod hosted;
 mod hosted_copy;
+mod instance_status;
 mod integrity;
 mod integrity_state;
 mod job_registry;
@@ -45,8 +49,10 @@ mod restic_process;
 mod restore;
 mod restore_queue;
 mod restore_test;
+mod retention;
 mod run_history;
 mod scratch;
+mod sequence;
 mod settings;
 mod settings_file;
 mod target;
@@ -55,7 +61,7 @@ mod unpack;
 mod validation;
 mod worker;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
@@ -66,17 +72,19 @@ use std::time::{Duration, Instant};
 
 use api::{
     ApiError, BackupConfig, BackupDestination, BackupInfo, BackupJob, BackupLocation, BackupProgress,
-    BackupRetention, BackupStatus, InstanceBackup, Problem, RecoveryKey, RestoreRequest, Timestamp,
+    BackupStatus, Problem, RecoveryKey, RestoreRequest, Timestamp,
 };
 use tokio::sync::Notify;
 use uuid::Uuid;
 
 pub use self::browse::{BackupBrowser, BrowseError};
+pub use self::catalog::CatalogChanges;
 pub use self::error::BackupError;
 pub use self::hosted::HostedRepositoryError;
 pub use self::proxy::{QUARANTINE_QUERY, READ_TOKEN_HEADER};
 pub use self::rest_protocol::{LIST_MEDIA_TYPE, ResticResource, parse_range};
 
+use self::catalog::BackupCatalog;
 use self::cluster_metadata::TemplateStore;
 use self::hosted::HostedRepositories;
 use self::integrity::LastCheck;
@@ -85,7 +93,7 @@ use self::job_registry::JobRegistry;
 use self::job_rules::Schedules;
 use self::offsite::OffsiteCopies;
 use self::remote::{RemoteFolder, TargetRegistry};
-use self::restic::{RepositoryLocation, ResticRepository, RetentionOwner};
+use self::restic::{RepositoryLocation, ResticRepository, StoredBackup};
 use self::restore::OpenRepository;
 use self::restore_test::RestoreTests;
 use self::run_history::RunStore;
@@ -131,6 +139,7 @@ pub struct BackupManager {
     pub hosted: HostedRepositories,
     templates: TemplateStore,
     job_registry: JobRegistry,
+    catalog: BackupCatalog,
     targets: Arc<TargetRegistry>,
     offsite: OffsiteCopies,
     run_store: RunStore,
@@ -201,6 +210,7 @@ impl BackupManager {
             hosted: HostedRepositories::open(state_dir),
             templates: TemplateStore::open(state_dir),
             job_registry: JobRegistry::open(state_dir),
+            catalog: BackupCatalog::open(state_dir),
             targets: Arc::new(TargetRegistry::open(state_dir)),
             offsite: OffsiteCopies::open(state_dir),
             run_store: RunStore::open(state_dir),
@@ -259,45 +269,22 @@ impl BackupManager {
 
     /// Returns the backup status of the host and of each instance.
     pub async fn status(&self) -> BackupStatus {
-        let has_disks = |record: &&InstanceRecord| !record.spec.disks.is_empty() && !record.intent.deleting;
+        let has_disks = |record: &InstanceRecord| !record.spec.disks.is_empty() && !record.intent.deleting;
         let settings = lock(&self.settings).clone();
         let (schedules, target) = (self.schedules(), settings.target_config());
         // A job that targets this host counts too, so that the instances here are reported as left out.
         let has_schedules = schedules.config.is_some() || !self.jobs().jobs.is_empty();
         let deadlines = job_deadlines(&schedules);
-        let instance_status = |record: &InstanceRecord| {
-            let state = settings.instances.get(&record.id).cloned().unwrap_or_default();
-            let (is_excluded, taken_at) = (!schedules.covers(record), state.last_taken_at());
-            let is_host_job_late = schedules.config.as_ref().is_some_and(|config| {
-                let last = taken_at.unwrap_or(settings.enabled_at.max(record.created_at));
-                schedules.host_job_selects(record) && settings::is_overdue(last, config.every_hours)
-            });
-            let is_job_late = deadlines.iter().any(|&(job, deadline)| {
-                job_rules::selects(job, record) && taken_at.unwrap_or(record.created_at) < deadline
-            });
-            let is_waiting = state.is_due || taken_at.is_none();
-            let postponed = migration_conflict(record).filter(|_| is_waiting);
-            let problem = postponed.map(|error| error.to_api()).or(state.last_error);
-            InstanceBackup {
-                instance: record.id,
-                name: record.spec.name.clone(),
-                taken_at,
-                added_mib: state.added,
-                size_mib: state.size,
-                is_late: is_host_job_late || is_job_late,
-                is_left_out: is_excluded,
-                problem: problem.filter(|_| !is_excluded),
-                restore_test: Some(self.restore_test_status(record)),
-            }
+        let instance_status = |record| self.instance_status(record, &settings, &schedules, &deadlines);
+        let list = |records: &InstanceRecords| -> Vec<InstanceRecord> {
+            let listed = records
+                .values()
+                .filter(|record| has_schedules && has_disks(record));
+            listed.cloned().collect()
         };
-        let registry = &self.instances.registry;
-        let instances =
-            registry.read(|records| records.values().filter(has_disks).map(instance_status).collect());
-        let instances = if has_schedules {
-            instances.await
-        } else {
-            Vec::new()
-        };
+        let records = self.instances.registry.read(list).await;
+        let instances = records.iter().map(instance_status).collect();
+        let jobs = Some(self.job_statuses(&self.local_instances().await));
         let restore = settings.restore_queue.iter().find(|pending| pending.is_active());
         let restore = restore.map(|pending| BackupProgress {
             name: pending.name.clone(),
@@ -314,7 +301,7 @@ impl BackupManager {
                 .err()
                 .map(|error| error.to_api()),
             keep: settings.config,
-            jobs: Some(self.job_statuses()),
+            jobs,
             remote_targets: Some(self.targets.list().targets),
             target: target.map(|target| target.destination),
             work: restore.or_else(|| lock(&self.backup_progress).clone()),
@@ -343,11 +330,11 @@ impl BackupManager {
         let destination = settings.target_config().map(|target| target.destination);
         let Some(destination) = destination.or_else(|| Some(schedules.jobs.first()?.spec.target.clone()))
         else {
-            return Vec::new();
+            return self.unattended_damage();
         };
         let deadlines = job_deadlines(&schedules);
         let is_late = |(id, state): &(&Uuid, &InstanceBackupState)| {
-            let taken_at = state.last_taken_at();
+            let taken_at = job_rules::unless_in_future(state.last_taken_at(), now());
             let is_host_job_late = schedules.config.as_ref().is_some_and(|config| {
                 settings::is_overdue(taken_at.unwrap_or(settings.enabled_at), config.every_hours)
             });
@@ -377,6 +364,7 @@ impl BackupManager {
             .into_iter()
             .chain(late)
             .chain(prune_problem)
+            .chain(self.unattended_damage())
             .chain(self.offsite_problems())
             .collect()
     }
@@ -487,7 +475,7 @@ impl BackupManager {
         Ok(vec![(PASSWORD_FILE, encrypted), (OWNER_FILE, owner)])
     }
 
-    /// Removes the host's own backup settings. Existing backups are kept.
+    /// Removes the host's own backup settings. Their backups expire as those of a deleted job.
     pub async fn disable(&self) -> Result<(), BackupError> {
         let _target_guard = self.target_lock.lock().await;
         let jobs = self.local_jobs();
@@ -506,6 +494,7 @@ impl BackupManager {
     fn cancel_retry_delays(&self) {
         lock(&self.backup_failed_at).clear();
         self.cancel_target_retry_delay();
+        self.catalog.cancel_delays();
         self.wake_backups.notify_one();
         self.retry_failed_copies();
     }
@@ -681,38 +670,68 @@ impl BackupManager {
             .unwrap_or_else(|| destination.folder.clone())
     }
 
-    /// Lists the backups at a location, newest first. An unreadable repository does not hide the others.
+    /// Lists the backups at a location, newest first. An unreadable repository does not hide the others. The default
+    /// location has this host's repository, and the backups that its instances have in any other.
     ///
     /// # Errors
     /// Fails if the location has no repository that the recovery key opens.
     pub async fn list_backups(&self, location: &BackupLocation) -> Result<Vec<BackupInfo>, BackupError> {
-        let (mut backups, mut unreadable) = (Vec::new(), None);
+        let destination = location_destination(location);
+        let mut backups = match destination {
+            Some(_) => Vec::new(),
+            None => self.backups_of_local_instances().await,
+        };
+        let opened = match self.open_repositories(location).await {
+            Err(BackupError::NoBackups) if !backups.is_empty() => Vec::new(),
+            opened => opened?,
+        };
+        let (mut unreadable, mut is_any_readable) = (None, false);
         for OpenRepository {
             owner, repository, ..
-        } in self.open_repositories(location).await?
+        } in opened
         {
-            match self.list_restorable(&repository, &owner).await {
-                Ok(listed) => backups.extend(listed),
-                Err(error) => unreadable = Some(error),
+            let listed = match self.list_restorable(&repository).await {
+                Ok(listed) => listed,
+                Err(error) => {
+                    unreadable = Some(error);
+                    continue;
+                }
+            };
+            is_any_readable |= !listed.is_empty();
+            if let Some(destination) = destination.clone() {
+                self.adopt_repository(
+                    (owner.id, &owner.name),
+                    destination,
+                    &repository.password,
+                    &listed,
+                );
             }
+            let ids: BTreeSet<&String> = listed.iter().map(|backup| &backup.id).collect();
+            backups.retain(|(backup, ..)| !ids.contains(&backup.id));
+            backups.extend(
+                listed
+                    .into_iter()
+                    .map(|backup| (backup, owner.id, owner.name.clone())),
+            );
         }
-        if let Some(error) = unreadable.filter(|_| backups.is_empty()) {
+        if let Some(error) = unreadable.filter(|_| !is_any_readable) {
             return Err(error);
         }
-        backups.sort_by_key(|backup: &BackupInfo| std::cmp::Reverse(backup.taken_at.unix_ms()));
-        Ok(backups)
+        api::sort_backups(&mut backups, |(backup, ..)| backup.order());
+        Ok(backups
+            .iter()
+            .map(|(backup, owner, name)| backup.to_api(*owner, name))
+            .collect())
     }
 
-    /// Lists the backups in a repository, except those known to be damaged.
-    async fn list_restorable(
-        &self,
-        repository: &ResticRepository,
-        owner: &RepositoryOwner,
-    ) -> Result<Vec<BackupInfo>, BackupError> {
-        let mut backups = repository.list(owner).await?;
+    /// Lists the backups in a repository, newest first, except those that are known to be damaged or were deleted.
+    async fn list_restorable(&self, repository: &ResticRepository) -> Result<Vec<StoredBackup>, BackupError> {
+        let mut backups = repository.stored_backups().await?;
+        let host = self.replication.host_id();
+        backups.retain(|backup| !self.catalog.is_unrestorable(backup, host));
         let settings = lock(&self.settings);
         let damaged = settings.integrity.damaged_backups();
-        backups.retain(|backup| damaged.iter().all(|damaged| damaged.backup != backup.backup));
+        backups.retain(|backup| damaged.iter().all(|damaged| damaged.backup != backup.id));
         Ok(backups)
     }
 
@@ -759,19 +778,14 @@ impl BackupSetup {
     fn is_target_of(&self, job: &BackupJob) -> bool {
         job.spec.target == self.target_config.destination
     }
+}
 
-    /// Returns the policies that apply in this repository. Paused and deleted jobs have none, so their backups stay.
-    fn retention_policies(&self) -> BTreeMap<RetentionOwner, BackupRetention> {
-        let Schedules { config, jobs } = &self.schedules;
-        let jobs = jobs
-            .iter()
-            .filter(|job| !job.spec.is_paused && self.is_target_of(job));
-        let of_jobs = jobs.map(|job| (RetentionOwner::Job(job.id), job.spec.retention));
-        let of_host = config
-            .iter()
-            .map(|config| (RetentionOwner::HostJob, config.retention()));
-        of_jobs.chain(of_host).collect()
-    }
+/// Returns the target that a location names, or `None` for the default location.
+fn location_destination(location: &BackupLocation) -> Option<BackupDestination> {
+    (location.folder.is_some() || location.machine.is_some()).then(|| BackupDestination {
+        folder: location.folder.clone().unwrap_or_default(),
+        machine: location.machine,
+    })
 }
 
 /// Pairs each job with the time before which an instance's last backup is overdue.

@@ -139,6 +139,12 @@ impl RemoteRepository {
             .await
     }
 
+    /// Returns whether the target host lets this host change the repository, by removing a lock that does not exist.
+    pub async fn is_writable(&self) -> bool {
+        let path = format!("locks/{}", "0".repeat(64));
+        self.request(Method::DELETE, &path, |_| {}).await.is_ok()
+    }
+
     async fn request(
         &self,
         method: Method,

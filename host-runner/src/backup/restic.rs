@@ -1,11 +1,10 @@
-//! Wrapper around the restic command line: backup, listing, integrity checks and retention.
+//! Wrapper around the restic command line: backup, listing, integrity checks and pruning.
 //!
 //! restic reports progress as one JSON message per line. Source: restic's manual, "Scripting".
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use api::{BackupInfo, BackupRetention, Mib, Timestamp};
+use api::{BackupInfo, Mib, Timestamp};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::process::Command;
@@ -16,6 +15,7 @@ use super::diagnostics::{RepositoryFileKind, ResticDiagnostics, indicates_damage
 use super::proxy::RemoteRepository;
 use super::remote::RemoteFolder;
 use super::restic_process::{RepositoryAccess, ResticProcess};
+use super::sequence;
 use super::target::RepositoryOwner;
 
 const PROGRAM: &str = "restic";
@@ -31,15 +31,22 @@ const NAME_TAG_PREFIX: &str = "name:";
 const VM_TAG_PREFIX: &str = "vm:";
 const JOB_TAG_PREFIX: &str = "job:";
 const MANUAL_TAG: &str = "manual";
+const EPOCH_TAG_PREFIX: &str = "epoch:";
+const SEQUENCE_TAG_PREFIX: &str = "sequence:";
+const HOST_TAG_PREFIX: &str = "host:";
+const SIZE_TAG_PREFIX: &str = "mib:";
+/// Number of backups that one `restic forget` removes, which bounds its command line.
+const FORGET_BATCH: usize = 500;
 
 /// Whose retention policy may prune a backup.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum RetentionOwner {
     /// The host's own settings.
     HostJob,
     /// A job of the pool.
     Job(Uuid),
-    /// No policy applies.
+    /// Only the expiry rule applies.
     Manual,
 }
 
@@ -89,6 +96,7 @@ pub struct BackupRequest<'a> {
     pub instance: Uuid,
     pub name: &'a str,
     pub hostname: &'a str,
+    pub stamp: BackupStamp,
     pub dirs: &'a [PathBuf],
     /// Read every file instead of trusting the previous backup, which may be damaged.
     pub is_full_read: bool,
@@ -115,14 +123,64 @@ pub struct BackupFile {
     node_type: String,
 }
 
+/// What a backup's tags record since restore points are ordered without the clock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupStamp {
+    /// The instance's ownership epoch.
+    pub epoch: u32,
+    pub sequence: u64,
+    /// The host that made the backup.
+    pub host: Uuid,
+    /// The space that a restore needs.
+    pub size: Mib,
+}
+
 /// A backup that an agent made.
-#[derive(Debug)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredBackup {
     pub id: String,
+    /// The ID of the backup that this one is an off-site copy of.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub original: Option<String>,
     pub owner: RetentionOwner,
     pub instance: Uuid,
-    /// A copy has the time of its original, but another ID.
+    pub name: String,
+    /// A copy has the time of its original.
     pub taken_at: Timestamp,
+    /// `None` if an older agent made the backup.
+    pub stamp: Option<BackupStamp>,
+}
+
+impl StoredBackup {
+    /// Returns the ID that a backup and its copies have in common.
+    pub fn identity(&self) -> &str {
+        self.original.as_ref().unwrap_or(&self.id)
+    }
+
+    pub fn sequence(&self) -> u64 {
+        (self.stamp).map_or_else(|| sequence::next(0, self.taken_at), |stamp| stamp.sequence)
+    }
+
+    /// Returns the key for [`api::sort_backups`].
+    pub fn order(&self) -> (Uuid, Option<u32>, u64) {
+        (
+            self.instance,
+            self.stamp.map(|stamp| stamp.epoch),
+            self.sequence(),
+        )
+    }
+
+    /// Describes the backup as one in the repository of `host`.
+    pub fn to_api(&self, host: Uuid, host_name: &str) -> BackupInfo {
+        BackupInfo {
+            backup: self.id.clone(),
+            machine: host,
+            machine_name: host_name.to_owned(),
+            instance: self.instance,
+            name: self.name.clone(),
+            taken_at: self.taken_at,
+        }
+    }
 }
 
 /// The output of `restic cat config`.
@@ -135,6 +193,7 @@ struct RepositoryConfig {
 #[derive(Debug, Deserialize)]
 struct ResticSnapshot {
     id: String,
+    original: Option<String>,
     time: Timestamp,
     #[serde(default)]
     tags: Vec<String>,
@@ -143,6 +202,15 @@ struct ResticSnapshot {
 impl ResticSnapshot {
     fn tag(&self, prefix: &str) -> Option<&str> {
         self.tags.iter().find_map(|tag| tag.strip_prefix(prefix))
+    }
+
+    fn stamp(&self) -> Option<BackupStamp> {
+        Some(BackupStamp {
+            epoch: self.tag(EPOCH_TAG_PREFIX)?.parse().ok()?,
+            sequence: self.tag(SEQUENCE_TAG_PREFIX)?.parse().ok()?,
+            host: self.tag(HOST_TAG_PREFIX)?.parse().ok()?,
+            size: Mib(self.tag(SIZE_TAG_PREFIX)?.parse().ok()?),
+        })
     }
 
     /// Returns the owner and the instance, or `None` if no agent made this snapshot.
@@ -292,15 +360,35 @@ impl ResticRepository {
         self.run(&["unlock"], |_| {}).await
     }
 
+    /// Lists the IDs of the locks. A running restic replaces its lock every five minutes.
+    pub async fn lock_ids(&self) -> Result<Vec<String>, BackupError> {
+        let mut ids = self.list_ids("locks").await?;
+        ids.sort();
+        Ok(ids)
+    }
+
+    /// Removes all locks, whatever their date and host.
+    pub async fn remove_all_locks(&self) -> Result<(), BackupError> {
+        self.run(&["unlock", "--remove-all"], |_| {}).await
+    }
+
     /// Creates a backup, reporting progress in percent. Returns the amount of new data.
     pub async fn back_up(
         &self,
         request: &BackupRequest<'_>,
         on_progress: impl Fn(u8),
     ) -> Result<Mib, BackupError> {
-        self.unlock().await?;
+        let BackupStamp {
+            epoch,
+            sequence,
+            host,
+            size: Mib(size),
+        } = request.stamp;
         let (tags, name) = (
-            request.owner.tags(request.instance),
+            format!(
+                "{},{EPOCH_TAG_PREFIX}{epoch},{SEQUENCE_TAG_PREFIX}{sequence},{HOST_TAG_PREFIX}{host},{SIZE_TAG_PREFIX}{size}",
+                request.owner.tags(request.instance)
+            ),
             format!("{NAME_TAG_PREFIX}{}", request.name),
         );
         // Staging hard-links the files for each backup, which changes their ctime but not their content.
@@ -334,37 +422,33 @@ impl ResticRepository {
         Ok(added)
     }
 
-    async fn snapshots(&self) -> Result<Vec<ResticSnapshot>, BackupError> {
-        self.run_json(&["snapshots", "--json", "--no-lock"]).await
-    }
-
-    /// Lists the backups with the owners of their retention.
+    /// Lists the backups, newest first.
     pub async fn stored_backups(&self) -> Result<Vec<StoredBackup>, BackupError> {
-        let backups = self.snapshots().await?.into_iter().filter_map(|snapshot| {
+        let snapshots: Vec<ResticSnapshot> = self.run_json(&["snapshots", "--json", "--no-lock"]).await?;
+        let backups = snapshots.into_iter().filter_map(|snapshot| {
             let (owner, instance) = snapshot.origin()?;
             Some(StoredBackup {
-                id: snapshot.id,
                 owner,
                 instance,
+                name: snapshot.tag(NAME_TAG_PREFIX)?.to_owned(),
                 taken_at: snapshot.time,
+                stamp: snapshot.stamp(),
+                id: snapshot.id,
+                original: snapshot.original,
             })
         });
-        Ok(backups.collect())
+        let mut backups = backups.collect();
+        api::sort_backups(&mut backups, StoredBackup::order);
+        Ok(backups)
     }
 
     /// Lists all backups in the repository, attributing them to `owner`.
     pub async fn list(&self, owner: &RepositoryOwner) -> Result<Vec<BackupInfo>, BackupError> {
-        let backups = self.snapshots().await?.into_iter().filter_map(|snapshot| {
-            Some(BackupInfo {
-                machine: owner.id,
-                machine_name: owner.name.clone(),
-                instance: snapshot.origin()?.1,
-                name: snapshot.tag(NAME_TAG_PREFIX)?.to_owned(),
-                taken_at: snapshot.time,
-                backup: snapshot.id,
-            })
-        });
-        Ok(backups.collect())
+        let backups = self.stored_backups().await?;
+        Ok(backups
+            .iter()
+            .map(|backup| backup.to_api(owner.id, &owner.name))
+            .collect())
     }
 
     /// Lists the regular files in a backup. Reads take no lock, because the share may be read-only.
@@ -412,6 +496,10 @@ impl ResticRepository {
             RepositoryFileKind::Pack => "packs",
             RepositoryFileKind::Snapshot => "snapshots",
         };
+        self.list_ids(kind).await
+    }
+
+    async fn list_ids(&self, kind: &str) -> Result<Vec<String>, BackupError> {
         let mut ids = Vec::new();
         let on_line = |line: &str| ids.extend(check_id(line).ok().map(str::to_owned));
         self.run(&["list", "--no-lock", kind], on_line).await?;
@@ -439,43 +527,20 @@ impl ResticRepository {
         }
     }
 
-    /// Removes one backup. The next prune frees its data.
-    pub async fn forget_backup(&self, backup: &str) -> Result<(), BackupError> {
-        self.run(&["forget", check_id(backup)?], |_| {}).await
-    }
-
-    /// Applies each retention policy to the backups of its owner, and prunes. An owner's latest backup of each
-    /// instance is always kept, even if the instance was deleted.
-    pub async fn apply_retention(
-        &self,
-        policies: &BTreeMap<RetentionOwner, BackupRetention>,
-    ) -> Result<(), BackupError> {
-        let origins: BTreeSet<(RetentionOwner, Uuid)> = self
-            .snapshots()
-            .await?
-            .iter()
-            .filter_map(ResticSnapshot::origin)
-            .collect();
-        for (owner, instance) in origins {
-            let Some(policy) = policies.get(&owner) else {
-                continue;
-            };
-            let [daily, weekly, monthly] =
-                [policy.daily, policy.weekly, policy.monthly].map(|count| count.to_string());
-            let tag = owner.tags(instance);
-            // Treat all backups of the instance as one group, regardless of its name and disk paths.
-            let mut arguments = vec!["forget", "--tag", &tag, "--group-by", "", "--keep-last", "1"];
-            for (option, count) in [
-                ("--keep-daily", &daily),
-                ("--keep-weekly", &weekly),
-                ("--keep-monthly", &monthly),
-            ] {
-                if count != "0" {
-                    arguments.extend([option, count.as_str()]);
-                }
+    /// Removes backups. The next prune frees their data.
+    pub async fn forget(&self, backups: &[String]) -> Result<(), BackupError> {
+        for batch in backups.chunks(FORGET_BATCH) {
+            let mut arguments = vec!["forget"];
+            for backup in batch {
+                arguments.push(check_id(backup)?);
             }
             self.run(&arguments, |_| {}).await?;
         }
+        Ok(())
+    }
+
+    /// Frees the data that no backup refers to.
+    pub async fn prune(&self) -> Result<(), BackupError> {
         self.run(&["prune"], |_| {}).await
     }
 }

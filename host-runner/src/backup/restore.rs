@@ -17,7 +17,7 @@ use super::restic::ResticRepository;
 use super::restore_queue::{DisplacedInstance, PendingRestore, RestoreSource};
 use super::target::{BackupTarget, RepositoryOwner, SearchLocation};
 use super::unpack::BackupContents;
-use super::{BackupError, BackupManager, ceph_placement, lock, recovery_key};
+use super::{BackupError, BackupManager, ceph_placement, location_destination, lock, recovery_key};
 use crate::host::fs_usage;
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::replication::ReplicationError;
@@ -62,13 +62,10 @@ impl BackupManager {
         &self,
         location: &BackupLocation,
     ) -> Result<Vec<OpenRepository>, BackupError> {
-        let destination = BackupDestination {
-            folder: location.folder.clone().unwrap_or_default(),
-            machine: location.machine,
-        };
+        let destination = location_destination(location);
         let search = match (location.machine, &location.folder) {
             (Some(host), _) => SearchLocation::Host(host),
-            (None, Some(dir)) => (destination.remote_target())
+            (None, Some(dir)) => (destination.as_ref().and_then(BackupDestination::remote_target))
                 .map_or_else(|| SearchLocation::Directory(dir.into()), SearchLocation::Remote),
             (None, None) => {
                 self.ensure_settings_are_readable()?;
@@ -83,7 +80,8 @@ impl BackupManager {
             }
         };
         let private_key = location.key.clone().unwrap_or_default();
-        let opens_own_copy = private_key.is_empty() && self.is_offsite_target(&destination);
+        let opens_own_copy = private_key.is_empty()
+            && destination.is_some_and(|destination| self.is_offsite_target(&destination));
         let (mut repositories, mut last_error) = (Vec::new(), BackupError::NoBackups);
         for discovered in self.discover_repositories(search).await? {
             let password = if opens_own_copy && discovered.owner.id == self.replication.host_id() {
@@ -115,6 +113,28 @@ impl BackupManager {
         Ok(repositories)
     }
 
+    /// Opens the repository of host `owner` that has a backup. The default location needs no recovery key for any
+    /// repository in the catalog.
+    pub(super) async fn open_repository_of(
+        &self,
+        location: &BackupLocation,
+        owner: Uuid,
+        backup: &str,
+    ) -> Result<(ResticRepository, Option<RestoreSource>), BackupError> {
+        if location_destination(location).is_none()
+            && let Some((target, password)) = self.source_of(backup)?
+        {
+            self.ensure_repository_exists(&target).await?;
+            let repository = self.repository(&target, password.clone());
+            return Ok((repository, Some(RestoreSource { target, password })));
+        }
+        let mut opened = self.open_repositories(location).await?.into_iter();
+        let opened = opened.find(|opened| opened.owner.id == owner);
+        opened
+            .map(|opened| (opened.repository, opened.source))
+            .ok_or(BackupError::NoBackups)
+    }
+
     /// Reports an unusable remote target with its cause. restic would retry for up to 15 minutes.
     async fn ensure_remote_is_reachable(&self, target: &BackupTarget) -> Result<(), BackupError> {
         match target {
@@ -128,9 +148,8 @@ impl BackupManager {
         &self,
         request: RestoreRequest,
     ) -> Result<PendingRestore, BackupError> {
-        let mut opened = self.open_repositories(&request.place).await?.into_iter();
-        let opened = opened.find(|opened| opened.owner.id == request.machine);
-        let source = opened.ok_or(BackupError::NoBackups)?.source;
+        let opened = self.open_repository_of(&request.place, request.machine, &request.backup);
+        let (_, source) = opened.await?;
         let current_name = self.instances.registry.get(request.instance).await;
         let current_name = current_name.map(|record| record.spec.name).unwrap_or_default();
         Ok(PendingRestore {

@@ -197,8 +197,9 @@ impl BackupManager {
 
     /// Drops the restores whose retry window has passed.
     fn drop_expired_restores(&self) {
-        let is_expired =
-            |restore: &PendingRestore| now().unix_ms() - restore.requested_at.unix_ms() > RETRY_WINDOW_MS;
+        let is_expired = |restore: &PendingRestore| {
+            !restore.is_active() && (now().unix_ms() - restore.requested_at.unix_ms()).abs() > RETRY_WINDOW_MS
+        };
         if lock(&self.settings).restore_queue.iter().any(is_expired) {
             self.update_settings_or_log(|settings| {
                 settings.restore_queue.retain(|restore| !is_expired(restore));

@@ -1,7 +1,6 @@
 //! This host's part of the runs of backup jobs. It is also the work queue: an instance is due while it has not
 //! succeeded in an open run.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
@@ -10,6 +9,8 @@ use api::{ApiError, BackupRun, BackupRunResult, Mib, Timestamp};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::history::RecordedRun;
+use super::sequence;
 use crate::state::db::InstanceRecord;
 use crate::sys::state_file::{OnCorruption, StateFile};
 
@@ -42,7 +43,10 @@ impl RunKey {
 pub struct RunHistory {
     version: u32,
     /// In the order in which this host opened them.
-    runs: Vec<BackupRun>,
+    runs: Vec<RecordedRun>,
+    /// The highest sequence number that this host has seen.
+    #[serde(default)]
+    last_sequence: u64,
 }
 
 impl Default for RunHistory {
@@ -50,28 +54,45 @@ impl Default for RunHistory {
         Self {
             version: VERSION,
             runs: Vec::new(),
+            last_sequence: 0,
         }
     }
 }
 
 impl RunHistory {
+    fn runs(&self) -> impl DoubleEndedIterator<Item = &BackupRun> {
+        self.runs.iter().map(|recorded| &recorded.run)
+    }
+
+    fn runs_mut(&mut self) -> impl Iterator<Item = &mut BackupRun> {
+        self.runs.iter_mut().map(|recorded| &mut recorded.run)
+    }
+
     pub fn get(&self, key: RunKey) -> Option<&BackupRun> {
-        self.runs.iter().find(|run| RunKey::from_run(run) == key)
+        self.runs().find(|run| RunKey::from_run(run) == key)
     }
 
     fn get_mut(&mut self, key: RunKey) -> Option<&mut BackupRun> {
-        self.runs.iter_mut().find(|run| RunKey::from_run(run) == key)
+        self.runs_mut().find(|run| RunKey::from_run(run) == key)
     }
 
-    /// Returns the runs of a job that concerned this host, newest first.
-    pub fn of_job(&self, job: Uuid) -> Vec<&BackupRun> {
-        let mut runs: Vec<&BackupRun> = self
-            .runs
-            .iter()
-            .filter(|run| run.job == job && !run.results.is_empty())
-            .collect();
-        runs.sort_by_key(|run| Reverse(run.scheduled_at));
+    pub fn of_job(&self, job: Uuid) -> Vec<RecordedRun> {
+        let runs = self.runs.iter().filter(|recorded| recorded.run.job == job);
+        runs.cloned().collect()
+    }
+
+    /// Returns the runs without their queued instances.
+    pub fn finished(&self) -> Vec<RecordedRun> {
+        let mut runs = self.runs.clone();
+        for recorded in &mut runs {
+            recorded.run.results.retain(|result| result.finished_at.is_some());
+        }
         runs
+    }
+
+    /// Makes the runs that are opened from now on count as later than one of another host.
+    pub fn continue_after(&mut self, sequence: u64) {
+        self.last_sequence = self.last_sequence.max(sequence);
     }
 
     /// Returns the results of a run that are still queued or have failed.
@@ -82,18 +103,28 @@ impl RunHistory {
 
     /// Opens a run if necessary, and queues the instances that it does not have yet.
     pub fn enqueue<'a>(&mut self, key: RunKey, instances: impl IntoIterator<Item = &'a InstanceRecord>) {
+        let is_same_kind = |run: &BackupRun| run.job == key.job && run.is_manual == key.is_manual;
+        let last = self.runs().rfind(|run| is_same_kind(run)).map(RunKey::from_run);
+        if !key.is_manual && last != Some(key) {
+            // A start time that comes round again after the clock was wrong is a new run.
+            self.runs
+                .retain(|recorded| RunKey::from_run(&recorded.run) != key);
+        }
         if self.get(key).is_none() {
-            let is_same_kind = |run: &BackupRun| run.job == key.job && run.is_manual == key.is_manual;
-            if self.runs.iter().filter(|run| is_same_kind(run)).count() >= RUNS_MAX
-                && let Some(oldest) = self.runs.iter().position(is_same_kind)
+            if self.runs().filter(|run| is_same_kind(run)).count() >= RUNS_MAX
+                && let Some(oldest) = self.runs.iter().position(|recorded| is_same_kind(&recorded.run))
             {
                 self.runs.remove(oldest);
             }
-            self.runs.push(BackupRun {
-                job: key.job,
-                scheduled_at: key.scheduled_at,
-                is_manual: key.is_manual,
-                results: Vec::new(),
+            self.last_sequence = sequence::next(self.last_sequence, key.scheduled_at);
+            self.runs.push(RecordedRun {
+                run: BackupRun {
+                    job: key.job,
+                    scheduled_at: key.scheduled_at,
+                    is_manual: key.is_manual,
+                    results: Vec::new(),
+                },
+                sequence: self.last_sequence,
             });
         }
         let Some(run) = self.get_mut(key) else { return };
@@ -133,10 +164,7 @@ impl RunHistory {
 
     /// Fails the queued instances of the runs that have ended, so that such a run does not look complete.
     pub fn fail_queued(&mut self, has_ended: impl Fn(RunKey) -> bool, error: &ApiError, now: Timestamp) {
-        let ended = self
-            .runs
-            .iter_mut()
-            .filter(|run| has_ended(RunKey::from_run(run)));
+        let ended = self.runs_mut().filter(|run| has_ended(RunKey::from_run(run)));
         for result in ended.flat_map(|run| &mut run.results) {
             if result.finished_at.is_none() {
                 (result.finished_at, result.problem) = (Some(now), Some(error.clone()));
@@ -146,8 +174,8 @@ impl RunHistory {
 
     /// Drops the runs of unknown jobs, and the queued instances that no longer belong to their run.
     pub fn prune(&mut self, is_known_job: impl Fn(Uuid) -> bool, is_wanted: impl Fn(RunKey, Uuid) -> bool) {
-        self.runs.retain(|run| is_known_job(run.job));
-        for run in &mut self.runs {
+        self.runs.retain(|recorded| is_known_job(recorded.run.job));
+        for run in self.runs_mut() {
             let key = RunKey::from_run(run);
             run.results
                 .retain(|result| result.finished_at.is_some() || is_wanted(key, result.instance));
@@ -166,7 +194,7 @@ impl RunHistory {
         let is_repeated = |result: &BackupRunResult| {
             result.has_succeeded() && instances.iter().any(|record| record.id == result.instance)
         };
-        let latest = self.runs.iter().rfind(|run| run.job == host);
+        let latest = self.runs().rfind(|run| run.job == host);
         let joined = latest.filter(|run| {
             (0..interval_ms).contains(&(now.unix_ms() - run.scheduled_at.unix_ms()))
                 && !run.results.iter().any(is_repeated)
@@ -224,6 +252,7 @@ mod tests {
     use api::ErrorCode;
 
     use super::*;
+    use crate::backup::history::merge_runs;
     use crate::compute::admission::tests::record;
 
     fn at(ms: i64) -> Timestamp {
@@ -290,5 +319,50 @@ mod tests {
                 .unfinished(open)
                 .all(|result| result.finished_at.is_none())
         );
+    }
+
+    #[test]
+    fn start_time_that_a_wrong_clock_has_used_runs_again_and_counts_as_newest() {
+        let (mut history, web) = (RunHistory::default(), record(512, 0));
+        for ms in [10, 30, 20, 30, 10] {
+            history.enqueue(key(ms, false), [&web]);
+            assert_eq!(history.unfinished(key(ms, false)).count(), 1, "{ms}");
+            history.finish(key(ms, false), web.id, Ok(Mib(1)), at(ms));
+            history.enqueue(key(ms, false), [&web]);
+            let newest = merge_runs(history.of_job(Uuid::nil()), Vec::new(), &BTreeSet::new()).remove(0);
+            assert!(newest.scheduled_at == at(ms) && newest.results[0].has_succeeded());
+        }
+    }
+
+    #[test]
+    fn results_follow_an_instance_from_a_host_whose_clock_was_ahead() {
+        let (mut failed, mut own) = (RunHistory::default(), RunHistory::default());
+        let instances = [record(512, 0), record(512, 0)];
+        failed.enqueue(key(900, false), &instances);
+        for instance in &instances {
+            failed.finish(key(900, false), instance.id, Ok(Mib(1)), at(901));
+        }
+        let shared = failed.finished();
+        own.continue_after(shared[0].sequence);
+        own.enqueue(key(5, false), &instances[..1]);
+        let runs = merge_runs(
+            own.of_job(Uuid::nil()),
+            shared.iter().collect(),
+            &BTreeSet::from([instances[0].id]),
+        );
+        let runs: Vec<_> = runs
+            .iter()
+            .map(|run| (run.scheduled_at, run.results.len()))
+            .collect();
+        assert_eq!(runs, [(at(5), 1), (at(900), 1)]);
+    }
+
+    #[test]
+    fn file_without_sequence_numbers_opens() {
+        let released = r#"{"version": 1, "runs": [{"job": "00000000-0000-0000-0000-000000000000",
+            "scheduled_at": "1970-01-01T00:00:00Z", "is_manual": false, "results": [
+            {"instance": "00000000-0000-0000-0000-000000000001", "name": "web", "added_mib": 3}]}]}"#;
+        let history: RunHistory = serde_json::from_str(released).unwrap();
+        assert_eq!(history.unfinished(key(0, false)).count(), 1);
     }
 }

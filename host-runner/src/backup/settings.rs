@@ -30,6 +30,15 @@ pub struct InstanceBackupState {
     /// Point in time of the last other successful backup.
     #[serde(default)]
     pub job_taken_at: Option<Timestamp>,
+    /// Whichever of the two was set last.
+    #[serde(default)]
+    pub newest_at: Option<Timestamp>,
+    /// Sequence number of that backup.
+    #[serde(default)]
+    pub sequence: u64,
+    /// The instance's ownership epoch at the last attempt.
+    #[serde(default)]
+    pub epoch: Option<u32>,
     /// New data that the last backup added to the repository.
     pub added: Mib,
     /// Total size of this backup.
@@ -49,7 +58,12 @@ pub struct InstanceBackupState {
 impl InstanceBackupState {
     /// Returns the point in time of the last successful backup.
     pub fn last_taken_at(&self) -> Option<Timestamp> {
-        self.taken_at.max(self.job_taken_at)
+        self.newest_at.or(self.taken_at.max(self.job_taken_at))
+    }
+
+    /// Returns whether the last attempt was in the instance's present stay on this host.
+    pub fn is_of(&self, record: &InstanceRecord) -> bool {
+        self.epoch.is_none_or(|epoch| epoch == record.intent.epoch)
     }
 }
 

@@ -2,7 +2,10 @@
 
 use std::path::Path;
 
-use api::{BACKUP_RETENTION_MAX, BACKUP_SELECTION_MAX, BackupDestination, BackupRetention, BackupSelection};
+use api::{
+    BACKUP_EXPIRY_DAYS_MAX, BACKUP_RETENTION_MAX, BACKUP_SELECTION_MAX, BackupDestination, BackupExpiry,
+    BackupRetention, BackupSelection,
+};
 
 use super::BackupError;
 
@@ -24,6 +27,18 @@ pub fn validate_retention(retention: BackupRetention) -> Result<(), BackupError>
             "daily",
             "retention, like weekly and monthly, must be at most 1,000, and at least one of the three must be non-zero",
         );
+    }
+    Ok(())
+}
+
+pub fn validate_expiry(expiry: BackupExpiry) -> Result<(), BackupError> {
+    for (field, days) in [
+        ("manual_days", expiry.manual_days),
+        ("deleted_days", expiry.deleted_days),
+    ] {
+        if !(1..=BACKUP_EXPIRY_DAYS_MAX).contains(&days) {
+            return rule(field, "must be between 1 and 36,500");
+        }
     }
     Ok(())
 }

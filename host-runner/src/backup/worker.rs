@@ -16,12 +16,14 @@ use uuid::Uuid;
 use super::diagnostics::indicates_damage;
 use super::job_rules::Schedules;
 use super::queue::DueBackup;
-use super::restic::{BackupRequest, ResticRepository, RetentionOwner};
+use super::restic::{BackupRequest, BackupStamp, RetentionOwner};
+use super::sequence;
 use super::settings::{InstanceBackupState, has_elapsed};
 use super::tasks::backup_task;
 use super::{BackupError, BackupManager, BackupSetup, PruneFailure, RETRY_DELAY, STARTUP_GRACE_PERIOD, lock};
 use crate::compute::error::InstanceError;
 use crate::replication::{BACKUP_METADATA_FILE, PinnedCheckpoint, ReplicationError};
+use crate::state::db::InstanceRecord;
 use crate::state::registry::InstanceRecords;
 use crate::state::tasks::{TaskKey, TaskOutcome};
 use crate::storage::disks::PIN_DIR_PREFIX;
@@ -36,6 +38,7 @@ const PRUNE_INTERVAL_MS: i64 = 24 * 60 * 60 * 1000;
 #[derive(Debug, Clone, Copy)]
 struct CompletedBackup {
     taken_at: Timestamp,
+    sequence: u64,
     /// New data written to the repository.
     added: Mib,
     /// The space that a restore needs.
@@ -49,6 +52,9 @@ impl BackupManager {
             let mut schedule = Periodic::fixed_delay(POLL_INTERVAL, &cancel);
             while schedule.next_pass_or(self.wake_backups.notified()).await {
                 Box::pin(self.run_once()).await;
+                if self.ensure_settings_are_readable().is_ok() {
+                    Box::pin(self.maintain_repositories()).await;
+                }
             }
         };
         tokio::select! {
@@ -64,10 +70,11 @@ impl BackupManager {
         if self.ensure_settings_are_readable().is_err() {
             self.load_settings();
         }
+        self.observe_clock();
         self.reconcile_job_target().await;
-        self.update_runs().await;
         let schedules = self.schedules();
         self.drop_stale_state(&schedules).await;
+        self.update_runs().await;
         self.fail_runs_without_target(&schedules).await;
         let Some(setup) = self.current_setup() else {
             return;
@@ -82,6 +89,7 @@ impl BackupManager {
         }
         self.sync_cluster_metadata(&setup.target_config, &setup.target)
             .await;
+        self.update_listings().await;
         self.back_up_due(&setup).await;
         if self.is_current(&setup) && self.check_if_due(&setup).await {
             self.back_up_due(&setup).await;
@@ -104,6 +112,12 @@ impl BackupManager {
         if due.is_empty() {
             return;
         }
+        let has_arrived =
+            |backup: &DueBackup| backup.record.intent.epoch > 0 && !self.has_backup(backup.record.id);
+        if due.iter().any(has_arrived) {
+            // The former host's last backup determines the repository and the sequence number.
+            Box::pin(self.fetch_catalogs(&self.peers())).await;
+        }
         // Probe the target once for all instances: on a hung share, each probe can block a thread.
         let availability = self.ensure_repository_exists(&setup.target).await;
         for backup in due {
@@ -111,7 +125,7 @@ impl BackupManager {
                 return;
             }
             match &availability {
-                Ok(()) => self.back_up(&backup, setup).await,
+                Ok(()) => Box::pin(self.back_up(&backup, setup)).await,
                 Err(error) => {
                     self.record_result(&backup, Err(error), false);
                     self.instances
@@ -123,28 +137,30 @@ impl BackupManager {
     }
 
     /// Drops the state of instances that were deleted or migrated away, and clears the errors of instances
-    /// that are no longer selected.
+    /// that are no longer selected, or have been on another host since.
     async fn drop_stale_state(&self, schedules: &Schedules) {
         let registry = &self.instances.registry;
-        let selection = |records: &InstanceRecords| -> BTreeMap<Uuid, bool> {
-            (records
-                .values()
-                .map(|record| (record.id, schedules.covers(record))))
-            .collect()
+        let keeps_error = |records: &InstanceRecords| -> BTreeMap<Uuid, bool> {
+            let states = &lock(&self.settings).instances;
+            let has_stayed =
+                |record: &InstanceRecord| states.get(&record.id).is_none_or(|state| state.is_of(record));
+            (records.values())
+                .map(|record| (record.id, schedules.covers(record) && has_stayed(record)))
+                .collect()
         };
-        let selection = registry.read(selection).await;
-        let is_stale = |(id, state): (&Uuid, &InstanceBackupState)| match selection.get(id) {
-            Some(is_selected) => !is_selected && state.last_error.is_some(),
+        let keeps_error = registry.read(keeps_error).await;
+        let is_stale = |(id, state): (&Uuid, &InstanceBackupState)| match keeps_error.get(id) {
+            Some(keeps_error) => !keeps_error && state.last_error.is_some(),
             None => true,
         };
         if lock(&self.settings).instances.iter().any(is_stale) {
+            lock(&self.backup_failed_at).retain(|id, _| keeps_error.get(id) == Some(&true));
             self.update_settings_or_log(|settings| {
-                settings.instances.retain(|id, _| selection.contains_key(id));
-                let excluded = settings
-                    .instances
-                    .iter_mut()
-                    .filter(|(id, _)| selection.get(id) == Some(&false));
-                excluded.for_each(|(_, state)| state.last_error = None);
+                settings.instances.retain(|id, _| keeps_error.contains_key(id));
+                let states = settings.instances.iter_mut();
+                for (_, state) in states.filter(|(id, _)| keeps_error.get(id) == Some(&false)) {
+                    (state.last_error, state.epoch) = (None, None);
+                }
             });
         }
     }
@@ -157,12 +173,18 @@ impl BackupManager {
         let (log, task) = (&self.instances.task_log, TaskKey::for_id(TaskKind::Backup, id));
         let cancel = log.start(backup_task(record));
         log.progress(&task, TaskStepKind::Snapshot, None, None);
-        let result = self.create_backup(backup, &setup.repository, &cancel).await;
+        let result = self.create_backup(backup, setup, &cancel).await;
+        // An instance that was deleted or began to migrate in the meantime has not failed. It stays due if it stays.
+        let has_left =
+            |now: InstanceRecord| now.active_migration().is_some() || now.intent.superseded_by.is_some();
+        let is_withdrawn = match &result {
+            Ok(_) => false,
+            Err(BackupError::Replication(ReplicationError::Instance(InstanceError::NotFound { .. }))) => true,
+            Err(_) => self.instances.registry.get(id).await.is_none_or(has_left),
+        };
         let outcome = match &result {
             Ok(_) => TaskOutcome::Succeeded,
-            Err(BackupError::Replication(ReplicationError::Instance(InstanceError::NotFound { .. }))) => {
-                TaskOutcome::Cancelled
-            }
+            Err(_) if is_withdrawn => TaskOutcome::Cancelled,
             Err(error) => TaskOutcome::from(Err(error.to_api())),
         };
         log.finish(&task, outcome);
@@ -179,13 +201,9 @@ impl BackupManager {
             // A different disk may have been mounted at the target since backups were enabled.
             lock(&self.settings).is_on_own_disk = is_on_own_disk;
         }
-        match &result {
-            // The instance was deleted during the backup.
-            Err(BackupError::Replication(ReplicationError::Instance(InstanceError::NotFound { .. }))) => {}
-            result => {
-                let is_requested_again = self.run_requests.load(Ordering::Relaxed) != requests;
-                self.record_result(backup, result.as_ref().copied(), is_requested_again);
-            }
+        if !is_withdrawn {
+            let is_requested_again = self.run_requests.load(Ordering::Relaxed) != requests;
+            self.record_result(backup, result.as_ref().copied(), is_requested_again);
         }
         if matches!(&result, Err(BackupError::Restic { reason }) if indicates_damage(reason)) {
             self.suspect_damage();
@@ -217,9 +235,11 @@ impl BackupManager {
         }
         self.update_settings_or_log(|settings| {
             let state = settings.instances.entry(id).or_default();
+            state.epoch = Some(backup.record.intent.epoch);
             match result {
                 Ok(CompletedBackup {
                     taken_at,
+                    sequence,
                     added,
                     size,
                 }) => {
@@ -230,6 +250,7 @@ impl BackupManager {
                     } else {
                         state.job_taken_at = Some(taken_at);
                     }
+                    (state.newest_at, state.sequence) = (Some(taken_at), sequence);
                     (state.added, state.size, state.needs_full_read) = (added, size, false);
                     state.last_error = settings.integrity.unrepaired_damage().map(|error| error.to_api());
                 }
@@ -252,7 +273,7 @@ impl BackupManager {
     async fn create_backup(
         &self,
         backup: &DueBackup,
-        repository: &ResticRepository,
+        setup: &BackupSetup,
         cancel: &CancellationToken,
     ) -> Result<CompletedBackup, BackupError> {
         let (id, name) = (backup.record.id, backup.record.spec.name.as_str());
@@ -272,15 +293,25 @@ impl BackupManager {
         })
         .await??;
         let (staged, _checkpoint) = staged;
-        let is_full_read =
-            (lock(&self.settings).instances.get(&id)).is_some_and(|state| state.needs_full_read);
+        let state = lock(&self.settings)
+            .instances
+            .get(&id)
+            .cloned()
+            .unwrap_or_default();
+        let sequence = sequence::next(state.sequence.max(self.catalog.last_sequence()), now());
         let request = BackupRequest {
             owner: backup.owner,
             instance: id,
             name,
             hostname: &self.host_info.current().hostname,
             dirs: &staged.dirs,
-            is_full_read,
+            is_full_read: state.needs_full_read,
+            stamp: BackupStamp {
+                epoch: backup.record.intent.epoch,
+                sequence,
+                host: self.replication.host_id(),
+                size,
+            },
         };
         let (log, task) = (&self.instances.task_log, TaskKey::for_id(TaskKind::Backup, id));
         log.progress(&task, TaskStepKind::CopyDisks, None, None);
@@ -290,12 +321,13 @@ impl BackupManager {
         };
         // Cancelling kills restic. The next backup removes the lock that it leaves behind.
         let added = cancel
-            .run_until_cancelled(repository.back_up(&request, on_progress))
+            .run_until_cancelled(Box::pin(self.write_backup(&request, setup, &on_progress)))
             .await;
         let added = added.unwrap_or(Err(BackupError::Cancelled));
         spawn_blocking_thread(move || drop(staged)).await?;
         Ok(CompletedBackup {
             taken_at,
+            sequence,
             added: added?,
             size,
         })
@@ -331,17 +363,14 @@ impl BackupManager {
     }
 
     /// Returns whether the jobs are unchanged after asking all peers. A host that was offline must not prune with
-    /// a retention that has since been extended.
+    /// a retention that has since been extended, nor without the pins that were set meanwhile.
     pub(super) async fn confirm_policies(&self, setup: &BackupSetup) -> bool {
-        if setup.schedules.jobs.is_empty() {
-            return true;
-        }
         let pool = self.host_info.cluster_config();
         let is_alone = pool.is_ok_and(|pool| pool.active_members().count() <= 1);
         if !is_alone && self.started_at.elapsed() < STARTUP_GRACE_PERIOD {
             return false;
         }
-        self.fetch_jobs(self.peers()).await;
+        Box::pin(self.fetch_jobs(self.peers())).await;
         self.is_current(setup)
     }
 
@@ -364,13 +393,13 @@ impl BackupManager {
                 tracing::warn!("not pruning old backups while damaged ones exist");
                 return Ok(());
             }
-            self.ensure_repository_exists(&setup.target).await?;
-            setup
-                .repository
-                .apply_retention(&setup.retention_policies())
-                .await
+            Box::pin(self.prune_own(setup)).await
         };
         if let Err(error) = prune.await {
+            if error.is_locked() {
+                // Another host is writing a backup; the next pass tries again.
+                return;
+            }
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
                 "cannot prune old backups"

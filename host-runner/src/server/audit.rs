@@ -207,6 +207,9 @@ fn audit_action(method: &Method, route: &str) -> Option<AuditAction> {
         ("POST", "backups/run" | "backups/run/again") => AuditAction::BackupsRun,
         ("POST", "backups/check") => AuditAction::BackupsCheck,
         ("DELETE", "backups/damaged") => AuditAction::BackupsRemoveDamaged,
+        ("PUT", "backups/expiry") => AuditAction::BackupExpirySet,
+        ("PATCH", "restore-points/{backup}") => AuditAction::RestorePointPin,
+        ("DELETE", "restore-points/{backup}") => AuditAction::RestorePointDelete,
         ("POST", "backups/key") => AuditAction::BackupsKey,
         ("POST", "backups/find") => AuditAction::BackupsFind,
         ("POST", "backups/restore" | "backups/restore/again" | "backups/restore/all") => {

@@ -72,7 +72,7 @@ pub async fn set(
 
 /// Deletes a backup job.
 ///
-/// Its backups are retained and no longer pruned. Its ID cannot be used again. Idempotent.
+/// Its backups expire by the rule in `GET /v1/restore-points`. Its ID cannot be used again. Idempotent.
 #[utoipa::path(
     delete, path = "/v1/backup-jobs/{id}",
     operation_id = "delete_backup_job",
@@ -86,7 +86,7 @@ pub async fn delete(State(api): State<ApiState>, PathId(id): PathId) -> StatusRe
 
 /// Starts a manual run of a backup job on all hosts.
 ///
-/// No retention policy prunes the backups of a manual run.
+/// The backups of a manual run expire by the rule in `GET /v1/restore-points`, not by the job's retention.
 #[utoipa::path(
     post, path = "/v1/backup-jobs/{id}/runs",
     operation_id = "run_backup_job",
@@ -106,6 +106,8 @@ pub async fn run(
 }
 
 /// Returns this host's part of a job's runs, newest first.
+///
+/// It includes the results that the host's instances had on hosts that no longer answer.
 #[utoipa::path(
     get, path = "/v1/backup-jobs/{id}/runs",
     operation_id = "list_backup_runs",
@@ -113,5 +115,5 @@ pub async fn run(
     responses((status = 200, body = [BackupRun]))
 )]
 pub async fn runs(State(api): State<ApiState>, PathId(id): PathId) -> JsonResponse<Vec<BackupRun>> {
-    JsonResponse(api.backups.runs(id))
+    JsonResponse(api.backups.runs(id).await)
 }

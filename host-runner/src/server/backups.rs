@@ -51,7 +51,7 @@ pub async fn enable(
     Ok(JsonResponse(api.backups.status().await))
 }
 
-/// Removes the host's own backup settings. Existing backups are retained.
+/// Removes the host's own backup settings. Their backups expire as those of a deleted job.
 #[utoipa::path(delete, path = "/v1/backups", responses((status = 200, body = BackupStatus)))]
 pub async fn disable(State(api): State<ApiState>) -> Result<JsonResponse<BackupStatus>, ErrorResponse> {
     api.backups
@@ -130,8 +130,8 @@ pub async fn remove_damaged(
 
 /// Generates a recovery key.
 ///
-/// The host does not store it. Without the private key, backups can be opened only by the hosts that made
-/// them.
+/// The host does not store it. Without the private key, backups can be opened only by the hosts of the
+/// pool.
 #[utoipa::path(post, path = "/v1/backups/key",
     operation_id = "key", responses((status = 200, body = RecoveryKey)))]
 pub async fn generate_key(State(_): State<ApiState>) -> JsonResponse<RecoveryKey> {
@@ -140,7 +140,8 @@ pub async fn generate_key(State(_): State<ApiState>) -> JsonResponse<RecoveryKey
 
 /// Lists backups, newest first.
 ///
-/// Returns either this host's own backups, or all backups in a directory that a recovery key opens.
+/// Returns either the backups in this host's repository and those of its instances, or all backups in a directory that
+/// a recovery key opens.
 #[utoipa::path(
     post, path = "/v1/backups/find",
     request_body = BackupLocation,

@@ -54,6 +54,7 @@ mod query;
 mod quotas;
 mod replication;
 mod request_id;
+mod restore_points;
 mod restore_tests;
 mod screen;
 mod services;
@@ -312,6 +313,9 @@ fn backup_endpoints() -> OpenApiRouter<ApiState> {
         ))
         .routes(routes!(restore_tests::schedules, restore_tests::merge_schedules))
         .routes(routes!(hosted_backups::read_file))
+        .routes(routes!(restore_points::list))
+        .routes(routes!(restore_points::pin, restore_points::delete))
+        .routes(routes!(restore_points::set_expiry))
         .routes(routes!(backups::run))
         .routes(routes!(backups::retry_backups))
         .routes(routes!(backups::check))
@@ -375,6 +379,7 @@ fn peer_endpoints() -> OpenApiRouter<ApiState> {
         .routes(routes!(backup_targets::list))
         .routes(routes!(backup_targets::exchange))
         .routes(routes!(restore_tests::schedules))
+        .routes(routes!(restore_points::catalog_changes))
         .routes(routes!(hosted_backups::list))
         .routes(routes!(hosted_backups::cluster_metadata))
         .routes(routes!(hosted_backups::write_metadata_file))

@@ -42,9 +42,9 @@ pub async fn start(
     Ok((StatusCode::ACCEPTED, JsonResponse(task)))
 }
 
-/// Returns the results of an instance's restore tests on this host, newest first.
+/// Returns the results of an instance's restore tests on all hosts, newest first.
 ///
-/// A host keeps them for 90 days after the last test of an instance that has left it.
+/// They are kept for as long as the instance has a restore point.
 #[utoipa::path(
     get, path = "/v1/backups/restore-tests/{id}",
     operation_id = "list_restore_tests",

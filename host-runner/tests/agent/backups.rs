@@ -4,6 +4,7 @@
 mod files;
 mod jobs;
 mod remote_targets;
+mod restore_points;
 mod restore_tests;
 
 use std::fs::{self, File};

@@ -215,6 +215,28 @@ mod long {
                 .contains("manual")
         );
 
+        succeed(&agent, "backup pin web").await;
+        assert!(succeed(&agent, "backup list").await.contains("pinned"));
+        let newest = json::<Vec<BackupInfo>>(&agent, "backup list")
+            .await
+            .remove(0)
+            .backup;
+        fail(&agent, "backup delete web --yes", USAGE, "give a backup ID").await;
+        fail(
+            &agent,
+            &format!("backup delete {newest} --yes"),
+            REFUSED,
+            "pinned",
+        )
+        .await;
+        succeed(&agent, &format!("backup unpin {newest}")).await;
+        succeed(&agent, &format!("backup delete {newest} --yes")).await;
+        assert!(
+            succeed(&agent, "backup expiry --manual-days 7")
+                .await
+                .contains("7 days")
+        );
+
         let replace = format!("backup replace-key --yes --key-file {root}");
         fail(&agent, &format!("{replace}/old"), REFUSED, "current recovery key").await;
         succeed(&agent, &format!("{replace}/new")).await;

@@ -1,8 +1,9 @@
 //! Contract types for configuring backups and restoring from them.
 
 use api::{
-    ApiError, BackupJobSpec, BackupLocation, BackupRetention, BackupRun, BackupSelection, BackupStatus,
-    OffsiteCopy, RemoteTargetKey, RemoteTargetTest, RestoreRequest, RestoreTest, Schedule, SetRemoteTarget,
+    ApiError, BackupExpiry, BackupJobSpec, BackupLocation, BackupRetention, BackupRun, BackupSelection,
+    BackupStatus, OffsiteCopy, RemoteTargetKey, RemoteTargetTest, RestorePointList, RestoreRequest,
+    RestoreTest, Schedule, SetRemoteTarget,
 };
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
@@ -64,7 +65,7 @@ pub enum BackupAction {
     Retry,
     /// Creates or changes a job of the pool. The host tests a new target first, if it has a selected instance.
     SaveJob { id: Uuid, spec: BackupJobSpec },
-    /// Deletes a job of the pool and retains its backups.
+    /// Deletes a job of the pool. Its backups expire by the pool's rule.
     DeleteJob { id: Uuid },
     /// Runs a job on all hosts now.
     RunJob { id: Uuid },
@@ -96,6 +97,14 @@ pub enum BackupAction {
         #[ts(optional)]
         schedule: Option<Schedule>,
     },
+    /// Lists the pool's restore points as the host knows them.
+    ListRestorePoints,
+    /// Pins or unpins a restore point.
+    PinRestorePoint { backup: String, is_pinned: bool },
+    /// Deletes a restore point.
+    DeleteRestorePoint { backup: String },
+    /// Sets and confirms the pool's expiry rule.
+    SetExpiry { expiry: BackupExpiry },
     /// Verifies all data in the repository and repairs any damage.
     Check,
     /// Removes backups that cannot be restored.
@@ -143,6 +152,9 @@ pub struct BackupActionResult {
     /// The runs that were listed, newest first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub runs: Option<Vec<BackupRun>>,
+    /// The restore points that were listed. Absent if the agent cannot list those of the pool.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore_points: Option<RestorePointList>,
     /// The result of a connection test.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub target_test: Option<RemoteTargetTest>,

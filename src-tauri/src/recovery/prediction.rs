@@ -223,6 +223,8 @@ impl<'a> HostFailure<'a> {
     fn assess_without_replica(&self, instance: &Instance, gap: RecoveryGap) -> Assessment {
         let backup = self.usable_backup(instance);
         let data_loss = match backup {
+            // A clock that was ahead has dated the backup, so its age is unknown.
+            Some(taken_at) if taken_at.unix_ms() - self.failed_at.unix_ms() > 3_600_000 => DataLoss::Unknown,
             Some(taken_at) => self.writes_since(taken_at),
             None if self.failed.backups.is_none() => DataLoss::Unknown,
             None => DataLoss::Everything,

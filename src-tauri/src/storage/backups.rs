@@ -6,7 +6,10 @@
 use std::collections::BTreeMap;
 
 use api::client::RequestContext;
-use api::{BackupConfig, BackupInfo, BackupJobSpec, BackupLocation, DesktopTemplates, SetBackupJob};
+use api::{
+    BackupConfig, BackupInfo, BackupJobSpec, BackupLocation, DesktopTemplates, ErrorCode, RestorePointList,
+    SetBackupJob,
+};
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -29,6 +32,7 @@ pub(crate) async fn perform(
 ) -> Result<BackupActionResult, AppError> {
     let client = app.hosts().client(host)?;
     let agent_error = |err| app.agent_error(host, err);
+    let listed = |list: Result<RestorePointList, _>| list.map(with_restore_points).map_err(agent_error);
     let backups = match action {
         BackupAction::GetStatus => client.backups(context).await,
         BackupAction::Enable {
@@ -93,6 +97,14 @@ pub(crate) async fn perform(
         BackupAction::ScheduleRestoreTests { job, schedule } => {
             return restore_tests::schedule(app, context, host, job, schedule).await;
         }
+        BackupAction::ListRestorePoints => return list_restore_points(app, context, host).await,
+        BackupAction::PinRestorePoint { backup, is_pinned } => {
+            return listed(client.pin_restore_point(context, &backup, is_pinned).await);
+        }
+        BackupAction::DeleteRestorePoint { backup } => {
+            return listed(client.delete_restore_point(context, &backup).await);
+        }
+        BackupAction::SetExpiry { expiry } => return listed(client.set_backup_expiry(context, expiry).await),
         BackupAction::Retry => client.retry_backups(context).await,
         BackupAction::Disable => client.disable_backups(context).await,
         BackupAction::Run => client.run_backups(context).await,
@@ -100,24 +112,49 @@ pub(crate) async fn perform(
         BackupAction::RemoveDamaged => client.remove_damaged_backups(context).await,
         BackupAction::Restore { request } => client.restore_backup_to(context, &request).await,
         BackupAction::RetryRestore => client.retry_restore(context).await,
-        BackupAction::RestoreAll { location } => {
-            let restored = client
-                .restore_all(context, &location)
-                .await
-                .map_err(agent_error)?;
-            return Ok(BackupActionResult {
-                backups: Some(client.backups(context).await.map_err(agent_error)?),
-                restored: Some(RestoredPool {
-                    templates: restore_templates(app, restored.templates).await?,
-                    instances: u32::try_from(restored.instances.len()).unwrap_or(u32::MAX),
-                    name: restored.pool,
-                }),
-                ..BackupActionResult::default()
-            });
-        }
+        BackupAction::RestoreAll { location } => return restore_all(app, context, host, &location).await,
     };
     Ok(BackupActionResult {
         backups: Some(backups.map_err(agent_error)?),
+        ..BackupActionResult::default()
+    })
+}
+
+fn with_restore_points(list: RestorePointList) -> BackupActionResult {
+    BackupActionResult {
+        restore_points: Some(list),
+        ..BackupActionResult::default()
+    }
+}
+
+async fn list_restore_points(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+) -> Result<BackupActionResult, AppError> {
+    match app.hosts().client(host)?.restore_points(context).await {
+        Ok(list) => Ok(with_restore_points(list)),
+        Err(err) if err.to_api().code == ErrorCode::NoSuchEndpoint => Ok(BackupActionResult::default()),
+        Err(err) => Err(app.agent_error(host, err)),
+    }
+}
+
+async fn restore_all(
+    app: &App,
+    context: &RequestContext,
+    host: Uuid,
+    location: &BackupLocation,
+) -> Result<BackupActionResult, AppError> {
+    let client = app.hosts().client(host)?;
+    let agent_error = |err| app.agent_error(host, err);
+    let restored = client.restore_all(context, location).await.map_err(agent_error)?;
+    Ok(BackupActionResult {
+        backups: Some(client.backups(context).await.map_err(agent_error)?),
+        restored: Some(RestoredPool {
+            templates: restore_templates(app, restored.templates).await?,
+            instances: u32::try_from(restored.instances.len()).unwrap_or(u32::MAX),
+            name: restored.pool,
+        }),
         ..BackupActionResult::default()
     })
 }

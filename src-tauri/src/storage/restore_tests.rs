@@ -1,7 +1,5 @@
 //! Starts restore tests, collects their results, and copies their schedules between the connected hosts.
 
-use std::cmp::Reverse;
-
 use api::client::RequestContext;
 use api::{RestoreTest, RestoreTestScheduleSet, Schedule, StartRestoreTest};
 use futures::future::join_all;
@@ -87,8 +85,15 @@ pub(super) async fn list(
         .map(|other| fetch_results(app, context, other, instance));
     let (own, others) = tokio::join!(fetch_results(app, context, host, instance), join_all(others));
     let mut results = own?;
-    results.extend(others.into_iter().flatten().flatten());
-    results.sort_by_key(|result| Reverse(result.started_at));
+    // The host has those of its peers already, in an order that does not depend on their clocks.
+    for other in others.into_iter().flatten().flatten() {
+        if !results.contains(&other) {
+            let later = results
+                .iter()
+                .rposition(|known| known.started_at > other.started_at);
+            results.insert(later.map_or(0, |index| index + 1), other);
+        }
+    }
     Ok(BackupActionResult {
         restore_tests: Some(results),
         ..BackupActionResult::default()

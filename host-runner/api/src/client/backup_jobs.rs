@@ -53,7 +53,7 @@ impl Client {
         self.change_backup_jobs(context, call).await
     }
 
-    /// Deletes a backup job and retains its backups: `DELETE /v1/backup-jobs/{id}`.
+    /// Deletes a backup job, whose backups then expire: `DELETE /v1/backup-jobs/{id}`.
     pub async fn delete_backup_job(
         &self,
         context: &RequestContext,

@@ -52,7 +52,7 @@ impl Client {
         self.call_json(context, call).await
     }
 
-    /// Disables backups: `DELETE /v1/backups`. Existing backups are retained.
+    /// Disables backups: `DELETE /v1/backups`. Their backups expire as those of a deleted job.
     pub async fn disable_backups(&self, context: &RequestContext) -> Result<BackupStatus, ClientError> {
         let path = "/v1/backups".into();
         self.call_json(

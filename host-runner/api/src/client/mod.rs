@@ -52,6 +52,7 @@ mod pool;
 mod pool_move;
 mod prometheus;
 mod replication;
+mod restore_points;
 mod restore_tests;
 mod retry;
 mod services;

@@ -84,6 +84,12 @@ pub enum AuditAction {
     BackupsCheck,
     /// Remove damaged backups.
     BackupsRemoveDamaged,
+    /// Set or confirm the expiry rule of backups.
+    BackupExpirySet,
+    /// Pin or unpin a restore point.
+    RestorePointPin,
+    /// Delete a restore point.
+    RestorePointDelete,
     /// Create or change a backup job.
     BackupJobSet,
     /// Delete a backup job.

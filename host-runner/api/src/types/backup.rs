@@ -223,7 +223,7 @@ pub struct RepositoryDamage {
 }
 
 /// Location of a backup repository. Body of `POST /v1/backups/find`. Without `folder` and `machine`, it
-/// refers to this host's own backups.
+/// refers to the backups that this host can open without the recovery key.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, TS)]
 #[schema(as = BackupPlace)]
 pub struct BackupLocation {
@@ -247,7 +247,7 @@ pub struct BackupLocation {
 pub struct BackupInfo {
     /// Backup ID.
     pub backup: String,
-    /// ID of the host that made the backup.
+    /// ID of the host whose repository has the backup.
     pub machine: Uuid,
     /// Name of that host at the time of the backup.
     pub machine_name: String,

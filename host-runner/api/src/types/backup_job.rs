@@ -176,6 +176,16 @@ impl BackupJobSet {
         Some(&job.recovery_key)
     }
 
+    /// Returns the record of a deletion. It is dated after all others, even if the clock is behind, because the
+    /// earliest is forgotten first.
+    pub fn deletion(&self, id: Uuid, now: Timestamp) -> DeletedBackupJob {
+        let after_others = self.deleted.iter().map(|deleted| deleted.deleted_at.next());
+        DeletedBackupJob {
+            id,
+            deleted_at: after_others.fold(now, Timestamp::max),
+        }
+    }
+
     /// Replaces the recovery keys of all jobs, even if the clock is behind that of the previous replacement.
     pub fn rotate_key(&mut self, recovery_key: String, now: Timestamp) {
         let previous = self.key_rotation.as_ref();
@@ -194,12 +204,12 @@ impl BackupJobSet {
         };
         rotation.replaced_keys.sort();
         rotation.replaced_keys.dedup();
-        rotation.replaced_keys.truncate(REPLACED_KEYS_MAX);
         for job in &mut self.jobs {
             if rotation.replaced_keys.contains(&job.recovery_key) {
                 job.recovery_key.clone_from(&rotation.recovery_key);
             }
         }
+        rotation.replaced_keys.truncate(REPLACED_KEYS_MAX);
         self.key_rotation = Some(rotation);
     }
 
@@ -435,5 +445,27 @@ mod tests {
             [key(1, 0), key(2, 1), key(2, 0)],
             [Some("other"), Some("other"), Some("first")]
         );
+    }
+
+    #[test]
+    fn deletion_under_a_slow_clock_is_remembered_at_the_limit() {
+        let mut set = merge_all((1..=1_000_u16).map(|id| deletion(id.into(), 5_000)));
+        let deleted = vec![set.deletion(Uuid::nil(), at(1))];
+        set.merge(BackupJobSet {
+            deleted,
+            ..BackupJobSet::default()
+        });
+        set.merge(version("stale copy", 2, None));
+        assert_eq!((set.jobs.len(), set.deleted.len()), (0, DELETIONS_MAX));
+    }
+
+    #[test]
+    fn key_is_replaced_beyond_the_limit_of_remembered_keys() {
+        let mut set = version("job", 1, None);
+        for number in 0..REPLACED_KEYS_MAX + 2 {
+            let key = format!("{number:04}");
+            set.rotate_key(key.clone(), at(2));
+            assert_eq!(keys(&set), [key.as_str()]);
+        }
     }
 }

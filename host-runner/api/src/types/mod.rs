@@ -37,6 +37,7 @@ mod pool;
 mod pool_move;
 mod prometheus;
 mod replication;
+mod restore_point;
 mod restore_test;
 pub mod schedule;
 mod service;
@@ -155,6 +156,10 @@ pub use replication::{
     PrepareMigration, PromoteReplica, PromoteReplicaOptions, REPLICATION_MINUTES_DEFAULT,
     REPLICATION_MINUTES_MAX, REPLICATION_SYNCHRONOUS, ReplicaChunk, ReplicaLocation, ReplicaOffer,
     ReplicationConfig, SharedFiles, StartMirror, StoredReplica, SyncState,
+};
+pub use restore_point::{
+    BACKUP_EXPIRY_DAYS_MAX, BackupExpiry, PinRestorePoint, RestorePoint, RestorePointList, RetentionReason,
+    sort_backups,
 };
 pub use restore_test::{
     JobRestoreTests, RESTORE_TEST_BOOT_TIMEOUT_S_MAX, RestoreTest, RestoreTestOutcome, RestoreTestSchedule,

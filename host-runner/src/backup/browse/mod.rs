@@ -224,19 +224,18 @@ impl BackupBrowser {
 
     /// Finds the requested backup, and describes the task that opens it.
     async fn locate(&self, id: Uuid, request: OpenBackup) -> Result<(Source, TaskSpec), BackupError> {
-        let mut opened = self.backups.open_repositories(&request.place).await?.into_iter();
-        let opened = opened.find(|opened| opened.owner.id == request.machine);
-        let opened = opened.ok_or(BackupError::NoBackups)?;
-        let mut listed = opened.repository.list(&opened.owner).await?.into_iter();
-        let found = listed.find(|found| found.backup == request.backup);
+        let opened = (self.backups).open_repository_of(&request.place, request.machine, &request.backup);
+        let (repository, _) = opened.await?;
+        let mut listed = repository.stored_backups().await?.into_iter();
+        let found = listed.find(|found| found.id == request.backup);
         let found = found.ok_or(BackupError::NoSuchBackup {
             backup: request.backup,
         })?;
         let mut spec = TaskSpec::new(task_key(id), &found.name);
         spec.target.instance = Some(found.instance);
         let source = Source {
-            repository: opened.repository,
-            backup: found.backup,
+            repository,
+            backup: found.id,
         };
         Ok((source, spec))
     }

@@ -2,7 +2,7 @@
 //!
 //! Every step can be repeated, and restic saves a backup only after all of its data, so a pass may be killed anywhere.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use api::{BackupJob, OffsiteCopy, TaskStepKind};
 use uuid::Uuid;
@@ -14,7 +14,7 @@ use crate::backup::restic::{ResticRepository, RetentionOwner, StoredBackup};
 use crate::backup::settings::has_elapsed;
 use crate::backup::target::CLUSTER_METADATA_FILE;
 use crate::backup::{
-    BackupError, BackupManager, BackupSetup, configured_target, ensure_is_mounted, job_rules, lock,
+    BackupError, BackupManager, BackupSetup, configured_target, ensure_is_mounted, job_rules,
 };
 use crate::state::registry::InstanceRecords;
 use crate::sys::clock::now;
@@ -39,7 +39,7 @@ impl BackupManager {
         (self.offsite.states).update(job.id, |state| state.has_repository = true);
         repository.unlock().await?;
         let originals = self.backups_to_keep_offsite(&setup.repository, job).await?;
-        let missing = selection::missing(originals, &repository.stored_backups().await?, now());
+        let missing = selection::missing(originals, repository.stored_backups().await?);
         if !missing.is_empty() {
             self.offsite.states.update(job.id, |state| {
                 state.pending_since.get_or_insert(started_at);
@@ -52,7 +52,7 @@ impl BackupManager {
             state.pending_since = (self.offsite.backups_made(job.id) != backups_made).then_some(started_at);
         });
         if !job.spec.is_paused && has_elapsed(state.pruned_at, PRUNE_INTERVAL_MS) {
-            self.prune_copy(setup, &repository, job.id, copy).await?;
+            Box::pin(self.prune_copy(setup, &repository, job.id, copy)).await?;
         }
         Ok(())
     }
@@ -100,15 +100,17 @@ impl BackupManager {
             let selected = records.values().filter(|record| job_rules::selects(job, record));
             selected.map(|record| record.id).collect()
         };
-        let selected = self.instances.registry.read(list_selected).await;
-        let mut backups = repository.stored_backups().await?;
-        let settings = lock(&self.settings);
-        let damaged = settings.integrity.damaged_backups();
+        let mut selected = self.instances.registry.read(list_selected).await;
+        let mut backups = self.list_restorable(repository).await?;
+        // The instances that have migrated away are still backed up into this repository.
+        let scheduled = backups
+            .iter()
+            .filter(|backup| backup.owner == RetentionOwner::Job(job.id));
+        selected.extend(scheduled.map(|backup| backup.instance));
         backups.retain(|backup| {
             let is_selected = job.spec.selection.is_none() || selected.contains(&backup.instance);
-            (backup.owner == RetentionOwner::Job(job.id)
-                || (backup.owner == RetentionOwner::Manual && is_selected))
-                && damaged.iter().all(|damaged| damaged.backup != backup.id)
+            backup.owner == RetentionOwner::Job(job.id)
+                || (backup.owner == RetentionOwner::Manual && is_selected)
         });
         Ok(backups)
     }
@@ -167,8 +169,16 @@ impl BackupManager {
             // A restore has started during the check.
             return Ok(());
         }
-        let policies = BTreeMap::from([(RetentionOwner::Job(job), copy.retention)]);
-        repository.apply_retention(&policies).await?;
+        let (backups, mut policy) = (repository.stored_backups().await?, self.retention_policy().await);
+        for (id, other) in &mut policy.jobs {
+            // Each job prunes its own copies.
+            (other.retention, other.is_paused) = (copy.retention, *id != job);
+        }
+        let expired = self.expired(&backups.iter().collect::<Vec<_>>(), &policy).await;
+        repository
+            .forget(&expired.into_iter().collect::<Vec<_>>())
+            .await?;
+        repository.prune().await?;
         self.offsite.states.update(job, |state| state.pruned_at = now());
         Ok(())
     }

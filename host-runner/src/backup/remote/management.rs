@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use api::client::RequestContext;
 use api::{
-    BackupDestination, DeletedRemoteTarget, OffsiteCopy, OffsiteCopyRecord, REMOTE_TARGETS_MAX, RemoteTarget,
-    RemoteTargetKey, RemoteTargetList, RemoteTargetRecord, RemoteTargetSet, RemoteTargetTest,
-    SetRemoteTarget, Timestamp,
+    BackupDestination, OffsiteCopy, OffsiteCopyRecord, REMOTE_TARGETS_MAX, RemoteTarget, RemoteTargetKey,
+    RemoteTargetList, RemoteTargetRecord, RemoteTargetSet, RemoteTargetTest, SetRemoteTarget, Timestamp,
 };
 use uuid::Uuid;
 
@@ -69,10 +68,7 @@ impl BackupManager {
     pub fn delete_remote_target(&self, id: Uuid) -> Result<(), BackupError> {
         self.ensure_target_is_unused(id, "delete")?;
         self.store_targets(RemoteTargetSet {
-            deleted: vec![DeletedRemoteTarget {
-                id,
-                deleted_at: now(),
-            }],
+            deleted: vec![rules::deletion(&self.targets.set(), id, now())],
             ..RemoteTargetSet::default()
         })
     }

@@ -118,13 +118,15 @@ impl TargetRegistry {
     /// registry changed.
     pub(super) fn merge(
         &self,
-        incoming: RemoteTargetSet,
+        mut incoming: RemoteTargetSet,
         deleted_jobs: &[DeletedBackupJob],
     ) -> Result<bool, FileError> {
         self.update(|stored| {
+            // Before the merge, so that they cannot push the copies of other jobs over its limit.
+            for copies in [&mut stored.set.offsite_copies, &mut incoming.offsite_copies] {
+                copies.retain(|record| deleted_jobs.iter().all(|deleted| deleted.id != record.job));
+            }
             rules::merge(&mut stored.set, incoming);
-            let copies = &mut stored.set.offsite_copies;
-            copies.retain(|record| deleted_jobs.iter().all(|deleted| deleted.id != record.job));
         })
     }
 

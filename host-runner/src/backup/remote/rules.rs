@@ -6,11 +6,12 @@ use std::cmp::Reverse;
 use std::net::IpAddr;
 
 use api::{
-    BACKUP_JOB_NAME_CHARS_MAX, BACKUP_JOBS_MAX, OffsiteCopy, REMOTE_TARGETS_MAX, RemoteTargetSet,
-    RemoteTargetSpec, S3Bucket, SftpFolder,
+    BACKUP_JOB_NAME_CHARS_MAX, BACKUP_JOBS_MAX, DeletedRemoteTarget, OffsiteCopy, REMOTE_TARGETS_MAX,
+    RemoteTargetSet, RemoteTargetSpec, S3Bucket, SftpFolder, Timestamp,
 };
 use serde::Serialize;
 use url::{Host, Url};
+use uuid::Uuid;
 
 use super::{ssh, trust};
 use crate::backup::{BackupError, validation};
@@ -162,6 +163,16 @@ pub fn validate_offsite_copy(copy: &OffsiteCopy) -> Result<(), BackupError> {
     )
 }
 
+/// Returns the record of a deletion. It is dated after all others, even if the clock is behind, because the earliest is
+/// forgotten first.
+pub fn deletion(set: &RemoteTargetSet, id: Uuid, now: Timestamp) -> DeletedRemoteTarget {
+    let after_others = set.deleted.iter().map(|deleted| deleted.deleted_at.next());
+    DeletedRemoteTarget {
+        id,
+        deleted_at: after_others.fold(now, Timestamp::max),
+    }
+}
+
 /// Breaks the tie between simultaneous edits, so that all hosts choose the same one.
 fn as_text(record: &impl Serialize) -> String {
     serde_json::to_string(record).unwrap_or_default()
@@ -209,8 +220,7 @@ pub fn merge(set: &mut RemoteTargetSet, mut other: RemoteTargetSet) {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use api::{DeletedRemoteTarget, RemoteTarget, RemoteTargetRecord, Timestamp};
-    use uuid::Uuid;
+    use api::{RemoteTarget, RemoteTargetRecord};
 
     use super::*;
 
@@ -328,5 +338,22 @@ pub(super) mod tests {
             ..RemoteTargetSet::default()
         };
         assert_merges_to(&[deletion.clone(), version("later", 9)], &deletion);
+    }
+
+    #[test]
+    fn deletion_under_a_slow_clock_is_remembered_at_the_limit() {
+        let mut set = RemoteTargetSet::default();
+        let at = |ms| Timestamp::from_unix_ms(ms).unwrap();
+        let others = (1..)
+            .take(DELETIONS_MAX)
+            .map(|id| deletion(&set, Uuid::from_u128(id), at(5_000)));
+        set.deleted = others.collect();
+        let last = RemoteTargetSet {
+            deleted: vec![deletion(&set, Uuid::nil(), at(1))],
+            ..RemoteTargetSet::default()
+        };
+        merge(&mut set, last);
+        merge(&mut set, version("stale copy", 2));
+        assert_eq!((set.targets.len(), set.deleted.len()), (0, DELETIONS_MAX));
     }
 }

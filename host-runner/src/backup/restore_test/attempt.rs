@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{
-    ApiError, BackupInfo, InstanceSpec, Mib, RESTORE_TEST_BOOT_TIMEOUT_S_MAX, RestoreTest,
-    RestoreTestOutcome, StartRestoreTest, TaskStepKind,
+    ApiError, InstanceSpec, Mib, RESTORE_TEST_BOOT_TIMEOUT_S_MAX, RestoreTest, RestoreTestOutcome,
+    StartRestoreTest, TaskStepKind,
 };
 use planner::Refusal;
 use tokio::time::Instant;
@@ -14,10 +14,11 @@ use tokio::time::Instant;
 use super::boot::BootWatcher;
 use super::sandbox::RestoredGuest;
 use super::{TestError, task_key};
-use crate::backup::restic::ResticRepository;
+use crate::backup::history::RecordedTest;
+use crate::backup::restic::{ResticRepository, StoredBackup};
 use crate::backup::restore_queue::PendingRestore;
 use crate::backup::unpack::{BackupContents, RestoreProgress};
-use crate::backup::{BackupError, BackupManager, lock};
+use crate::backup::{BackupError, BackupManager, BackupSetup, lock};
 use crate::state::db::InstanceRecord;
 use crate::sys::clock::now;
 
@@ -53,8 +54,8 @@ impl BackupManager {
         &self,
         record: &InstanceRecord,
         request: StartRestoreTest,
-    ) -> Result<RestoreTest, ApiError> {
-        let mut result = RestoreTest {
+    ) -> Result<RecordedTest, ApiError> {
+        let test = RestoreTest {
             started_at: now(),
             outcome: RestoreTestOutcome::RestoreFailed,
             backup_taken_at: None,
@@ -63,15 +64,22 @@ impl BackupManager {
             problem: None,
             console_tail: None,
         };
+        let mut result = RecordedTest {
+            test,
+            sequence: 0,
+            backup: None,
+            destination: None,
+        };
         let test = async {
             let restored = self.restore_for_test(record, &mut result).await?;
-            result.outcome = RestoreTestOutcome::BootFailed;
-            self.boot_for_test(record, request, &restored, &mut result).await
+            result.test.outcome = RestoreTestOutcome::BootFailed;
+            self.boot_for_test(record, request, &restored, &mut result.test)
+                .await
         };
         let ended = test.await;
         match ended {
             Ok(()) => {}
-            Err(TestError::Failed(error)) => result.problem = Some(error),
+            Err(TestError::Failed(error)) => result.test.problem = Some(error),
             Err(TestError::Postponed(reason)) => return Err(reason),
         }
         Ok(result)
@@ -80,7 +88,7 @@ impl BackupManager {
     async fn restore_for_test(
         &self,
         record: &InstanceRecord,
-        result: &mut RestoreTest,
+        result: &mut RecordedTest,
     ) -> Result<RestoredGuest, TestError> {
         let postponed = |error: BackupError| TestError::Postponed(error.to_api());
         self.restore_tests
@@ -102,11 +110,15 @@ impl BackupManager {
             .await
             .map_err(postponed)?;
 
+        result.destination = Some(setup.target_config.destination.clone());
+        let repository = self.repository_to_test(&setup, record).await.map_err(postponed)?;
+
         let (started, progress) = (Instant::now(), Arc::new(RestoreProgress::default()));
         let unpack = async {
-            let backup = self.newest_backup(&setup.repository, record).await?;
-            result.backup_taken_at = Some(backup.taken_at);
-            let contents = BackupContents::read(&setup.repository, &backup.backup).await?;
+            let backup = self.newest_backup(&repository, record).await?;
+            result.test.backup_taken_at = Some(backup.taken_at);
+            result.backup = Some(backup.identity().to_owned());
+            let contents = BackupContents::read(&repository, &backup.id).await?;
             self.unpack_to_scratch(contents, &progress).await
         };
         let unpacked = self.unless_restore_is_queued(record, &progress, unpack).await?;
@@ -119,18 +131,36 @@ impl BackupManager {
             _ => error.to_api().into(),
         })?;
         let restored = self.restore_tests.sandbox.install(unpacked).await?;
-        result.restore_ms = Some(milliseconds(started.elapsed()));
+        result.test.restore_ms = Some(milliseconds(started.elapsed()));
         Ok(restored)
+    }
+
+    /// Opens the repository that has an instance's newest backup.
+    async fn repository_to_test(
+        &self,
+        setup: &BackupSetup,
+        record: &InstanceRecord,
+    ) -> Result<ResticRepository, BackupError> {
+        let backups = self.catalog.backups_at(record.id, &self.current_targets());
+        let source = backups
+            .first()
+            .map(|newest| self.source_of(&newest.id))
+            .transpose()?;
+        let Some((target, password)) = source.flatten() else {
+            return Ok(setup.repository.clone());
+        };
+        self.ensure_repository_exists(&target).await?;
+        Ok(self.repository(&target, password))
     }
 
     async fn newest_backup(
         &self,
         repository: &ResticRepository,
         record: &InstanceRecord,
-    ) -> Result<BackupInfo, BackupError> {
-        let backups = self.list_restorable(repository, &self.owner()).await?;
-        let own = backups.into_iter().filter(|backup| backup.instance == record.id);
-        own.max_by_key(|backup| backup.taken_at)
+    ) -> Result<StoredBackup, BackupError> {
+        let mut backups = self.list_restorable(repository).await?.into_iter();
+        backups
+            .find(|backup| backup.instance == record.id)
             .ok_or(BackupError::NoBackups)
     }
 
@@ -180,7 +210,8 @@ impl BackupManager {
         booted?;
         // With a CD, the signal of the original may have come from a live system, which the test does not boot.
         let expects_signal = (usual_boot_ms.is_some() && !restored.had_cd())
-            || (self.restore_tests.history).read(|history| history.has_ever_passed(record.id));
+            || (self.restore_test_results(record.id).iter())
+                .any(|test| test.outcome == RestoreTestOutcome::Passed);
         if expects_signal {
             let timeout_s = timeout.as_secs();
             return Err(BackupError::GuestNotReady { timeout_s }.to_api().into());

@@ -1,6 +1,6 @@
 //! The results of this host's restore tests, and which tests are due. The caller supplies the time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Mutex;
 
@@ -8,6 +8,7 @@ use api::{RestoreTest, RestoreTestOutcome, RestoreTestStatus, Timestamp};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::backup::history::RecordedTest;
 use crate::backup::lock;
 use crate::sys::state_file::{OnCorruption, StateFile};
 
@@ -15,8 +16,6 @@ const FILE: &str = "backups-tests.json";
 const VERSION: u32 = 1;
 /// Number of results that are kept for an instance, in addition to its latest passed one.
 const RESULTS_MAX: usize = 10;
-/// How long the results of an instance that was deleted or has migrated are kept.
-const DEPARTED_RETENTION_MS: i64 = 90 * 24 * 3_600_000;
 
 /// An instance of this host, as its schedules see it.
 #[derive(Debug)]
@@ -30,7 +29,7 @@ pub struct ScheduledInstance {
 struct InstanceHistory {
     name: String,
     /// Newest first.
-    results: Vec<RestoreTest>,
+    results: Vec<RecordedTest>,
     /// See [`ScheduledInstance::latest_start`].
     latest_start: Option<Timestamp>,
     /// When the last test ended, with a result or by cancellation.
@@ -45,30 +44,10 @@ impl InstanceHistory {
         let closed_at = self.closed_at.filter(|at| *at <= now);
         self.latest_start > closed_at
     }
-
-    /// Results from before `target_since` are about another repository, and prove nothing about the current one.
-    fn status(&self, target_since: Timestamp) -> RestoreTestStatus {
-        let current = || {
-            self.results
-                .iter()
-                .filter(|result| result.started_at >= target_since)
-        };
-        let without_console = |result: &RestoreTest| RestoreTest {
-            console_tail: None,
-            ..result.clone()
-        };
-        RestoreTestStatus {
-            last: current().next().map(without_console),
-            last_passed: current().find(|result| has_passed(result)).cloned(),
-            is_scheduled: self.latest_start.is_some(),
-            is_overdue: self.due_since.is_some() && self.latest_start > self.due_since,
-            ..RestoreTestStatus::default()
-        }
-    }
 }
 
-fn has_passed(result: &RestoreTest) -> bool {
-    result.outcome == RestoreTestOutcome::Passed
+fn has_passed(recorded: &RecordedTest) -> bool {
+    recorded.test.outcome == RestoreTestOutcome::Passed
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -79,34 +58,50 @@ pub struct TestHistory {
 
 impl TestHistory {
     /// Returns an instance's results, newest first.
-    pub fn results(&self, id: Uuid) -> &[RestoreTest] {
+    pub fn results(&self, id: Uuid) -> &[RecordedTest] {
         self.instances
             .get(&id)
             .map_or(&[], |history| history.results.as_slice())
     }
 
-    pub fn has_ever_passed(&self, id: Uuid) -> bool {
-        self.results(id).iter().any(has_passed)
-    }
-
-    pub fn status(&self, id: Uuid, target_since: Timestamp) -> RestoreTestStatus {
+    /// Returns an instance's status, given its `results` on all hosts, newest first.
+    pub fn status(&self, id: Uuid, results: &[RecordedTest]) -> RestoreTestStatus {
         let history = self.instances.get(&id);
-        history
-            .map(|history| history.status(target_since))
-            .unwrap_or_default()
+        let without_console = |recorded: &RecordedTest| RestoreTest {
+            console_tail: None,
+            ..recorded.test.clone()
+        };
+        RestoreTestStatus {
+            last: results.first().map(without_console),
+            last_passed: results
+                .iter()
+                .find(|recorded| has_passed(recorded))
+                .map(without_console),
+            is_scheduled: history.is_some_and(|history| history.latest_start.is_some()),
+            is_overdue: history.is_some_and(|history| {
+                history.due_since.is_some() && history.latest_start > history.due_since
+            }),
+            ..RestoreTestStatus::default()
+        }
     }
 
-    /// Returns the ID, name and status of every instance.
-    pub fn summaries(&self, target_since: Timestamp) -> Vec<(Uuid, String, RestoreTestStatus)> {
+    /// Returns the ID and name of every instance.
+    pub fn instances(&self) -> Vec<(Uuid, String)> {
         let instances = self.instances.iter();
         instances
-            .map(|(id, history)| (*id, history.name.clone(), history.status(target_since)))
+            .map(|(id, history)| (*id, history.name.clone()))
             .collect()
     }
 
     /// Records the schedules of the host's `instances`, and returns those whose test is due, longest waiting first.
-    /// Any number of missed start times leads to one test.
-    pub fn plan(&mut self, instances: &BTreeMap<Uuid, ScheduledInstance>, now: Timestamp) -> Vec<Uuid> {
+    /// Any number of missed start times leads to one test. The results of an instance that has left are kept while it
+    /// is `backed_up`.
+    pub fn plan(
+        &mut self,
+        instances: &BTreeMap<Uuid, ScheduledInstance>,
+        backed_up: &BTreeSet<Uuid>,
+        now: Timestamp,
+    ) -> Vec<Uuid> {
         for (id, _) in instances
             .iter()
             .filter(|(_, instance)| instance.latest_start.is_some())
@@ -124,9 +119,7 @@ impl TestHistory {
             if let Some(instance) = instance {
                 history.name.clone_from(&instance.name);
             }
-            let is_recent =
-                |last: &RestoreTest| now.unix_ms() - last.started_at.unix_ms() < DEPARTED_RETENTION_MS;
-            instance.is_some() || history.results.first().is_some_and(is_recent)
+            instance.is_some() || backed_up.contains(id)
         });
         let mut due: Vec<_> = self
             .instances
@@ -139,7 +132,7 @@ impl TestHistory {
 
     /// Records the end of a test. A cancelled test has no result: it counts as missed, and is not repeated before the
     /// next start time.
-    pub fn record(&mut self, id: Uuid, name: &str, result: Option<RestoreTest>, now: Timestamp) {
+    pub fn record(&mut self, id: Uuid, name: &str, result: Option<RecordedTest>, now: Timestamp) {
         let history = self.instances.entry(id).or_default();
         name.clone_into(&mut history.name);
         history.closed_at = Some(now);
@@ -206,7 +199,7 @@ mod tests {
             name: "web-1".to_owned(),
             latest_start: Some(hour(hours / 24 * 24)),
         };
-        history.plan(&BTreeMap::from([(ID, instance)]), hour(hours)) == [ID]
+        history.plan(&BTreeMap::from([(ID, instance)]), &BTreeSet::new(), hour(hours)) == [ID]
     }
 
     fn finish(history: &mut TestHistory, outcome: RestoreTestOutcome, hours: i64) {
@@ -219,11 +212,17 @@ mod tests {
             problem: None,
             console_tail: outcome.is_failure().then(|| "Kernel panic".to_owned()),
         };
-        history.record(ID, "web-1", Some(result), hour(hours));
+        let recorded = RecordedTest {
+            test: result,
+            sequence: 0,
+            backup: None,
+            destination: None,
+        };
+        history.record(ID, "web-1", Some(recorded), hour(hours));
     }
 
     fn is_overdue(history: &TestHistory) -> bool {
-        history.status(ID, hour(0)).is_overdue
+        history.status(ID, &[]).is_overdue
     }
 
     #[test]
@@ -270,26 +269,28 @@ mod tests {
         finish(&mut history, RestoreTestOutcome::Passed, 2);
         (3..30).for_each(|hours| finish(&mut history, RestoreTestOutcome::BootFailed, hours));
         assert_eq!(history.results(ID).len(), RESULTS_MAX + 1);
-        let status = history.status(ID, hour(0));
+        let status = history.status(ID, history.results(ID));
         assert_eq!(status.last_passed.unwrap().started_at, hour(2));
         let last = status.last.unwrap();
         assert_eq!((last.started_at, last.console_tail), (hour(29), None));
     }
 
     #[test]
-    fn tests_of_a_former_target_prove_nothing() {
+    fn results_of_a_departed_instance_last_as_long_as_its_backups() {
         let mut history = TestHistory::default();
-        finish(&mut history, RestoreTestOutcome::Passed, 1);
-        assert_eq!(history.status(ID, hour(2)), RestoreTestStatus::default());
+        finish(&mut history, RestoreTestOutcome::Passed, 0);
+        history.plan(&BTreeMap::new(), &BTreeSet::from([ID]), hour(100_000));
+        assert_eq!(history.results(ID).len(), 1);
+        history.plan(&BTreeMap::new(), &BTreeSet::new(), hour(1));
+        assert!(history.results(ID).is_empty());
     }
 
     #[test]
-    fn results_of_a_departed_instance_expire() {
-        let mut history = TestHistory::default();
-        finish(&mut history, RestoreTestOutcome::Passed, 0);
-        history.plan(&BTreeMap::new(), hour(89 * 24));
-        assert!(history.has_ever_passed(ID));
-        history.plan(&BTreeMap::new(), hour(90 * 24));
-        assert!(!history.has_ever_passed(ID));
+    fn file_without_sequence_numbers_opens() {
+        let released = r#"{"version": 1, "instances": {"00000000-0000-0000-0000-000000000000": {"name": "web",
+            "results": [{"started_at": "1970-01-01T00:00:00Z", "outcome": "passed", "boot_ms": 900}],
+            "latest_start": null, "closed_at": null, "due_since": null}}}"#;
+        let history: TestHistory = serde_json::from_str(released).unwrap();
+        assert_eq!(history.results(ID)[0].test.boot_ms, Some(900));
     }
 }

@@ -30,10 +30,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-use self::history::{HistoryStore, ScheduledInstance};
+use self::history::{HistoryStore, ScheduledInstance, TestHistory};
 use self::sandbox::Sandbox;
 use self::schedules::ScheduleRegistry;
-use super::{BackupError, BackupManager, RETRY_DELAY, lock};
+use super::history::RecordedTest;
+use super::restic::StoredBackup;
+use super::{BackupError, BackupManager, RETRY_DELAY, lock, sequence};
 use crate::compute::error::InstanceError;
 use crate::compute::manager::InstanceManager;
 use crate::state::db::InstanceRecord;
@@ -159,23 +161,56 @@ impl BackupManager {
         task.ok_or_else(|| ApiError::new(ErrorCode::Internal, "the restore test has no task"))
     }
 
-    /// Returns this host's results for an instance, newest first. They outlast the instance's stay on the host.
+    /// Returns an instance's results on all hosts, newest first.
     pub fn restore_test_results(&self, id: Uuid) -> Vec<RestoreTest> {
-        self.restore_tests
+        self.recorded_tests(id)
+            .into_iter()
+            .map(|recorded| recorded.test)
+            .collect()
+    }
+
+    /// Returns an instance's results on this host, newest first.
+    pub(super) fn own_tests(&self, id: Uuid) -> Vec<RecordedTest> {
+        let mut results = self
+            .restore_tests
             .history
-            .read(|history| history.results(id).to_vec())
+            .read(|history| history.results(id).to_vec());
+        let settings = lock(&self.settings);
+        for recorded in &mut results {
+            // An older agent did not record the target.
+            if recorded.sequence == 0 && recorded.test.started_at >= settings.enabled_at {
+                recorded.destination = settings.target_config().map(|target| target.destination);
+            }
+        }
+        results
+    }
+
+    pub(super) fn all_own_tests(&self) -> BTreeMap<Uuid, Vec<RecordedTest>> {
+        let instances = self.restore_tests.history.read(TestHistory::instances);
+        instances
+            .into_iter()
+            .map(|(id, _)| (id, self.own_tests(id)))
+            .collect()
+    }
+
+    /// Tests of another target prove nothing about the current one, unless the tested backup has moved there.
+    fn recorded_test_status(&self, id: Uuid) -> RestoreTestStatus {
+        let (targets, mut results) = (self.current_targets(), self.recorded_tests(id));
+        results.retain(|recorded| {
+            let is_tested = |backup: &StoredBackup| Some(backup.identity()) == recorded.backup.as_deref();
+            (recorded.destination.as_ref()).is_some_and(|destination| targets.contains(destination))
+                || self.catalog.backups_at(id, &targets).iter().any(is_tested)
+        });
+        (self.restore_tests.history).read(|history| history.status(id, &results))
     }
 
     pub(super) fn restore_test_status(&self, record: &InstanceRecord) -> RestoreTestStatus {
         let tests = &self.restore_tests;
-        let target_since = lock(&self.settings).enabled_at;
         let open = lock(&tests.open)
             .get(&record.id)
             .map(|open| open.postponed.clone());
         let is_scheduled = !self.test_schedules_of(record).is_empty();
-        let recorded = tests
-            .history
-            .read(|history| history.status(record.id, target_since));
+        let recorded = self.recorded_test_status(record.id);
         RestoreTestStatus {
             is_scheduled,
             is_overdue: is_scheduled && recorded.is_overdue,
@@ -187,16 +222,13 @@ impl BackupManager {
 
     /// Returns the failed and the overdue tests of the instances that this host has backed up.
     pub fn restore_test_problems(&self) -> Vec<Problem> {
-        let target_since = lock(&self.settings).enabled_at;
-        let instances = self
-            .restore_tests
-            .history
-            .read(|history| history.summaries(target_since));
+        let instances = self.restore_tests.history.read(TestHistory::instances);
         let (mut problems, mut overdue) = (Vec::new(), Vec::new());
-        for (id, name, status) in instances
+        for (id, name) in instances
             .into_iter()
-            .filter(|(id, ..)| self.has_testable_backup(*id))
+            .filter(|(id, _)| self.is_backed_up_here(*id))
         {
+            let status = self.recorded_test_status(id);
             // No later test would clear the failure of a single manual one, so dismissing its task does.
             let task = self.instances.task_log.latest(&task_key(id));
             let is_relevant = status.is_scheduled || task.is_some_and(|task| task.is_open());
@@ -213,16 +245,23 @@ impl BackupManager {
         problems
     }
 
-    fn has_testable_backup(&self, id: Uuid) -> bool {
+    fn is_backed_up_here(&self, id: Uuid) -> bool {
         let has_target = lock(&self.settings).target_config().is_some();
         has_target && self.has_backup(id)
+    }
+
+    fn has_testable_backup(&self, id: Uuid) -> bool {
+        let target = lock(&self.settings).target_config();
+        target.is_some_and(|target| {
+            self.has_backup(id) || !self.catalog.backups_at(id, &[target.destination]).is_empty()
+        })
     }
 
     /// Opens the next due test once no other is ready to run, so that a manual test waits for one at most.
     async fn start_due_test(self: &Arc<Self>) {
         let (tests, now) = (&self.restore_tests, now());
         let describe = |record: &InstanceRecord| {
-            let is_testable = !record.intent.deleting && self.has_testable_backup(record.id);
+            let is_testable = !record.intent.deleting && self.is_backed_up_here(record.id);
             let schedules = self.test_schedules_of(record);
             let starts = schedules
                 .iter()
@@ -235,7 +274,19 @@ impl BackupManager {
         };
         let describe_all = |records: &InstanceRecords| records.values().map(describe).collect();
         let instances: BTreeMap<Uuid, ScheduledInstance> = self.instances.registry.read(describe_all).await;
-        let due = tests.history.update(|history| history.plan(&instances, now));
+        let mut backed_up = self.catalog.instances();
+        if self.catalog.is_behind() {
+            backed_up.extend(
+                tests
+                    .history
+                    .read(TestHistory::instances)
+                    .into_iter()
+                    .map(|(id, _)| id),
+            );
+        }
+        let due = tests
+            .history
+            .update(|history| history.plan(&instances, &backed_up, now));
         let next = {
             let open = lock(&tests.open);
             let is_idle = open.values().all(|test| test.postponed.is_some());
@@ -271,7 +322,7 @@ impl BackupManager {
         request: StartRestoreTest,
         retry: &Notify,
         cancel: &CancellationToken,
-    ) -> Option<RestoreTest> {
+    ) -> Option<RecordedTest> {
         let tests = &self.restore_tests;
         loop {
             let turn = self.unless_cancelled(cancel, tests.turn.acquire()).await?.ok()?;
@@ -307,17 +358,20 @@ impl BackupManager {
         (self.instances.task_log).progress(&task_key(id), TaskStepKind::Wait, None, reason);
     }
 
-    fn close_test(&self, id: Uuid, name: &str, result: Option<RestoreTest>) {
+    fn close_test(&self, id: Uuid, name: &str, mut result: Option<RecordedTest>) {
         let tests = &self.restore_tests;
         let outcome = match &result {
             // The next agent finds the task interrupted, and a scheduled test still due.
             None if tests.stop.is_cancelled() => return,
             None => TaskOutcome::Cancelled,
-            Some(result) => result
-                .problem
+            Some(recorded) => (recorded.test.problem)
                 .clone()
                 .map_or(TaskOutcome::Succeeded, TaskOutcome::Failed),
         };
+        if let Some(recorded) = &mut result {
+            let last = self.recorded_tests(id).first().map_or(0, |last| last.sequence);
+            recorded.sequence = sequence::next(last, now());
+        }
         tests
             .history
             .update(|history| history.record(id, name, result, now()));

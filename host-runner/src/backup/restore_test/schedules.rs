@@ -1,14 +1,16 @@
 //! This host's copy of the pool's restore test schedules, and its exchange with the other hosts.
 //!
-//! A schedule has an effect only together with its job, so the schedules of a deleted job or of a former pool need
-//! no cleanup.
+//! A schedule has an effect only together with its job, so the schedules of a former pool need no cleanup.
 
 use std::path::Path;
 use std::sync::Mutex;
 use std::time::Duration;
 
 use api::client::RequestContext;
-use api::{BackupJob, JobRestoreTests, RestoreTestSchedule, RestoreTestScheduleSet, Schedule, Timestamp};
+use api::{
+    BACKUP_JOBS_MAX, BackupJob, BackupJobSet, JobRestoreTests, RestoreTestSchedule, RestoreTestScheduleSet,
+    Schedule, Timestamp,
+};
 use rand::seq::IndexedRandom as _;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
@@ -49,12 +51,17 @@ impl ScheduleRegistry {
     }
 
     /// Changes the schedules and persists them. If that fails, they are left unchanged.
-    fn update(&self, change: impl FnOnce(&mut RestoreTestScheduleSet)) -> Result<(), FileError> {
+    fn update(
+        &self,
+        jobs: &BackupJobSet,
+        change: impl FnOnce(&mut RestoreTestScheduleSet),
+    ) -> Result<(), FileError> {
         let mut current = lock(&self.set);
         let mut changed = StoredSchedules {
             version: VERSION,
             set: current.clone(),
         };
+        drop_deleted(&mut changed.set, jobs);
         change(&mut changed.set);
         if changed.set != *current {
             self.file.save(&changed)?;
@@ -62,6 +69,15 @@ impl ScheduleRegistry {
         }
         Ok(())
     }
+}
+
+/// Drops the schedules of deleted jobs, which would otherwise push that of a long-lived job over the limit.
+/// A small set is left alone, so that it equals the copies of older agents.
+fn drop_deleted(set: &mut RestoreTestScheduleSet, jobs: &BackupJobSet) {
+    if set.schedules.len() <= 4 * BACKUP_JOBS_MAX {
+        return;
+    }
+    (set.schedules).retain(|entry| jobs.deleted.iter().all(|deleted| deleted.id != entry.job));
 }
 
 /// Returns the latest start time since the schedule was set. One that was set under a clock far in the future counts
@@ -99,7 +115,7 @@ impl BackupManager {
         Ok(self
             .restore_tests
             .schedules
-            .update(|set| set.set(job, schedule, now()))?)
+            .update(&self.jobs(), |set| set.set(job, schedule, now()))?)
     }
 
     /// Merges the valid entries of another copy of the schedules.
@@ -108,7 +124,11 @@ impl BackupManager {
         other
             .schedules
             .retain(|entry| entry.schedule.as_ref().is_none_or(is_valid));
-        self.restore_tests.schedules.update(|set| set.merge(other))?;
+        let jobs = self.jobs();
+        drop_deleted(&mut other, &jobs);
+        self.restore_tests
+            .schedules
+            .update(&jobs, |set| set.merge(other))?;
         self.restore_tests.wake.notify_one();
         Ok(())
     }
@@ -177,5 +197,24 @@ mod tests {
     #[test]
     fn schedule_from_a_clock_far_ahead_still_runs() {
         assert_eq!(latest_start(&daily_since(10_000), hour(50)), Some(hour(48)));
+    }
+
+    #[test]
+    fn schedule_of_an_old_job_outlasts_those_of_many_deleted_ones() {
+        let dir = tempfile::tempdir().unwrap();
+        let (registry, mut jobs) = (ScheduleRegistry::open(dir.path()), BackupJobSet::default());
+        // Fills all but one of the 256 places, as an older agent does.
+        let mut full = vec![daily_since(1)];
+        for job in (1..256).map(Uuid::from_u128) {
+            full.push(RestoreTestSchedule {
+                job,
+                ..daily_since(2)
+            });
+            jobs.deleted.push(jobs.deletion(job, hour(3)));
+        }
+        lock(&registry.set).schedules = full;
+        let add = |set: &mut RestoreTestScheduleSet| set.set(Uuid::max(), daily_since(4).schedule, hour(4));
+        registry.update(&jobs, add).unwrap();
+        assert_eq!(lock(&registry.set).get(Uuid::nil()), Some(&daily_since(1)));
     }
 }

@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use clap::{ArgGroup, Args, Subcommand};
+use clap::builder::Resettable;
+use clap::{ArgGroup, Args, Id, Subcommand};
 
 use super::backup_job::{BackupSettingsArgs, BackupTargetArg};
 use super::{ConfirmArgs, JsonArgs, TargetArgs, WaitArgs};
@@ -22,8 +23,24 @@ pub enum BackupCommand {
         #[command(flatten)]
         output: JsonArgs,
     },
-    /// List the pool's backups, newest first
+    /// List the pool's backups, newest first, and how long each is kept
     List(BackupListArgs),
+    /// Keep a backup until it is unpinned
+    Pin(BackupChoiceArgs),
+    /// Let a pinned backup expire again
+    Unpin(BackupChoiceArgs),
+    /// Delete a backup; its off-site copy is kept
+    Delete {
+        #[command(flatten)]
+        target: TargetArgs,
+        /// Backup ID from `backup list`
+        #[arg(value_name = "ID")]
+        id: String,
+        #[command(flatten)]
+        confirmation: ConfirmArgs,
+    },
+    /// Show, change or confirm the rule by which backups expire outside of a job's retention
+    Expiry(BackupExpiryArgs),
     /// Back up every instance that a job or its host's own settings select
     Run {
         #[command(flatten)]
@@ -90,7 +107,7 @@ pub enum BackupCommand {
         #[arg(long, value_name = "HOURS", default_value_t = 24)]
         every_hours: u32,
     },
-    /// Remove a host's own backup settings; its backups and the pool's jobs are kept
+    /// Remove a host's own backup settings; the pool's jobs are kept, and its backups expire as those of a deleted job
     Disable(TargetArgs),
     /// List the volumes in a backup, or a folder on one of them
     Files(BackupFilesArgs),
@@ -122,15 +139,37 @@ pub struct BackupListArgs {
     #[command(flatten)]
     pub source: BackupSourceArgs,
 
-    /// Print JSON (the response of `POST /v1/backups/find`)
+    /// Print JSON (the `points` of `GET /v1/restore-points`, or the response of `POST /v1/backups/find`)
     #[arg(long)]
     pub json: bool,
 }
 
-/// Selects backups other than the hosts' own, such as those of a failed host.
+/// Options of `backup expiry`.
+#[derive(Debug, Args)]
+pub struct BackupExpiryArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    /// Days for which a manual backup is kept
+    #[arg(long, value_name = "DAYS")]
+    pub manual_days: Option<u32>,
+
+    /// Days for which the backups of a deleted instance or job are kept
+    #[arg(long, value_name = "DAYS")]
+    pub deleted_days: Option<u32>,
+
+    /// Apply retention and the rule to the backups from before the upgrade too; any change does so as well
+    #[arg(long)]
+    pub confirm: bool,
+
+    #[command(flatten)]
+    pub confirmation: ConfirmArgs,
+}
+
+/// Selects backups other than the pool's restore points, such as those of a lost pool.
 #[derive(Debug, Default, Args)]
 pub struct BackupSourceArgs {
-    /// Read the backups in a folder, on host:NAME, or in an S3 or SFTP target [default: the hosts' own]
+    /// Read the backups in a folder, on host:NAME, or in an S3 or SFTP target [default: the pool's restore points]
     #[arg(long, value_name = "TARGET", requires = "key_file")]
     pub from: Option<BackupTargetArg>,
 
@@ -142,6 +181,8 @@ pub struct BackupSourceArgs {
 /// Options of `backup restore`.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("result").required(true).args(["new_name", "replace"])))]
+// A restore point that needs the key knows where it is.
+#[command(mut_arg("key_file", |arg| arg.requires(Resettable::<Id>::Reset)))]
 pub struct BackupRestoreArgs {
     #[command(flatten)]
     pub backup: BackupChoiceArgs,

@@ -23,7 +23,7 @@ pub enum BackupJobCommand {
     ///
     /// The pool's first job creates the recovery key. If a host fails, only that key decrypts its backups.
     Set(Box<BackupJobSetArgs>),
-    /// Run a job on all hosts now; its backups are never pruned
+    /// Run a job on all hosts now; its backups expire as `backup expiry` shows
     Run {
         #[command(flatten)]
         job: BackupJobArgs,
@@ -41,7 +41,7 @@ pub enum BackupJobCommand {
     Pause(BackupJobArgs),
     /// Resume a paused job
     Resume(BackupJobArgs),
-    /// Delete a job and its history; its backups are kept
+    /// Delete a job and its history; its backups expire as `backup expiry` shows
     Delete {
         #[command(flatten)]
         job: BackupJobArgs,

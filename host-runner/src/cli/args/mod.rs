@@ -58,8 +58,8 @@ use crate::sys::paths::{AgentPaths, PathError, UserEnvironment};
 
 pub use api::client::ssh::SshAddress;
 pub use backup::{
-    BackupChoiceArgs, BackupCommand, BackupFetchArgs, BackupFilesArgs, BackupListArgs, BackupRestoreArgs,
-    BackupSourceArgs,
+    BackupChoiceArgs, BackupCommand, BackupExpiryArgs, BackupFetchArgs, BackupFilesArgs, BackupListArgs,
+    BackupRestoreArgs, BackupSourceArgs,
 };
 pub use backup_job::{
     BackupJobArgs, BackupJobCommand, BackupJobSetArgs, BackupSettingsArgs, BackupTargetArg,

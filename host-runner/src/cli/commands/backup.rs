@@ -10,8 +10,8 @@ use super::output::{OnHost, confirm, print_json};
 use super::table::{Align, Table};
 use super::wait::{KnownTasks, Waiter};
 use super::{
-    CommandError, backup_files, backup_job, backup_restore, backup_target, print, print_notice, recovery_key,
-    refusal, restore_test,
+    CommandError, backup_files, backup_job, backup_restore, backup_retention, backup_target, print,
+    print_notice, recovery_key, refusal, restore_test,
 };
 use crate::cli::args::{BackupCommand, BackupSettingsArgs, CommonArgs, ConfirmArgs, TargetArgs};
 
@@ -30,6 +30,21 @@ pub async fn run(common: &CommonArgs, command: BackupCommand) -> Result<ExitCode
         BackupCommand::Files(args) => Box::pin(backup_files::list(common, &args)).await?,
         BackupCommand::Fetch(args) => Box::pin(backup_files::save(common, &args)).await?,
         BackupCommand::List(args) => Box::pin(backup_restore::list(common, &args)).await?,
+        BackupCommand::Pin(args) => Box::pin(backup_retention::pin(common, &args, true)).await?,
+        BackupCommand::Unpin(args) => Box::pin(backup_retention::pin(common, &args, false)).await?,
+        BackupCommand::Delete {
+            target,
+            id,
+            confirmation,
+        } => {
+            Box::pin(backup_retention::delete(
+                &connect(target).await?,
+                &id,
+                confirmation,
+            ))
+            .await?;
+        }
+        BackupCommand::Expiry(args) => Box::pin(backup_retention::expiry(common, &args)).await?,
         BackupCommand::Restore(args) => Box::pin(backup_restore::restore(common, *args)).await?,
         BackupCommand::RestoreAll {
             target,

@@ -85,7 +85,13 @@ struct Session {
 impl Session {
     async fn open(common: &CommonArgs, args: &BackupChoiceArgs) -> Result<Self, CommandError> {
         let agent = AgentClient::connect(common, &args.target).await?;
-        let (agent, backup) = backup_restore::find(&agent, &BackupLocation::default(), &args.name).await?;
+        let (agent, point) = Box::pin(backup_restore::find(
+            &agent,
+            &BackupLocation::default(),
+            &args.name,
+        ))
+        .await?;
+        let backup = point.info;
         let request = OpenBackup {
             backup: backup.backup.clone(),
             machine: backup.machine,

@@ -1,6 +1,7 @@
 //! `backup job`: lists, sets, runs, pauses and deletes the pool's backup jobs.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use api::{
     BackupDestination, BackupJob, BackupJobSet, BackupJobSpec, BackupRun, BackupRunResult, BackupSelection,
@@ -41,7 +42,7 @@ pub async fn run(common: &CommonArgs, command: BackupJobCommand) -> Result<(), C
             let mut runs = agent
                 .list_on_each_host(async |host| host.client.backup_runs(&host.context, job.id).await)
                 .await?;
-            runs.sort_by_key(|(_, run)| Reverse(run.scheduled_at));
+            sort_runs(&mut runs);
             if output.json {
                 let rows = runs.iter().map(|(host, run)| OnHost::new(host, run));
                 return print_json(&rows.collect::<Vec<_>>());
@@ -57,7 +58,7 @@ pub async fn run(common: &CommonArgs, command: BackupJobCommand) -> Result<(), C
             deleted.map_err(|err| agent.wrap_error(err))?;
             publish_jobs(&agent, &fetch_jobs(&agent).await?).await?;
             print_notice(&format!(
-                "deleted backup job {}; its backups are kept",
+                "deleted backup job {}; `host-runner backup list` shows when its backups expire",
                 job.spec.name
             ));
         }
@@ -314,6 +315,18 @@ fn format_jobs(agent: &AgentClient, status: &BackupStatus) -> String {
         ]);
     }
     table.to_string()
+}
+
+/// Interleaves the hosts' runs by time, but keeps each host's own order, which does not depend on its clock.
+fn sort_runs(runs: &mut [(AgentClient, BackupRun)]) {
+    let (mut earliest, mut dates) = (BTreeMap::new(), BTreeMap::new());
+    let key = |(host, run): &(AgentClient, BackupRun)| (host.host_id(), run.scheduled_at, run.is_manual);
+    for entry @ (host, run) in &*runs {
+        let earliest = earliest.entry(host.host_id()).or_insert(run.scheduled_at);
+        *earliest = run.scheduled_at.min(*earliest);
+        dates.insert(key(entry), *earliest);
+    }
+    runs.sort_by_key(|entry| Reverse(dates.get(&key(entry)).copied()));
 }
 
 fn format_runs(runs: &[(AgentClient, BackupRun)]) -> String {

@@ -4,6 +4,7 @@ mod backup;
 mod backup_files;
 mod backup_job;
 mod backup_restore;
+mod backup_retention;
 mod backup_target;
 mod client;
 mod connect;
