@@ -148,6 +148,8 @@ export function ActiveDialog() {
     case 'backup_target':
     case 'delete_backup_target':
     case 'offsite_copy':
+    case 'backup_expiry':
+    case 'delete_restore_point':
     case 'backup_runs':
     case 'backup_settings':
     case 'restore':

@@ -11,6 +11,7 @@ import '../features/backups/BackupDialogs';
 import type { BackupStatus } from '../api/generated/contract';
 import { initI18n } from '../i18n';
 import { CommandRefused } from '../platform';
+import { LOST_HOST_BACKUPS } from '../platform/testing/backups';
 import { fixtureId, SCENES, buildStorage } from '../platform/testing/scenes';
 import type { Script, ScriptedPlatform } from '../platform/testing/scripted';
 import type { Session } from '../session';
@@ -27,7 +28,7 @@ async function openPage(scene: string, script: Partial<Script> = {}) {
 }
 
 const rowOf = (table: 'Jobs' | 'By instance' | 'Repositories by host', name: string) => within(screen.getByRole('table', { name: table })).getByRole('row', { name: new RegExp(`^${name}`) });
-const actionsSent = ({ commands }: ScriptedPlatform) => commands.flatMap((command) => (command.name === 'machine_backups' && !['look', 'list_restore_tests'].includes(command.args.action.kind) ? [command.args] : []));
+const actionsSent = ({ commands }: ScriptedPlatform) => commands.flatMap((command) => (command.name === 'machine_backups' && !['look', 'list_restore_tests', 'list_restore_points'].includes(command.args.action.kind) ? [command.args] : []));
 
 async function openSettings(hostIndex: number, scene = 'seven') {
   const app = await openPage(scene);
@@ -97,6 +98,61 @@ it('warns if the source lacks the lost instance that the user asked for', async 
   await user.click(within(rowOf('By instance', 'git')).getByRole('button', { name: 'Restore…' }));
   await user.click(await screen.findByRole('button', { name: 'List backups' }));
   expect(await screen.findByText(/^This source has no backup of the requested instance/)).toBeVisible();
+});
+
+it('pins a restore point, and deletes only one that is not pinned', async () => {
+  const { user } = await openPage('backed_up');
+  await user.click(within(rowOf('By instance', 'shop')).getByRole('link'));
+  const choose = async (action: string) => {
+    const [newest] = await screen.findAllByRole('button', { name: /^More actions for the restore point/ });
+    if (newest) await user.click(newest);
+    await user.click(screen.getByRole('menuitem', { name: new RegExp(`^${action}`) }));
+  };
+  await choose('Pin restore point');
+  await screen.findByText('Pinned');
+  await choose('Delete restore point');
+  expect(screen.queryByRole('dialog')).toBeNull();
+  await user.keyboard('{Escape}');
+  await choose('Unpin restore point');
+  await screen.findByText('Newest, never expires');
+  await choose('Delete restore point');
+  await user.click(await screen.findByRole('button', { name: 'Delete restore point' }));
+  await waitFor(() => expect(screen.getAllByRole('button', { name: /^More actions for the restore point/ })).toHaveLength(7));
+});
+
+it('asks to confirm the expiry rule for the backups from before the upgrade', async () => {
+  const { user, platform } = await openPage('backed_up');
+  await user.click(await screen.findByRole('button', { name: 'Confirm rule…' }));
+  await user.type(await screen.findByLabelText('Days to keep manual backups'), '0');
+  await user.click(screen.getByRole('button', { name: 'Confirm rule' }));
+  await screen.findByRole('button', { name: 'Edit rule…' });
+  expect(screen.getByRole('region', { name: 'Expiry rule' })).toHaveTextContent('900 days');
+  expect(actionsSent(platform)).toMatchObject([{ action: { kind: 'set_expiry', expiry: { manual_days: 900, deleted_days: 30 } } }]);
+});
+
+it('lists a failed host’s restore point without the recovery key, and asks for the key at the restore', async () => {
+  const { user, platform } = await openPage('backed_up');
+  const call = platform.call.bind(platform);
+  const points = LOST_HOST_BACKUPS.map((backup) => ({ ...backup, taken_by: backup.machine, target: { folder: '/mnt/old' }, sequence: 1, needs_key: true, retention: 'unmanaged' }));
+  const list = { restore_points: { points, expiry: { manual_days: 90, deleted_days: 30 }, hosts: [] } };
+  vi.spyOn(platform, 'call').mockImplementation(async (name, args) => (JSON.stringify(args).includes('list_restore_points') ? (list as never) : call(name, args)));
+  await user.click(screen.getByRole('button', { name: 'Restore from backup…' }));
+  const key = `AGE-SECRET-KEY-1${'Q'.repeat(58)}`;
+  await user.click(await screen.findByLabelText('Recovery key'));
+  expect(screen.getByRole('button', { name: 'Restore instance' })).toHaveAttribute('aria-disabled', 'true');
+  await user.paste(key);
+  await user.click(screen.getByRole('button', { name: 'Restore instance' }));
+  expect(actionsSent(platform)).toMatchObject([{ action: { order: { backup: 'c0ffee5', place: { folder: '/mnt/old', key } } } }]);
+});
+
+it('does not report a backup that waits for a migration as failed, nor its instance as backed up', async () => {
+  const { platform } = await openPage('storages');
+  const { backups } = await platform.call('machine_backups', { machine: fixtureId(1), action: { kind: 'look' } });
+  const problem = { code: 'backup_failed', message: 'it is migrating', details: { why: 'migrating' } } as const;
+  const instances = (backups?.instances ?? []).map(({ instance, name }) => ({ instance, name, added_mib: 0, size_mib: 0, is_late: false, is_left_out: false, problem }));
+  await overrideStatus(platform, { ...backups, instances });
+  expect(screen.queryByRole('region', { name: 'Needs attention' })).toBeNull();
+  expect(screen.getAllByText('Not backed up')[0]?.parentElement).toHaveTextContent('files');
 });
 
 it('shows a failed restore and retries it', async () => {
@@ -276,7 +332,7 @@ it('shows an instance’s status and restore points in its Backups tab, and rest
 it('deletes a host’s own job, and then lists its instances as not backed up', async () => {
   const { user } = await openPage('storages');
   await chooseJobAction(user, 'This computer only', 'Delete job');
-  await screen.findByText(/was deleted\. Its backups are kept/);
+  await screen.findByText(/was deleted\. Its backups expire/);
   await waitFor(() => expect(rowOf('By instance', 'files')).toHaveTextContent('Not backed up'));
 });
 

@@ -44,10 +44,15 @@ export interface BackupCoverage {
   readonly error: ApiError | undefined;
 }
 
+/** Why an instance's last backup failed. One that waits for the end of a migration has not failed. */
+export function failureOf(record: InstanceBackup | undefined): ApiError | undefined {
+  return record?.problem?.details['why'] === 'migrating' ? undefined : record?.problem;
+}
+
 export function backupCoverageOf(host: PoolHost, instance: Instance, reports: BackupReports): BackupCoverage {
   const report = reports.get(host.id);
   const record = report?.status?.instances.find((entry) => entry.instance === instance.id);
-  const error = record?.problem ?? report?.status?.settings_problem ?? report?.error;
+  const error = failureOf(record) ?? report?.status?.settings_problem ?? report?.error;
   return { host, instance, state: backupStateOf(host, instance, report, record), record, error };
 }
 
@@ -58,7 +63,7 @@ function backupStateOf(host: PoolHost, instance: Instance, report: BackupReport 
   if (!report.status) return 'unknown';
   if (report.status.settings_problem) return 'failed';
   if (record ? record.is_left_out : !makesBackups(report.status)) return 'unprotected';
-  if (record?.problem) return 'failed';
+  if (failureOf(record)) return 'failed';
   if (record?.is_late) return 'overdue';
   return record?.taken_at === undefined ? 'pending' : 'succeeded';
 }

@@ -19,6 +19,8 @@ export function resultStateOf({ finished_at: finishedAt, problem }: BackupRunRes
   return finishedAt === undefined ? 'queued' : 'succeeded';
 }
 
+const CLOCK_SKEW_MAX_MS = 3_600_000;
+
 /** A run on all hosts. */
 export interface PoolRun {
   readonly id: string;
@@ -34,9 +36,15 @@ export interface PoolRun {
 export function mergeRuns(parts: Iterable<readonly [hostId: string, runs: readonly BackupRun[]]>): readonly PoolRun[] {
   const rank = (result: BackupRunResult) => RESULT_STATES.indexOf(resultStateOf(result));
   const merged = new Map<string, { run: BackupRun; results: Map<string, RunResult> }>();
+  const dates = new Map<string, number>();
   for (const [hostId, runs] of parts) {
+    let newerMs = Infinity;
     for (const run of runs) {
       const id = `${run.scheduled_at}-${String(run.is_manual)}`;
+      // Each host's order holds whatever its clock showed, and a date in the future says nothing.
+      const dateMs = Date.parse(run.scheduled_at);
+      if (dateMs <= Date.now() + CLOCK_SKEW_MAX_MS) newerMs = Math.min(newerMs, dateMs);
+      if (Number.isFinite(newerMs)) dates.set(id, Math.min(newerMs, dates.get(id) ?? Infinity));
       const results = merged.get(id)?.results ?? new Map<string, RunResult>();
       merged.set(id, { run, results });
       for (const result of run.results) {
@@ -46,7 +54,7 @@ export function mergeRuns(parts: Iterable<readonly [hostId: string, runs: readon
     }
   }
   const runs = [...merged].map(([id, { run, results }]) => ({ id, scheduledAt: run.scheduled_at, isManual: run.is_manual, results: [...results.values()] }));
-  return runs.sort((a, b) => Date.parse(b.scheduledAt) - Date.parse(a.scheduledAt));
+  return runs.sort((a, b) => (dates.get(b.id) ?? 0) - (dates.get(a.id) ?? 0));
 }
 
 /** A job of the pool, in the latest version that any host reports. */

@@ -17,8 +17,8 @@ it('lists each instance once, under its latest name', () => {
   ]);
 });
 
-it('groups by host as well, because a restored instance keeps its id', () => {
-  expect(groupBackupsByInstance([backupInfo('web', 'a', 'borea', 2), backupInfo('web', 'a', 'atlas', 1)])).toHaveLength(2);
+it('lists an instance once, whichever hosts backed it up', () => {
+  expect(groupBackupsByInstance([backupInfo('web', 'a', 'borea', 2), backupInfo('web', 'a', 'atlas', 1)])).toHaveLength(1);
 });
 
 it('recognizes retention presets and custom retention', () => {

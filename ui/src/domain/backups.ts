@@ -93,11 +93,11 @@ export interface InstanceBackups {
   readonly backups: readonly BackupInfo[];
 }
 
-/** Groups backups by host and instance. Each group takes the instance's latest name. */
+/** Groups backups by instance, whichever repository has them. Each group takes the instance's latest name. */
 export function groupBackupsByInstance(allBackups: readonly BackupInfo[]): readonly InstanceBackups[] {
   const byInstance = new Map<string, BackupInfo[]>();
   for (const backup of allBackups) {
-    const id = `${backup.machine} ${backup.instance}`;
+    const id = backup.instance;
     const group = byInstance.get(id);
     if (group) group.push(backup);
     else byInstance.set(id, [backup]);

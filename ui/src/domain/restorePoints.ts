@@ -1,27 +1,54 @@
-// Indexes the backups in the hosts' repositories by instance.
+// Merges the hosts' lists of restore points, and indexes them by instance.
 
-import type { BackupInfo } from '../api/generated/contract';
+import type { BackupInfo, RestorePoint as ListedPoint, RestorePointList } from '../api/generated/contract';
+import { NO_INSTANCES, type Pool } from './pool';
 
-/** A backup, and the pool host whose repository holds it. */
 export interface RestorePoint {
+  /** The pool host on which to open it. */
   readonly hostId: string;
   readonly backup: BackupInfo;
+  /** Its retention, and the pool host that reported it. Absent if only an older agent lists the backup. */
+  readonly listed?: { readonly hostId: string; readonly point: ListedPoint };
 }
 
-/**
- * Maps each instance ID to its restore points, newest first. A migrated instance has them in the repositories of
- * several hosts.
- */
-export function indexRestorePoints(listings: Iterable<readonly [hostId: string, backups: readonly BackupInfo[]]>): ReadonlyMap<string, readonly RestorePoint[]> {
+/** Chooses a host for each point of a list: its instance's host if that shares the list, so that it can be restored in place. */
+export function placeRestorePoints(pool: Pick<Pool, 'hosts' | 'instances'>, listedBy: string, list: RestorePointList): readonly RestorePoint[] {
+  const connected = [...pool.hosts.values()].filter(({ link }) => link.state === 'connected');
+  const sharing = connected.filter(({ host }) => host && list.hosts.includes(host.id));
+  const instanceHosts = new Map(sharing.flatMap(({ id }) => (pool.instances.get(id) ?? NO_INSTANCES).map((instance) => [instance.id, id] as const)));
+  return list.points.map((point) => {
+    // The host that owns a repository needs no key for it.
+    const owner = point.needs_key ? connected.find(({ host }) => host?.id === point.machine) : undefined;
+    const hostId = owner?.id ?? instanceHosts.get(point.instance) ?? sharing.find(({ host }) => host?.id === point.taken_by)?.id ?? listedBy;
+    return { hostId, backup: point, listed: { hostId: listedBy, point } };
+  });
+}
+
+/** Orders by ownership epoch and sequence number, which a wrong clock cannot change. */
+function isNewer(a: RestorePoint, b: RestorePoint): boolean {
+  const [epochA, epochB] = [a.listed?.point.epoch, b.listed?.point.epoch];
+  const sequence = ({ listed, backup }: RestorePoint) => listed?.point.sequence ?? Date.parse(backup.taken_at);
+  return epochA !== undefined && epochB !== undefined && epochA !== epochB ? epochA > epochB : sequence(a) > sequence(b);
+}
+
+/** Maps each instance ID to its restore points, newest first. Each list is in that order, and several may have the same point. */
+export function indexRestorePoints(lists: Iterable<readonly RestorePoint[]>): ReadonlyMap<string, readonly RestorePoint[]> {
   const byInstance = new Map<string, RestorePoint[]>();
-  for (const [hostId, backups] of listings) {
-    for (const backup of backups) {
-      const points = byInstance.get(backup.instance);
-      if (points) points.push({ hostId, backup });
-      else byInstance.set(backup.instance, [{ hostId, backup }]);
+  const seen = new Set<string>();
+  for (const list of lists) {
+    const positions = new Map<string, number>();
+    for (const point of list) {
+      const { instance, backup } = point.backup;
+      if (seen.has(backup)) continue;
+      seen.add(backup);
+      const points = byInstance.get(instance) ?? [];
+      byInstance.set(instance, points);
+      const older = points.findIndex((other, index) => index >= (positions.get(instance) ?? 0) && isNewer(point, other));
+      const position = older < 0 ? points.length : older;
+      points.splice(position, 0, point);
+      positions.set(instance, position + 1);
     }
   }
-  for (const points of byInstance.values()) points.sort((a, b) => Date.parse(b.backup.taken_at) - Date.parse(a.backup.taken_at));
   return byInstance;
 }
 

@@ -2,7 +2,7 @@
 
 import { create, type StoreApi, type UseBoundStore } from 'zustand';
 
-import type { ApiError, BackupInfo, BackupJob, BackupLocation, Firewall, InstanceAction, InstanceRequest, HostAddress, HostOutcome, OffsiteCopy, PoolSummary, PowerAction, RemoteTarget, SavedUser, StackTemplate, Template, User, UpsSettings } from '../api/generated/contract';
+import type { ApiError, BackupExpiry, BackupInfo, BackupJob, BackupLocation, Firewall, InstanceAction, InstanceRequest, HostAddress, HostOutcome, OffsiteCopy, PoolSummary, PowerAction, RemoteTarget, RestorePoint, SavedUser, StackTemplate, Template, User, UpsSettings } from '../api/generated/contract';
 import type { FirewallSubject } from '../domain/firewall';
 import type { AddablePart, HardwareTarget } from '../domain/hardware';
 import type { Message } from '../domain/message';
@@ -129,6 +129,9 @@ export type OpenDialog =
   | { readonly kind: 'delete_backup_target'; readonly host: string; readonly target: RemoteTarget }
   /** Configure the off-site copy of a backup job by way of `host`. */
   | { readonly kind: 'offsite_copy'; readonly host: string; readonly job: BackupJob; readonly copy: OffsiteCopy | undefined }
+  /** Change or confirm the expiry rule on `hosts`. `unconfirmed` backups predate it. */
+  | { readonly kind: 'backup_expiry'; readonly hosts: readonly string[]; readonly expiry: BackupExpiry; readonly unconfirmed: number }
+  | { readonly kind: 'delete_restore_point'; readonly host: string; readonly point: RestorePoint }
   /** Show the runs of a backup job. */
   | { readonly kind: 'backup_runs'; readonly job: string; readonly name: string }
   /** Schedule the restore tests of a backup job. */

@@ -296,6 +296,19 @@ export const VIEWS: Readonly<Record<string, View>> = {
   'network, empty': { scene: 'one', open: showNetworkPage },
   'backups': { scene: 'backed_up', open: ({ session }) => showPageWith(session, { page: 'backups' }, 'main [data-filled="true"]') },
   'instance backups': { scene: 'backed_up', open: ({ session }) => showPageWith(session, { page: 'instance', id: findInstanceId(session, 'nvr'), tab: 'backups' }, 'main tbody th') },
+  'backup expiry rule': {
+    scene: 'backed_up',
+    open: ({ session }) => showDialog(session, { kind: 'backup_expiry', hosts: session.pool.getState().pool.order, expiry: { manual_days: 90, deleted_days: 30 }, unconfirmed: 4 }),
+  },
+  'delete a restore point': {
+    scene: 'backed_up',
+    open: async ({ session }) => {
+      const host = session.pool.getState().pool.order[0] ?? '';
+      const point = (await session.platform.call('machine_backups', { machine: host, action: { kind: 'list_restore_points' } })).restore_points?.points[0];
+      if (!point) throw new Error('the scene has no restore point');
+      await showDialog(session, { kind: 'delete_restore_point', host, point });
+    },
+  },
   'backup jobs': { scene: 'office', open: ({ session }) => showBackupJob(session) },
   'new backup job': {
     scene: 'office',

@@ -8,6 +8,7 @@ import { CoverageTable } from '../../features/backups/CoverageTable';
 import { JobTable } from '../../features/backups/JobTable';
 import { RemoteTargetTable } from '../../features/backups/RemoteTargetTable';
 import { RepositoryTable } from '../../features/backups/RepositoryTable';
+import { RetentionCards } from '../../features/backups/RetentionCards';
 import { useRestorePoints } from '../../features/backups/useRestorePoints';
 import { useI18n } from '../../i18n/useI18n';
 import { Page } from '../../primitives/Page';
@@ -27,6 +28,7 @@ export function BackupsPage() {
       <BackupProblems reports={reports} restorePoints={restorePoints} />
       <JobTable coverage={coverage} reports={reports} />
       <CoverageTable coverage={coverage} reports={reports} restorePoints={restorePoints} />
+      <RetentionCards coverage={coverage} restorePoints={restorePoints} />
       <RepositoryTable coverage={coverage} reports={reports} />
       <RemoteTargetTable reports={reports} />
     </Page>

@@ -9,9 +9,10 @@ import { DeleteRemoteTargetDialog, RemoteTargetDialog } from './RemoteTargetDial
 import { ReplaceKeyDialog } from './ReplaceKeyDialog';
 import { RestoreDialog } from './RestoreDialog';
 import { RestoreTestScheduleDialog } from './RestoreTestScheduleDialog';
+import { DeleteRestorePointDialog, ExpiryDialog } from './RetentionDialogs';
 import { RunHistoryDialog } from './RunHistoryDialog';
 
-type BackupDialog = Extract<OpenDialog, { kind: 'backup_job' | 'delete_backup_job' | 'backup_target' | 'delete_backup_target' | 'offsite_copy' | 'backup_files' | 'backup_runs' | 'backup_settings' | 'restore' | 'restore_test_schedule' | 'replace_recovery_key' | 'recovery_key' }>;
+type BackupDialog = Extract<OpenDialog, { kind: 'backup_job' | 'delete_backup_job' | 'backup_target' | 'delete_backup_target' | 'offsite_copy' | 'backup_files' | 'backup_expiry' | 'delete_restore_point' | 'backup_runs' | 'backup_settings' | 'restore' | 'restore_test_schedule' | 'replace_recovery_key' | 'recovery_key' }>;
 
 /** The backup dialogs load together, so that a new recovery key replaces the form that requested it without a gap. */
 export function BackupDialogs({ dialog }: { dialog: BackupDialog }) {
@@ -28,6 +29,10 @@ export function BackupDialogs({ dialog }: { dialog: BackupDialog }) {
       return <DeleteRemoteTargetDialog hostId={dialog.host} target={dialog.target} />;
     case 'offsite_copy':
       return <OffsiteCopyDialog key={dialog.job.id} hostId={dialog.host} job={dialog.job} copy={dialog.copy} />;
+    case 'backup_expiry':
+      return <ExpiryDialog request={dialog} />;
+    case 'delete_restore_point':
+      return <DeleteRestorePointDialog hostId={dialog.host} point={dialog.point} />;
     case 'backup_runs':
       return <RunHistoryDialog key={dialog.job} jobId={dialog.job} name={dialog.name} />;
     case 'backup_settings':

@@ -2,7 +2,7 @@ import type { ReactNode } from 'react';
 
 import type { ApiError, BackupStatus, InstanceBackup, PoolHost } from '../../api/generated/contract';
 import { Link } from '../../components/Link';
-import type { BackupReport, BackupReports } from '../../domain/backupCoverage';
+import { failureOf, type BackupReport, type BackupReports } from '../../domain/backupCoverage';
 import { listCoveredInstances, listOutdatedHosts, listPoolJobs } from '../../domain/backupJobs';
 import { listBackupHosts } from '../../domain/backups';
 import { isRemoteFolder, summarizeOffsiteCopy } from '../../domain/backupTargets';
@@ -128,7 +128,8 @@ export function BackupProblems({ reports, restorePoints }: { reports: BackupRepo
 /** Groups failed backups, because an unavailable target fails all of them for the same reason. */
 function groupByCause(records: readonly InstanceBackup[]) {
   const groups = new Map<string, { cause: ApiError; names: string[] }>();
-  for (const { name, problem } of records) {
+  for (const record of records) {
+    const [name, problem] = [record.name, failureOf(record)];
     if (problem) groups.set(problem.message, { cause: problem, names: [...(groups.get(problem.message)?.names ?? []), name] });
   }
   return [...groups.values()];

@@ -12,7 +12,8 @@ export function BackupTiles({ coverage, reports }: { coverage: readonly BackupCo
   const i18n = useI18n();
   const summary = summarizeBackups(coverage);
   const loading = summary.loading > 0 && <Status tone="plain">{i18n.t('backups.state.loading')}</Status>;
-  const unprotectedNames = coverage.filter(({ state }) => state === 'unprotected').map(({ instance }) => instance.spec.name);
+  const lacksBackup = ({ state, record }: BackupCoverage) => state === 'unprotected' || (['pending', 'failed', 'overdue'].includes(state) && record?.taken_at === undefined);
+  const unprotectedNames = coverage.filter(lacksBackup).map(({ instance }) => instance.spec.name);
   const unknownNote = summary.unknown > 0 ? i18n.t('backups.summary.unknown', { number: summary.unknown }) : undefined;
   const ratio = summary.scheduled > 0 ? i18n.t('backups.summary.ratio', { succeeded: summary.succeeded, total: summary.scheduled }) : undefined;
   return (

@@ -35,7 +35,8 @@ export function CoverageTable({ coverage, reports, restorePoints }: CoverageTabl
   const withDisks = coverage.filter(({ state }) => state !== 'diskless');
   const disklessCount = coverage.length - withDisks.length;
   const pointsOf = ({ instance }: BackupCoverage) => restorePoints.byInstance.get(instance.id) ?? [];
-  const arePointsKnown = ({ host, state }: BackupCoverage) => state !== 'unknown' && state !== 'loading' && !restorePoints.loading.has(host.id) && !restorePoints.errors.has(host.id);
+  const arePointsKnown = (row: BackupCoverage) =>
+    pointsOf(row).length > 0 || (row.state !== 'unknown' && row.state !== 'loading' && !restorePoints.loading.has(row.host.id) && !restorePoints.errors.has(row.host.id));
   const takenAtOf = (row: BackupCoverage) => row.record?.taken_at ?? pointsOf(row)[0]?.backup.taken_at;
   const sizeColumn = (id: 'size_mib' | 'added_mib', label: string): Column<BackupCoverage> => ({
     id,

@@ -1,12 +1,10 @@
 import type { Instance, PoolHost } from '../../api/generated/contract';
-import { DataTable, type Column } from '../../components/DataTable';
 import { Link } from '../../components/Link';
 import { backupCoverageOf, type BackupCoverage, type BackupReports } from '../../domain/backupCoverage';
 import { jobCovers, listPoolJobs } from '../../domain/backupJobs';
 import { backupTargetOf, chooseRestoreHost, formatBackupInterval, formatBackupTarget, formatRetention } from '../../domain/backups';
 import { createHostNamer } from '../../domain/displayNames';
-import { formatAge, formatDateTime, formatMib } from '../../domain/format';
-import type { RestorePoint } from '../../domain/restorePoints';
+import { formatAge, formatMib } from '../../domain/format';
 import { formatSchedule } from '../../i18n/schedule';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
@@ -20,8 +18,7 @@ import { AddToJobButton } from './AddToJobButton';
 import { InstanceResult } from './BackupResult';
 import styles from './Backups.module.css';
 import { ErrorNotice } from './ErrorNotice';
-import { BrowseFilesButton } from './files/BrowseFilesButton';
-import { RestoreButton } from './RestoreButton';
+import { RestorePointTable } from './RestorePointTable';
 import { RestoreTestSummary } from './RestoreTestResult';
 import { RestoreTestsCard } from './RestoreTestsCard';
 import { RunBackupButton } from './RunBackupButton';
@@ -41,7 +38,14 @@ export function InstanceBackups({ host, instance }: { host: PoolHost; instance: 
       </Card>
     );
   }
-  if (host.link.state !== 'connected') return <UnreachableHost coverage={coverage} reports={reports} />;
+  if (host.link.state !== 'connected') {
+    return (
+      <>
+        <UnreachableHost coverage={coverage} reports={reports} />
+        <RestorePointsCard coverage={coverage} reports={reports} />
+      </>
+    );
+  }
   const main = (
     <>
       <RestorePointsCard coverage={coverage} reports={reports} />
@@ -146,21 +150,11 @@ function StatusCard({ coverage, reports }: { coverage: BackupCoverage; reports: 
 
 function RestorePointsCard({ coverage, reports }: { coverage: BackupCoverage; reports: BackupReports }) {
   const i18n = useI18n();
-  const now = new Date(useNow(10_000));
-  const hosts = useSession().pool((state) => state.pool.hosts);
   const { byInstance, loading, errors, reload } = useRestorePoints(reports);
   const error = errors.get(coverage.host.id);
-  const madeBy = ({ hostId, backup }: RestorePoint) => {
-    const host = hosts.get(hostId);
-    return host ? createHostNamer(i18n).title(host) : backup.machine_name;
-  };
-  const columns: readonly Column<RestorePoint>[] = [
-    { id: 'time', label: i18n.t('backups.restore.point'), width: 170, cell: ({ backup }) => formatDateTime(new Date(backup.taken_at), i18n.locale) },
-    { id: 'age', label: i18n.t('backups.column.age'), optional: true, cell: ({ backup }) => formatAge(new Date(backup.taken_at), now, i18n.locale) },
-    { id: 'host', label: i18n.t('backups.column.host'), cell: madeBy },
-    { id: 'files', label: i18n.t('backup_files.entries'), hideLabel: true, width: 130, align: 'end', cell: ({ hostId, backup }) => <BrowseFilesButton host={hostId} backup={backup} /> },
-    { id: 'actions', label: i18n.t('table.actions'), hideLabel: true, width: 110, align: 'end', cell: (point) => <RestoreButton coverage={coverage} point={point} /> },
-  ];
+  const points = byInstance.get(coverage.instance.id) ?? [];
+  // Hosts outside the cluster network do not know each other's backups.
+  if (points.length === 0 && coverage.host.link.state !== 'connected') return null;
   const empty = error ? (
     <>
       <ErrorNotice error={error} />
@@ -171,7 +165,7 @@ function RestorePointsCard({ coverage, reports }: { coverage: BackupCoverage; re
   );
   return (
     <Card title={i18n.t('backups.points')}>
-      <DataTable label={i18n.t('backups.points')} rows={byInstance.get(coverage.instance.id) ?? []} rowId={({ backup }) => backup.backup} columns={columns} empty={empty} />
+      <RestorePointTable label={i18n.t('backups.points')} points={points} empty={empty} onChange={reload} />
     </Card>
   );
 }

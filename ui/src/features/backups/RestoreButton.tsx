@@ -10,11 +10,11 @@ export function RestoreButton({ coverage: { host, instance, record }, point }: {
   const session = useSession();
   const i18n = useI18n();
   const isHostDown = host.link.state !== 'connected';
-  const hostId = session.pool((state) => (isHostDown ? chooseRestoreHost(state.pool.hosts.values())?.id : (point?.hostId ?? host.id)));
+  const hostId = session.pool((state) => point?.hostId ?? (isHostDown ? chooseRestoreHost(state.pool.hosts.values())?.id : host.id));
   const hasBackup = isHostDown || point !== undefined || record?.taken_at !== undefined;
   const open = () => {
     if (hostId === undefined) return;
-    session.view.getState().openDialog({ kind: 'restore', host: hostId, instance: instance.id, ...(isHostDown ? { fromOtherHost: true } : point && { point: point.backup.backup }) });
+    session.view.getState().openDialog({ kind: 'restore', host: hostId, instance: instance.id, ...(isHostDown && { fromOtherHost: true }), ...(point && { point: point.backup.backup }) });
   };
   return (
     <Button small disabledReason={hostId === undefined ? i18n.t('backups.no_host') : hasBackup ? undefined : i18n.t('backups.points.none')} onClick={open}>

@@ -2,7 +2,7 @@
 
 import { useCallback, useEffect, useState, type KeyboardEvent } from 'react';
 
-import type { ApiError, BackupLocation, BackupInfo, PoolHost } from '../../api/generated/contract';
+import type { ApiError, BackupLocation, BackupInfo, PoolHost, RestorePoint } from '../../api/generated/contract';
 import { activeVirtualIp } from '../../domain/virtualIp';
 import type { BackupReport } from '../../domain/backupCoverage';
 import { backupTargetOf, isSameTarget, listBackupHosts, listBackupPeers, groupBackupsByInstance } from '../../domain/backups';
@@ -24,6 +24,7 @@ import { Actions, Notice } from '../../primitives/Panel';
 import { Progress } from '../../primitives/Progress';
 import { useSession } from '../../session';
 import { useCloseDialog } from '../../session/useCloseDialog';
+import { useQuery } from '../../session/useQuery';
 import type { OpenDialog } from '../../session/view';
 import { BrowseFilesButton } from './files/BrowseFilesButton';
 import { FolderField } from './FolderField';
@@ -61,14 +62,15 @@ interface SharedProps {
   onHostChange: (hostId: string) => void;
 }
 
-/** Waits for the host's status, because the form defaults to the host's own backups. */
+/** Waits for the host's status and the pool's restore points, to which the form defaults. */
 function RestoreFormLoader({ hostId, ...shared }: SharedProps & { hostId: string }) {
   const i18n = useI18n();
   const host = useSession().pool((state) => state.pool.hosts.get(hostId));
   const report = useInitialReport(hostId);
+  const { data, error } = useQuery('machine_backups', { machine: hostId, action: { kind: 'list_restore_points' } });
   const close = useCloseDialog();
   if (!host) return null;
-  if (report) return <RestoreForm host={host} report={report} {...shared} />;
+  if (report && (data ?? error)) return <RestoreForm host={host} report={report} points={data?.restore_points?.points} {...shared} />;
   return (
     <Dialog title={i18n.t('backups.restore.title')} closeLabel={i18n.t('dialog.close')} onClose={close}>
       <p>{host.link.state === 'connected' ? i18n.t('backups.reading') : i18n.t('instance.stale', { host: createHostNamer(i18n).within(host) })}</p>
@@ -76,7 +78,8 @@ function RestoreFormLoader({ hostId, ...shared }: SharedProps & { hostId: string
   );
 }
 
-function RestoreForm({ host, report, request, onHostChange }: SharedProps & { host: PoolHost; report: BackupReport }) {
+/** `points` is undefined if the host's agent lists only its own repository. */
+function RestoreForm({ host, report, points, request, onHostChange }: SharedProps & { host: PoolHost; report: BackupReport; points: readonly RestorePoint[] | undefined }) {
   const session = useSession();
   const i18n = useI18n();
   const pool = session.pool((state) => state.pool);
@@ -88,19 +91,22 @@ function RestoreForm({ host, report, request, onHostChange }: SharedProps & { ho
   const config = backupTargetOf(report.status);
   const hasOwnBackups = config !== undefined;
   const { instance: requestedInstanceId, fromOtherHost = false } = request;
-  const needsOtherSource = fromOtherHost || (requestedInstanceId !== undefined && host.id !== request.host);
+  const hasPoints = hasOwnBackups || Boolean(points?.length);
+  const isListed = points?.some(({ instance, machine }) => (requestedInstanceId === undefined ? machine !== host.host?.id : instance === requestedInstanceId)) === true;
+  const needsOtherSource = !isListed && (fromOtherHost || (requestedInstanceId !== undefined && host.id !== request.host));
   // A host without backups of its own is probably the backup target of its peers.
   const likelySource = needsOtherSource && !hasOwnBackups && peers.length > 0 ? host.host?.id : undefined;
   const remoteTargets = report.status?.remote_targets ?? [];
   const likelyRemote = remoteTargets.map(remoteFolderOf).find((remote) => !hasOwnBackups || remote === config.folder);
   /** `SOURCE_OWN`, `SOURCE_FOLDER`, the folder that names a remote target, or the agent ID of a host that stores other hosts' backups. */
-  const [source, setSource] = useState(hasOwnBackups && !needsOtherSource ? SOURCE_OWN : (likelyRemote ?? likelySource ?? SOURCE_FOLDER));
+  const [source, setSource] = useState(hasPoints && !needsOtherSource ? SOURCE_OWN : (likelyRemote ?? likelySource ?? SOURCE_FOLDER));
   const [folder, setFolder] = useState(config && !isRemoteFolder(config.folder) ? config.folder : '');
   const place = source === SOURCE_FOLDER ? { folder: folder.trim() } : isRemoteFolder(source) ? { folder: source } : { machine: source };
   const isOffsiteCopy = report.status?.jobs?.some(({ offsite }) => offsite && isSameTarget(offsite.copy.target, { folder: '', ...place }));
   const [key, setKey] = useState('');
   const [isKeyVisible, setKeyVisible] = useState(false);
-  const [listing, setListing] = useState<{ place: BackupLocation; found: readonly BackupInfo[] } | undefined>(undefined);
+  const [fetched, setListing] = useState<{ place: BackupLocation; found: readonly BackupInfo[] } | undefined>(undefined);
+  const listing = source === SOURCE_OWN && points ? { place: {}, found: points } : fetched;
   const [isListRequested, setListRequested] = useState(false);
   const [isSubmitting, setSubmitting] = useState(false);
   const [listError, setListError] = useState<ApiError | undefined>(undefined);
@@ -123,7 +129,7 @@ function RestoreForm({ host, report, request, onHostChange }: SharedProps & { ho
     [session, host.id],
   );
   useEffect(() => {
-    if (source !== SOURCE_OWN) return undefined;
+    if (source !== SOURCE_OWN || points) return undefined;
     let isActive = true;
     void fetchListing({}).then((result) => {
       if (!isActive) return;
@@ -133,7 +139,7 @@ function RestoreForm({ host, report, request, onHostChange }: SharedProps & { ho
     return () => {
       isActive = false;
     };
-  }, [source, fetchListing]);
+  }, [source, points, fetchListing]);
   const listBackups = async () => {
     setListRequested(true);
     setListError(undefined);
@@ -154,12 +160,12 @@ function RestoreForm({ host, report, request, onHostChange }: SharedProps & { ho
   const isKeyMalformed = listError !== undefined && source !== SOURCE_OWN && key.trim() !== '' && !isRecoveryKey(key);
 
   const instances = groupBackupsByInstance(listing?.found ?? []);
-  // A migrated instance also has older backups under its previous host. Unless a restore point was requested,
-  // preselect the entry with the latest one.
   const requestedBackup = listing?.found.find(({ backup: id }) => id === request.point) ?? listing?.found.find(({ instance }) => instance === requestedInstanceId);
   const isAll = selectedId === ALL_INSTANCES;
   const selected = isAll ? undefined : (instances.find(({ id }) => id === selectedId) ?? instances.find(({ backups }) => requestedBackup && backups.includes(requestedBackup)) ?? instances[0]);
   const backup = selected?.backups.find((candidate) => candidate.backup === restorePoint) ?? selected?.backups[0];
+  const lockedTarget = source === SOURCE_OWN ? points?.find((point) => point === backup && point.needs_key)?.target : undefined;
+  const backupPlace = lockedTarget ? { ...(lockedTarget.machine === undefined ? { folder: lockedTarget.folder } : { machine: lockedTarget.machine }), key: key.trim() } : listing?.place;
   const existing = backup && findInstance(pool, backup.instance);
   const name = nameInput ?? (selected ? `${selected.name.slice(0, NAME_PREFIX_CHARS_MAX)}-restored` : '');
   const otherHost = existing?.host.id === host.id ? undefined : existing?.host;
@@ -191,7 +197,9 @@ function RestoreForm({ host, report, request, onHostChange }: SharedProps & { ho
           ? i18n.t('backups.restore.choose')
           : effectiveMode === 'new' && name.trim() === ''
             ? i18n.t('backups.restore.name.missing')
-            : undefined;
+            : lockedTarget && !isRecoveryKey(key)
+              ? i18n.t('restore_points.key.missing')
+              : undefined;
   const onStarted = () => {
     const values = { host: createHostNamer(i18n).within(host) };
     session.toasts.getState().show({ kind: 'said', message: { key: hasOwnBackups ? 'backups.restore.begun' : 'backups.restore.unset', values } }, { durationMs: RESTORE_TOAST_MS });
@@ -199,12 +207,12 @@ function RestoreForm({ host, report, request, onHostChange }: SharedProps & { ho
   };
   const restore = async () => {
     if (isAll && listing && (await run({ kind: 'restore_all', place: listing.place }))) onStarted();
-    if (!backup || !listing) return;
+    if (!backup || !backupPlace) return;
     const order = {
       backup: backup.backup,
       machine: backup.machine,
       instance: backup.instance,
-      place: listing.place,
+      place: backupPlace,
       ...(effectiveMode === 'new' && { new_name: name.trim() }),
       ...(storage !== STORAGE_AUTOMATIC && { storage }),
     };
@@ -212,6 +220,21 @@ function RestoreForm({ host, report, request, onHostChange }: SharedProps & { ho
     session.restores.track({ host: host.id, name: order.new_name ?? existing?.instance.spec.name ?? selected?.name });
     onStarted();
   };
+  const keyField = (reason: string | undefined) => (
+    <Field
+      type={isKeyVisible ? 'text' : 'password'}
+      label={i18n.t('backups.key.typed')}
+      hint={i18n.join(i18n.t('backups.key.typed.hint'), reason)}
+      value={key}
+      onKeyDown={source === SOURCE_OWN ? undefined : listOnEnter}
+      problem={isKeyMalformed ? i18n.t('backups.key.typed.bad') : undefined}
+      onValue={(value) => {
+        setKey(value);
+        setListError(undefined);
+      }}
+      accessory={<Button onClick={() => setKeyVisible(!isKeyVisible)}>{i18n.t(isKeyVisible ? 'backups.key.hide' : 'backups.key.show')}</Button>}
+    />
+  );
   return (
     <FormDialog
       title={i18n.t('backups.restore.title')}
@@ -239,7 +262,7 @@ function RestoreForm({ host, report, request, onHostChange }: SharedProps & { ho
         label={i18n.t('backups.restore.from')}
         value={source}
         options={[
-          ...(hasOwnBackups ? [{ value: SOURCE_OWN, label: i18n.t('backups.restore.own') }] : []),
+          ...(hasPoints ? [{ value: SOURCE_OWN, label: i18n.t(points ? 'restore_points.source' : 'backups.restore.own') }] : []),
           { value: SOURCE_FOLDER, label: i18n.t('backups.restore.folder') },
           ...remoteTargets.map((target) => ({ value: remoteFolderOf(target), label: i18n.t('backup_targets.source', { name: target.spec.name }) })),
           // Offer this even if the host has no peers left: the host that made the backups may have failed.
@@ -256,19 +279,7 @@ function RestoreForm({ host, report, request, onHostChange }: SharedProps & { ho
       {source !== SOURCE_OWN && (
         <>
           {source === SOURCE_FOLDER && <FolderField host={host} value={folder} onValue={setFolder} onKeyDown={listOnEnter} />}
-          <Field
-            type={isKeyVisible ? 'text' : 'password'}
-            label={i18n.t('backups.key.typed')}
-            hint={i18n.join(i18n.t('backups.key.typed.hint'), isOffsiteCopy ? i18n.t('offsite.key.hint') : undefined)}
-            value={key}
-            onKeyDown={listOnEnter}
-            problem={isKeyMalformed ? i18n.t('backups.key.typed.bad') : undefined}
-            onValue={(value) => {
-              setKey(value);
-              setListError(undefined);
-            }}
-            accessory={<Button onClick={() => setKeyVisible(!isKeyVisible)}>{i18n.t(isKeyVisible ? 'backups.key.hide' : 'backups.key.show')}</Button>}
-          />
+          {keyField(isOffsiteCopy ? i18n.t('offsite.key.hint') : undefined)}
           <Button
             icon="search"
             disabledReason={isListing ? i18n.t('backups.busy') : undefined}
@@ -287,7 +298,7 @@ function RestoreForm({ host, report, request, onHostChange }: SharedProps & { ho
           options={[
             ...instances.map(({ id, name: instanceName, hostName, backups }) => ({
               value: id,
-              label: source === SOURCE_OWN ? instanceName : i18n.t('backups.restore.instance.of', { name: instanceName, host: peerName(backups[0]?.machine ?? '', hostName) }),
+              label: source === SOURCE_OWN && instances.every((other) => other.id === id || other.name !== instanceName) ? instanceName : i18n.t('backups.restore.instance.of', { name: instanceName, host: peerName(backups[0]?.machine ?? '', hostName) }),
             })),
             ...(source === SOURCE_OWN ? [] : [{ value: ALL_INSTANCES, label: i18n.t('backups.restore.all') }]),
           ]}
@@ -310,9 +321,10 @@ function RestoreForm({ host, report, request, onHostChange }: SharedProps & { ho
             }))}
             onValue={setRestorePoint}
           />
-          {listing && (
+          {lockedTarget && keyField(i18n.t('restore_points.key.hint', { host: backup.machine_name }))}
+          {backupPlace && (
             <Actions>
-              <BrowseFilesButton host={host.id} backup={backup} place={listing.place} />
+              <BrowseFilesButton host={host.id} backup={backup} place={backupPlace} />
             </Actions>
           )}
           {!existsOnOtherHost && (

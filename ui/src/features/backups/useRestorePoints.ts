@@ -1,24 +1,33 @@
 import { useEffect, useMemo, useRef, useState } from 'react';
 
-import type { ApiError, BackupInfo, BackupStatus } from '../../api/generated/contract';
+import type { ApiError, BackupExpiry, BackupInfo, BackupStatus, RestorePointList } from '../../api/generated/contract';
 import type { BackupReports } from '../../domain/backupCoverage';
 import { backupTargetOf } from '../../domain/backups';
-import { indexRestorePoints, type RestorePoint } from '../../domain/restorePoints';
+import { indexRestorePoints, placeRestorePoints, type RestorePoint } from '../../domain/restorePoints';
 import { toCommandRefused } from '../../platform/platform';
 import { useSession } from '../../session';
+import { useSampledPool } from '../../session/useSampledPool';
 
-/** The restore points in the repositories of all hosts that have backups enabled. */
+/** Picks up what gossip and pruning have changed. */
+const POLL_INTERVAL_MS = 15_000;
+
+/** The restore points of the whole pool. */
 export interface RestorePoints {
   readonly byInstance: ReadonlyMap<string, readonly RestorePoint[]>;
-  /** The hosts whose repository has not been listed yet. */
+  /** The expiry rule, and one host of each group of hosts that share a list. Absent if all agents predate it. */
+  readonly expiry: { readonly rule: BackupExpiry; readonly hostIds: readonly string[] } | undefined;
+  /** The hosts whose restore points have not been listed yet. */
   readonly loading: ReadonlySet<string>;
-  /** By host ID, why a repository could not be listed. */
+  /** By host ID, why they could not be listed. */
   readonly errors: ReadonlyMap<string, ApiError>;
   readonly reload: () => void;
 }
 
+/** A host's answer. It is empty if another host's list covers it. */
 interface Listing {
-  readonly backups: readonly BackupInfo[];
+  readonly list?: RestorePointList;
+  /** The repository of an older agent. */
+  readonly backups?: readonly BackupInfo[];
   readonly error?: ApiError;
 }
 
@@ -27,33 +36,57 @@ function repositoryVersion(status: BackupStatus): string {
   return JSON.stringify([backupTargetOf(status), status.instances.map(({ taken_at: takenAt }) => takenAt), status.check]);
 }
 
-/** Lists each repository once, and again when it changes. Listing runs restic, which is too slow to poll. */
 export function useRestorePoints(reports: BackupReports): RestorePoints {
-  const { platform } = useSession();
+  const session = useSession();
+  const pool = useSampledPool();
   const [listings, setListings] = useState<ReadonlyMap<string, Listing>>(new Map());
   const [reloads, setReloads] = useState(0);
-  const requestedVersions = useRef(new Map<string, string>());
+  // An older agent runs restic to list its repository, which is too slow to poll.
+  const olderAgents = useRef(new Map<string, { version: string; backups: Promise<readonly BackupInfo[]> }>());
+  const hosts = JSON.stringify([...reports].flatMap(([id, { status }]) => (status ? [[id, backupTargetOf(status) ? `${String(reloads)} ${repositoryVersion(status)}` : '']] : [])).sort());
+  // A dialog may have deleted a restore point, or changed the rule.
+  const hasDialog = session.view((state) => state.dialog !== undefined);
   useEffect(() => {
-    const list = async (hostId: string, version: string) => {
-      requestedVersions.current.set(hostId, version);
-      const listing = await platform.call('backups_find', { machine: hostId, place: {} }).then(
-        (backups): Listing => ({ backups }),
-        (thrown: unknown): Listing => ({ backups: [], error: toCommandRefused(thrown, '').error }),
-      );
-      if (requestedVersions.current.get(hostId) === version) setListings((previous) => new Map(previous).set(hostId, listing));
+    let timer: ReturnType<typeof setTimeout> | undefined;
+    let isActive = true;
+    const fetchListing = async (hostId: string, version: string): Promise<Listing> => {
+      const { restore_points: list } = await session.platform.call('machine_backups', { machine: hostId, action: { kind: 'list_restore_points' } });
+      if (list) return { list };
+      if (version === '') return {};
+      const cached = olderAgents.current.get(hostId);
+      const backups = cached?.version === version ? cached.backups : session.platform.call('backups_find', { machine: hostId, place: {} });
+      olderAgents.current.set(hostId, { version, backups });
+      return { backups: await backups };
     };
-    for (const [hostId, { status }] of reports) {
-      const version = status && backupTargetOf(status) && `${String(reloads)} ${repositoryVersion(status)}`;
-      if (version !== undefined && requestedVersions.current.get(hostId) !== version) void list(hostId, version);
-    }
-  }, [platform, reports, reloads]);
+    const poll = async () => {
+      const next = new Map<string, Listing>();
+      const covered = new Set<string | undefined>();
+      for (const [hostId, version] of JSON.parse(hosts) as [string, string][]) {
+        const isCovered = covered.has(session.pool.getState().pool.hosts.get(hostId)?.host?.id);
+        const listing = isCovered ? {} : await fetchListing(hostId, version).catch((thrown: unknown): Listing => ({ error: toCommandRefused(thrown, '').error }));
+        for (const agentId of listing.list?.hosts ?? []) covered.add(agentId);
+        next.set(hostId, listing);
+      }
+      if (!isActive) return;
+      setListings(next);
+      timer = setTimeout(() => void poll(), POLL_INTERVAL_MS);
+    };
+    void poll();
+    return () => {
+      isActive = false;
+      clearTimeout(timer);
+    };
+  }, [session, hosts, reloads, hasDialog]);
   return useMemo(() => {
-    const hostIds = [...reports].filter(([, { status }]) => backupTargetOf(status)).map(([id]) => id);
+    const current = [...listings].filter(([id]) => reports.has(id));
+    const lists = current.flatMap(([hostId, { list }]) => (list ? [{ hostId, list }] : []));
+    const older = current.map(([hostId, { backups = [] }]) => backups.map((backup) => ({ hostId, backup })));
     return {
-      byInstance: indexRestorePoints(hostIds.map((id) => [id, listings.get(id)?.backups ?? []] as const)),
-      loading: new Set(hostIds.filter((id) => !listings.has(id))),
-      errors: new Map([...listings].flatMap(([id, { error }]) => (error && hostIds.includes(id) ? [[id, error] as const] : []))),
+      byInstance: indexRestorePoints([...lists.map(({ hostId, list }) => placeRestorePoints(pool, hostId, list)), ...older]),
+      expiry: lists[0] && { rule: lists[0].list.expiry, hostIds: lists.map(({ hostId }) => hostId) },
+      loading: new Set([...reports].filter(([id, { status }]) => status && !listings.has(id)).map(([id]) => id)),
+      errors: new Map(current.flatMap(([id, { error }]) => (error ? [[id, error] as const] : []))),
       reload: () => setReloads((count) => count + 1),
     };
-  }, [reports, listings]);
+  }, [pool, reports, listings]);
 }

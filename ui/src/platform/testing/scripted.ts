@@ -58,6 +58,7 @@ import { isPoolsCommand, type PoolMembership } from './pools';
 import { ScriptedMetricsListeners } from './prometheus';
 import { listDisksAtStake, generatePlan, checkRecovery, findReserveViolations } from './plans';
 import { predictRecovery } from './recovery';
+import { ScriptedRestorePoints } from './restorePoints';
 import { ScriptedRestoreTests } from './restoreTests';
 import { fixtureId, buildInstance, buildHost, TEMPLATES, withAllocations } from './scenes';
 import { storageAddedBy } from './storageActions';
@@ -145,6 +146,7 @@ export class ScriptedPlatform implements Platform {
   private readonly backupHosts: Set<string>;
   private readonly backupJobs = new ScriptedBackupJobs();
   private readonly backupTargets = new ScriptedBackupTargets();
+  private readonly restorePoints = new ScriptedRestorePoints();
   private readonly restoreTests = new ScriptedRestoreTests();
   private readonly exports = new ScriptedExports();
   private readonly hostUpdates = new ScriptedHostUpdates();
@@ -605,6 +607,8 @@ export class ScriptedPlatform implements Platform {
       return { new_key: RECOVERY_KEY, problem: { code: 'backup_failed', message: `there is no folder ${MISSING_DIRECTORY} on this machine`, details: {} } };
     }
     const others = this.pool.machines.filter(({ id, link }) => id !== host && link.state === 'connected');
+    const listed = this.restorePoints.handle(this.pool, this.backupJobs.isEmpty ? this.backupHosts : this.pool.machines.map(({ id }) => id), action);
+    if (listed) return listed;
     if (action.kind === 'list_runs') return { runs: this.backupJobs.listRuns(host, action.id) };
     if (action.kind === 'save_job' || action.kind === 'delete_job' || action.kind === 'run_job') {
       const needsKey = action.kind === 'save_job' && this.backupHosts.size === 0 && this.backupJobs.isEmpty;
