@@ -155,26 +155,15 @@ pub(crate) async fn sync_cluster_config(app: &App) {
     }
 }
 
-/// Returns a host's current or former entry. One that has been down since the app started is known only by its
-/// name and address.
-fn find_member<'a>(config: &'a ClusterConfig, host: &PoolHost) -> Option<&'a PoolMember> {
-    let known = joining_host(Uuid::nil(), host);
-    let is_host = |member: &&PoolMember| match &host.info {
-        Some(info) => member.machine == info.id,
-        None => member.name == known.name && member.address == known.address,
-    };
-    config
-        .members
-        .iter()
-        .filter(is_host)
-        .max_by_key(|member| (!member.left, member.joined_at))
-}
-
 /// Returns the ID of a host's agent if another host has replaced it, and the user has not added it again since.
 fn find_replaced(config: &ClusterConfig, host: &PoolHost) -> Option<Uuid> {
-    let member = find_member(config, host).filter(|member| member.left)?;
+    let agent = host.info.as_ref()?.id;
+    let member = config
+        .members
+        .iter()
+        .find(|member| member.machine == agent && member.left)?;
     let added_at_s = host.id.get_timestamp().map_or(0, |added_at| added_at.to_unix().0);
-    (i64::try_from(added_at_s).ok()? * 1000 < member.replaced_at?.unix_ms()).then_some(member.machine)
+    (i64::try_from(added_at_s).ok()? * 1000 < member.replaced_at?.unix_ms()).then_some(agent)
 }
 
 /// Returns the current and former members of a host's pool.
@@ -250,14 +239,17 @@ pub(crate) async fn mark_departed(app: &App, id: Uuid) {
     let Some(departed) = app.pool().read(|view| view.host(id).cloned()) else {
         return;
     };
-    let pool = departed
+    let Some((agent, membership)) = departed
         .info
         .as_ref()
-        .map(|agent| agent.pool.as_ref().map(|membership| membership.id));
+        .and_then(|agent| Some((agent.id, agent.pool.as_ref()?)))
+    else {
+        return;
+    };
     let others = connected_memberships(app);
     let mut others = others
         .iter()
-        .filter(|(id, other)| *id != departed.id && pool.is_none_or(|pool| pool == Some(other.id)));
+        .filter(|(id, other)| *id != departed.id && other.id == membership.id);
     let Some((other, _)) = others.next() else { return };
     let Ok(client) = app.hosts().client(*other) else {
         return;
@@ -265,10 +257,7 @@ pub(crate) async fn mark_departed(app: &App, id: Uuid) {
     let Ok(config) = client.pool(&RequestContext::generate()).await else {
         return;
     };
-    if let Some(mut member) = find_member(&config, &departed)
-        .filter(|member| !member.left)
-        .cloned()
-    {
+    if let Some(mut member) = config.member(agent).cloned() {
         member.generation = member.generation.saturating_add(1);
         member.left = true;
         if let Err(error) = push_cluster_config(app, *other, config.with_member(member)).await {

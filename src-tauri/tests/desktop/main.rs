@@ -19,6 +19,7 @@ mod ingress;
 mod inventory;
 mod maintenance;
 mod maintenance_mode;
+mod membership;
 mod metrics;
 mod mock_agent;
 mod mock_imports;

@@ -5,6 +5,7 @@ use std::time::UNIX_EPOCH;
 
 use api::{EnterPool, HaState};
 use support::{AgentOptions, ExecTarget, TestHost, run};
+use uuid::Uuid;
 
 use super::cluster::{Cluster, HOSTS, HostSlot};
 use crate::agent_host::{AgentHost, agent_client};
@@ -110,13 +111,9 @@ impl Cluster {
         }
     }
 
-    /// Destroys a removed host, and joins a new one with the same name and LAN address. The other two hosts
-    /// must be up.
-    pub async fn replace_host(&mut self, host: HostSlot) {
-        self.power_off(host);
-        let (new, number) = (start_host(), host + 1);
-        let port = format!("port{number}");
-        run_script(&self.switch, &format!("ip link delete {port}"));
+    /// Starts a host at this port of the switch, and joins it to the pool through `member`.
+    pub async fn join_host(&self, number: usize, member: HostSlot) -> (AgentHost, Uuid) {
+        let (new, port) = (start_host(), format!("port{number}"));
         (self.switch.add_veth_pair(&port, &new.netns, "to-switch")).expect("the cable is plugged in");
         run_script(&self.switch, &format!("ip link set {port} master switch"));
         run_script(
@@ -124,7 +121,7 @@ impl Cluster {
             &format!("ip address add 198.19.7.{number}/24 dev to-switch"),
         );
 
-        let AgentHost { client, context, .. } = &self.hosts[number % HOSTS.len()];
+        let AgentHost { client, context, .. } = &self.hosts[member];
         let request = EnterPool {
             name: Some(format!("machine-{number}")),
             ..EnterPool::new(client.pool(context).await.expect("the pool is returned"))
@@ -135,7 +132,26 @@ impl Cluster {
             .add_pool_member(context, &joined)
             .await
             .expect("the new host is admitted");
-        (self.hosts[host], self.host_ids[host], self.is_up[host]) = (new, joined.member.machine, true);
+        let id = joined.member.machine;
+        let responds = async || client.for_host(id).host(context).await.ok();
+        self.wait("the new host responds", responds).await;
+        (new, id)
+    }
+
+    /// Destroys a host, and joins a new one with the same name and LAN address.
+    pub async fn swap_hardware(&mut self, host: HostSlot) {
+        self.power_off(host);
+        run_script(&self.switch, &format!("ip link delete port{}", host + 1));
+        let member = (1..HOSTS.len())
+            .map(|step| (host + step) % HOSTS.len())
+            .find(|other| self.is_up[*other]);
+        let (new, id) = self.join_host(host + 1, member.expect("a host is up")).await;
+        (self.hosts[host], self.host_ids[host], self.is_up[host]) = (new, id, true);
+    }
+
+    /// Swaps the hardware of a removed host, and waits until the pool is complete. The other two hosts must be up.
+    pub async fn replace_host(&mut self, host: HostSlot) {
+        self.swap_hardware(host).await;
         for agent_host in &self.hosts {
             wait_for_peers(agent_host, 2).await;
         }
@@ -144,7 +160,7 @@ impl Cluster {
         }
     }
 
-    async fn wait_until_all_vote(&self) {
+    pub async fn wait_until_all_vote(&self) {
         for agent_host in &self.hosts {
             let all_vote = async || {
                 let ha = agent_host.info().await.failover?;

@@ -6,5 +6,6 @@ mod backups;
 mod cluster;
 mod hosts;
 mod journal;
+mod replacement;
 mod scenarios;
 mod sequences;

@@ -18,12 +18,6 @@ export function listReplaceable(members: readonly PoolMember[]): readonly PoolMe
   return replaceable.sort((a, b) => Number(a.left) - Number(b.left) || a.name.localeCompare(b.name));
 }
 
-/** A host's entry. One that has been down since the app started is known only by its name. */
-export function findMember(members: readonly PoolMember[], { host, name }: PoolHost, connected: readonly PoolHost[]): PoolMember | undefined {
-  if (host) return members.find(({ machine }) => machine === host.id);
-  return members.find((member) => member.name === name && !connected.some((other) => other.host?.id === member.machine));
-}
-
 /** Lists the hosts that could take the place of `old`, starting with the one that joined last. */
 export function listSuccessors(members: readonly PoolMember[], connected: readonly PoolHost[], old: string | undefined): readonly PoolHost[] {
   const joinedAt = ({ host }: PoolHost) => Date.parse(members.find(({ machine }) => machine === host?.id)?.joined_at ?? '') || 0;

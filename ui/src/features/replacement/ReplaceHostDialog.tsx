@@ -4,7 +4,7 @@ import type { ReplacementPreview } from '../../api/generated/contract';
 import { createHostNamer, formatNameList } from '../../domain/displayNames';
 import { formatError } from '../../domain/errors';
 import { formatDateTime } from '../../domain/format';
-import { findMember, listNetworkHosts, listReplaceable, listSuccessors } from '../../domain/hostReplacement';
+import { listNetworkHosts, listReplaceable, listSuccessors } from '../../domain/hostReplacement';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { Checkbox, Select } from '../../primitives/Field';
@@ -30,9 +30,9 @@ export function ReplaceHostDialog({ id }: { id: string | undefined }) {
   const connected = listNetworkHosts(pool);
   const { data: members = [] } = useQuery('pool_members_list', connected[0] && { machine: connected[0].id });
   const candidates = listReplaceable(members);
-  const given = id === undefined ? undefined : pool.hosts.get(id);
+  const given = choice.old ?? (id === undefined ? undefined : pool.hosts.get(id)?.host?.id);
   const isDown = (machine: string) => !connected.some(({ host }) => host?.id === machine);
-  const old = candidates.find(({ machine }) => machine === choice.old) ?? (given ? findMember(candidates, given, connected) : candidates.find(({ machine }) => isDown(machine)));
+  const old = candidates.find(({ machine }) => (given === undefined ? isDown(machine) : machine === given));
   const successors = listSuccessors(members, connected, old?.machine);
   const successor = successors.find((host) => host.id === choice.successor) ?? successors[0];
   // The checkbox below stands for `force`, so the preview does not report it as missing.

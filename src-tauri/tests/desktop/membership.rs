@@ -1,0 +1,55 @@
+//! The app keeps the hosts that it manages in one pool.
+
+use api::membership::JoiningHost;
+use api::{ClusterConfig, EventBody, Timestamp};
+use serde_json::json;
+use uuid::Uuid;
+
+use crate::harness::setup;
+use crate::mock_agent::{MockAgent, now};
+
+/// Returns a pool of the hosts with these numbers.
+fn pool_of(id: u128, hosts: &[u128]) -> ClusterConfig {
+    let empty = json!({"id": Uuid::from_u128(id), "generation": 1, "name": "pond", "ipv4": "10.77.0.0/16", "ipv6": "fd4c:91aa:7b20::/48", "members": []});
+    let empty: ClusterConfig = serde_json::from_value(empty).expect("valid configuration");
+    hosts.iter().fold(empty, |pool, host| {
+        let joining = JoiningHost {
+            machine: Uuid::from_u128(*host),
+            name: format!("host-{host}"),
+            address: None,
+        };
+        pool.with_host(&joining, now())
+    })
+}
+
+fn set_pool(agent: &MockAgent, pool: ClusterConfig) {
+    let membership = json!({"id": pool.id, "name": pool.name, "revision": pool.id.to_string(), "number": 1});
+    let host = {
+        let mut state = agent.state();
+        state.host.pool = Some(serde_json::from_value(membership).expect("valid membership"));
+        state.pool = Some(pool);
+        state.host.clone()
+    };
+    agent.emit(EventBody::HostChanged { host });
+}
+
+#[tokio::test]
+async fn replaced_host_leaves_the_app_instead_of_rejoining_the_pool() {
+    let fixture = setup().await;
+    let retired = fixture.add_boreas().await;
+    let mut pool = pool_of(10, &[1, 2, 3]);
+    let later = i64::try_from(
+        std::time::UNIX_EPOCH
+            .elapsed()
+            .expect("the clock is set")
+            .as_millis(),
+    );
+    let replaced_at = Timestamp::from_unix_ms(later.expect("the time is in range") + 1);
+    (pool.members[1].left, pool.members[1].replaced_at) = (true, replaced_at);
+    set_pool(&fixture.agent, pool.clone());
+    set_pool(&retired, pool_of(20, &[2]));
+    (fixture.desktop)
+        .wait_until("the host is gone", |snapshot| snapshot.hosts.len() == 1)
+        .await;
+    assert_eq!(fixture.agent.state().pool, Some(pool));
+}
