@@ -31,7 +31,7 @@ export type RemedyPage = 'storage' | 'network' | 'backups' | 'ha' | 'settings';
 /** An action that fixes a problem, or leads to where it is fixed. */
 export type Remedy =
   | { readonly kind: 'open_page'; readonly page: RemedyPage }
-  | { readonly kind: 'open_host' | 'fail_over' | 'simulate_failure'; readonly host: string }
+  | { readonly kind: 'open_host' | 'replace_host' | 'fail_over' | 'simulate_failure'; readonly host: string }
   | { readonly kind: 'set_up_backups' }
   | { readonly kind: 'open_instance'; readonly instance: string }
   | { readonly kind: 'open_incident'; readonly incident: string }
@@ -129,7 +129,7 @@ export function incidentRemedies({ host: failed, remaining }: Incident, pool: Po
       case 'recover_instances':
         return host !== undefined && partitionByRecoverability(pool, host).recoverable.length > 0 ? [{ kind: 'fail_over', host }] : [{ kind: 'open_page', page: 'backups' }];
       case 'restore_host':
-        return host === undefined ? [] : [{ kind: 'open_host', host }];
+        return host === undefined ? [] : [{ kind: 'open_host', host }, { kind: 'replace_host', host }];
       case 'restore_voters':
       case 'restore_replicas':
         return [{ kind: 'open_page', page: 'ha' }];

@@ -28,6 +28,8 @@ function resolveRemedy(remedy: Remedy, session: Session, i18n: I18n): readonly [
       return [i18n.t('attention.open.service'), () => navigate({ page: 'services', id: remedy.service.id })];
     case 'fail_over':
       return [i18n.t('manual_failover.open'), () => openDialog({ kind: 'manual_failover', host: remedy.host })];
+    case 'replace_host':
+      return [i18n.t('replace.open'), () => openDialog({ kind: 'replace_host', host: remedy.host })];
     case 'fail_back':
       return [i18n.t('ha.failback.move', { count: remedy.ids.length }), () => planFailback(session, remedy.host, remedy.ids)];
     case 'delete_orphans':
