@@ -395,6 +395,7 @@ mod tests {
                 joined_at: at(joined),
                 addresses: Vec::new(),
                 link: None,
+                replaced_at: None,
                 asleep: (number == 1).then(|| HostSuspension {
                     since: at(joined),
                     wakes_on: Vec::new(),

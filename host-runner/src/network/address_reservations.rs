@@ -30,12 +30,14 @@ struct StoredTable {
     reservations: Vec<AddressReservation>,
 }
 
+type SavedTable = (StateFile<StoredTable>, AddressTable);
+
 /// The pool's address reservations as this host knows them.
 #[derive(Debug, Default)]
 pub struct AddressReservations {
     table: watch::Sender<AddressTable>,
     /// The file and its content. Locked during a write, so that an older table never replaces a newer one.
-    file: Option<Arc<Mutex<(StateFile<StoredTable>, AddressTable)>>>,
+    file: Option<Arc<Mutex<SavedTable>>>,
     problems: watch::Sender<Vec<Problem>>,
 }
 

@@ -227,7 +227,7 @@ impl LocalMember<'_> {
             let initial_cluster = self.initial_cluster().await?;
             tracing::info!(dir = %dir.display(), "starting etcd");
             server::start(dir, &self.config, initial_cluster.as_ref()).await?;
-            let history = &mut self.history;
+            let history = &mut *self.history;
             (history.started_at, history.outdated_since, history.checked_at) =
                 (Some(Instant::now()), None, None);
         }
@@ -295,7 +295,7 @@ impl LocalMember<'_> {
         self.store
             .update_config(|before| with_rejoined_member(before, self.member.host))?;
         server::remove(&self.store.dir).await?;
-        let history = &mut self.history;
+        let history = &mut *self.history;
         (history.rejoined_at, history.started_at, history.exit_count) = (Some(Instant::now()), None, 0);
         Ok(())
     }

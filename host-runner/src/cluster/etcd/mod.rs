@@ -233,7 +233,7 @@ impl ClusterStore {
         }
         match next_change(&wanted, &client.list_members().await?) {
             Some(change) if claim_generation(&client, store.generation).await? => {
-                client.change_members(&change).await?
+                client.change_members(&change).await?;
             }
             Some(_) => {}
             None => *lock(&self.applied) = wanted,
