@@ -2,8 +2,8 @@
 
 mod long {
     use api::{
-        CreateToken, InstanceSpec, Mib, PoolToken, ServiceScale, ServiceSpec, SetService, TOKENS_MAX,
-        TokenRight,
+        CreateToken, ErrorCode, InstanceSpec, Mib, PoolToken, SERVICES_MAX, ServiceScale, ServiceSpec,
+        SetService, TOKENS_MAX, TokenRight,
     };
     use support::{ExecTarget, wait_until_async};
     use uuid::Uuid;
@@ -11,7 +11,7 @@ mod long {
     use crate::agent_host::AgentHost;
     use crate::cluster_setup::{CLUSTER_TIMEOUT, form_cluster, wait_for_peers};
 
-    async fn create_service(host: &AgentHost, name: &str, port: u16) -> Uuid {
+    async fn create_service(host: &AgentHost, name: &str, port: u16) -> Result<Uuid, ErrorCode> {
         let scale = ServiceScale {
             sleeps_after_s: Some(600),
             ..ServiceScale::of(0, 1)
@@ -27,7 +27,10 @@ mod long {
         };
         let (id, request) = (Uuid::now_v7(), SetService { generation: 1, spec });
         let created = host.client.set_service(&host.context, id, &request);
-        created.await.expect("service is created").id
+        created
+            .await
+            .map(|service| service.id)
+            .map_err(|error| error.to_api().code)
     }
 
     async fn create_token(host: &AgentHost) -> PoolToken {
@@ -58,7 +61,9 @@ mod long {
         wait_for_peers(&atlas, 1).await;
         let (client, context) = (&atlas.client, &atlas.context);
         let (mut service, token) = (
-            create_service(&atlas, "shop", 8080).await,
+            create_service(&atlas, "shop", 8080)
+                .await
+                .expect("service is created"),
             create_token(&atlas).await,
         );
         wait_until_it_has(&borea, 1, token.id).await;
@@ -69,7 +74,9 @@ mod long {
                 .delete_service(context, service)
                 .await
                 .expect("service is deleted");
-            service = create_service(&atlas, "trial", port).await;
+            service = create_service(&atlas, "trial", port)
+                .await
+                .expect("service is created");
         }
         client
             .delete_service(context, service)
@@ -98,5 +105,23 @@ mod long {
         for host in [&borea, &atlas] {
             wait_until_it_has(host, 0, newest.id).await;
         }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn only_existing_services_count_towards_the_limit() {
+        let (host, mut ids) = (AgentHost::new(), Vec::new());
+        for port in (9000..10_000).take(SERVICES_MAX) {
+            ids.push(
+                create_service(&host, "trial", port)
+                    .await
+                    .expect("service is created"),
+            );
+        }
+        assert!(create_service(&host, "shop", 8080).await.is_err());
+        let deleted = host.client.delete_service(&host.context, ids[0]).await;
+        deleted.expect("service is deleted");
+        create_service(&host, "shop", 8080)
+            .await
+            .expect("there is room again");
     }
 }

@@ -406,4 +406,32 @@ mod tests {
             (POOL_MEMBERS_MAX, 2)
         );
     }
+
+    #[test]
+    fn disabled_gateways_count_towards_the_gateways_of_a_pools_life() {
+        let host_id = Uuid::max();
+        let own = single_host_pool(host_id, "atlas");
+        let is_accepted = |count: u128, port_count: usize| {
+            let port = |port| api::IngressPort {
+                port,
+                leads_to: Uuid::nil(),
+                guest: 80,
+            };
+            let gateway = |number| api::IngressGateway {
+                machine: Uuid::from_u128(number),
+                generation: 2,
+                closed: true,
+                number: 2,
+                name: "gate".to_owned(),
+                key: "k".repeat(44),
+                port: 7766,
+                hosts: Vec::new(),
+                ports: (1..=u16::MAX).take(port_count).map(port).collect(),
+            };
+            let doors = (0..count).map(gateway).collect();
+            merge_received(&own, &ClusterConfig { doors, ..own.clone() }, host_id).is_ok()
+        };
+        assert!(is_accepted(128, api::INGRESS_PORTS_MAX));
+        assert!(!is_accepted(129, 0) && !is_accepted(1, api::INGRESS_PORTS_MAX + 1));
+    }
 }

@@ -688,4 +688,20 @@ mod tests {
         fs::write(store.dir(id).join("elsewhere.json"), r#"{"nas": "folder"}"#).unwrap();
         assert_eq!(store.get(id).unwrap().storages, vec![Some("nas".to_owned()); 2]);
     }
+
+    #[test]
+    fn age_of_a_replica_is_not_that_of_its_senders_clock() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = InstanceFiles::open(dir.path(), dir.path()).unwrap();
+        let (store, id) = (ReplicaStore::new(&files, "boot"), Uuid::from_u128(7));
+        fs::create_dir_all(store.dir(id)).unwrap();
+        assert_eq!(store.received_at(id), None);
+        fs::write(
+            store.dir(id).join(METADATA_FILE),
+            r#"{"taken_at": "2001-01-01T00:00:00Z"}"#,
+        )
+        .unwrap();
+        let age_ms = crate::sys::clock::now().unix_ms() - store.received_at(id).unwrap().unix_ms();
+        assert!(age_ms.abs() < 60_000, "{age_ms}");
+    }
 }

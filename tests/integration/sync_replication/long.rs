@@ -440,3 +440,17 @@ async fn checkpoints_continue_with_the_most_snapshots() {
         checkpoint().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failing_checkpoints_raise_an_alert_while_the_mirror_is_in_sync() {
+    let (pool, ledger) = start_in_sync().await;
+    // The replica's host cannot create the top layer above a new checkpoint.
+    let replica_dir = (pool.hosts[REPLICA].agent.state_dir()).join(format!("copies/{}", ledger.id));
+    std::fs::create_dir(replica_dir.join("disk.qcow2.new")).expect("directory is created");
+    pool.enable_replication(ledger.id, REPLICATION_SYNCHRONOUS).await;
+    let alert = pool.wait("the failure is reported", async || {
+        let problems = pool.hosts[OWNER].info().await.health?.problems;
+        (problems.into_iter()).find(|problem| matches!(problem, api::Problem::ReplicationFailing { .. }))
+    });
+    assert_stays_in_sync(&pool, ledger, async { drop(alert.await) }).await;
+}
