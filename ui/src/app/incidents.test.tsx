@@ -62,6 +62,6 @@ it('lists the tasks and events that an instance had on a removed host', async ()
   ({ session } = openScene('ha_enabled'));
   await findAttention();
   act(() => session.view.getState().navigate({ page: 'instance', id: fixtureId(100_001), tab: 'tasks' }));
-  expect(await within(await screen.findByRole('table', { name: 'Tasks' })).findByRole('row', { name: /web.*Succeeded.*draco/ })).toBeVisible();
+  expect(await screen.findByRole('row', { name: /web.*Done.*draco/ })).toBeVisible();
   expect(screen.getByRole('table', { name: 'Events' })).toHaveTextContent(/Failed overborea.*Createddraco/);
 });

@@ -122,12 +122,14 @@ function incidentAlert(incident: Incident, pool: Pool, i18n: I18n): AttentionIte
 }
 
 /** Returns the actions for what is left to do in an incident. */
-export function incidentRemedies({ host: failed, remaining }: Incident, pool: Pool): readonly Remedy[] {
+export function incidentRemedies({ host: failed, instances, remaining }: Incident, pool: Pool): readonly Remedy[] {
   const host = [...pool.hosts.values()].find((candidate) => candidate.host?.id === failed.id)?.id;
+  const recoverable = host === undefined ? [] : partitionByRecoverability(pool, host).recoverable;
+  const canFailOver = instances.some((instance) => isDown(instance) && recoverable.some(({ id }) => id === instance.id));
   const remedies = remaining.flatMap(({ kind }): Remedy[] => {
     switch (kind) {
       case 'recover_instances':
-        return host !== undefined && partitionByRecoverability(pool, host).recoverable.length > 0 ? [{ kind: 'fail_over', host }] : [{ kind: 'open_page', page: 'backups' }];
+        return host !== undefined && canFailOver ? [{ kind: 'fail_over', host }] : [{ kind: 'open_page', page: 'backups' }];
       case 'restore_host':
         return host === undefined ? [] : [{ kind: 'open_host', host }, { kind: 'replace_host', host }];
       case 'restore_voters':

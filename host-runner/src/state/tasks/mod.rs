@@ -37,8 +37,8 @@ const STATE_FILE_NAME: &str = "tasks.json";
 const FORMAT_VERSION: u32 = 1;
 /// Minimum interval between writes, which merges a burst of changes into one.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
-/// How often an idle agent ages its tasks and repeats a failed write.
-const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(60);
+/// How often an idle agent drops expired tasks and repeats a failed write.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 /// Contents of the state file.
 #[derive(Debug, Serialize, Deserialize)]
@@ -54,6 +54,8 @@ pub struct TaskLog {
     file: StateFile<StoredTasks>,
     events: Arc<EventLog>,
     table: Mutex<TaskTable>,
+    /// The time up to which the tasks have been aged.
+    aged_at: Mutex<Instant>,
     save_requested: Notify,
 }
 
@@ -70,6 +72,7 @@ impl TaskLog {
             file,
             events: Arc::clone(events),
             table: Mutex::new(TaskTable::load(stored.unwrap_or_default(), now())),
+            aged_at: Mutex::new(Instant::now()),
             save_requested: Notify::new(),
         })
     }
@@ -170,7 +173,6 @@ impl TaskLog {
 
     /// Persists changes and drops expired tasks until `stop` is cancelled.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let mut aged_at = Instant::now();
         while !stop.is_cancelled() {
             self.save().await;
             let next_change = async {
@@ -181,9 +183,9 @@ impl TaskLog {
                 }
             };
             stop.run_until_cancelled(next_change).await;
-            self.table()
-                .age(std::mem::replace(&mut aged_at, Instant::now()).elapsed());
         }
+        // The last save keeps the tasks' age.
+        self.table().mark_age_unsaved();
     }
 
     /// Writes the state file if it is out of date. Must not be called concurrently with [`run`](Self::run).
@@ -215,7 +217,15 @@ impl TaskLog {
         result
     }
 
+    /// Locks the table, and brings the tasks' age up to date.
     fn table(&self) -> MutexGuard<'_, TaskTable> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut aged_at = self.aged_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let elapsed = Duration::from_secs(aged_at.elapsed().as_secs());
+        if !elapsed.is_zero() {
+            *aged_at += elapsed;
+            table.age(elapsed);
+        }
+        table
     }
 }

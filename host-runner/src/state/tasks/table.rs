@@ -458,10 +458,14 @@ impl TaskTable {
         }
         self.unsaved_age += elapsed;
         if self.unsaved_age >= AGE_SAVE_INTERVAL {
-            self.unsaved_age = Duration::ZERO;
-            self.is_unsaved |= !self.entries.is_empty();
+            self.mark_age_unsaved();
         }
         self.prune();
+    }
+
+    pub(super) fn mark_age_unsaved(&mut self) {
+        self.unsaved_age = Duration::ZERO;
+        self.is_unsaved |= !self.entries.is_empty();
     }
 
     /// Drops expired tasks, and the oldest ones beyond [`TASKS_MAX`]. Scheduled backups and snapshots go
