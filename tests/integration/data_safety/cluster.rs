@@ -192,10 +192,16 @@ impl Cluster {
                 self.journals(host),
             );
             let instance = serde_json::to_string(&instance).expect("instance serializes");
+            // Polling for the instance fills the log with rejections.
+            let log = agent_host.agent.log();
+            let log: Vec<&str> = log
+                .lines()
+                .filter(|line| !line.contains("code=InstanceNotFound"))
+                .collect();
             writeln!(
                 text,
                 "== host {host} ({id}): {journals:?}\n{instance}\n{}",
-                agent_host.agent.log()
+                log.join("\n")
             )
             .expect("writing to a string succeeds");
         }

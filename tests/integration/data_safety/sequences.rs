@@ -31,6 +31,7 @@ use crate::seeds::{env_number, failed_seeds, run_seeds};
 /// Length of a sequence unless `STEPS` is set, as `make sequences` does.
 const DEFAULT_STEPS: u64 = 6;
 const DISKS_MAX: usize = 3;
+const BYSTANDERS_MAX: usize = 2;
 /// What a clock may be set to, in hours from the true time. Any two differ by more than the replication interval.
 const CLOCK_OFFSETS: [i16; 4] = [0, 25, 366 * 24, -30 * 24];
 
@@ -58,7 +59,8 @@ enum Operation {
         host: HostSlot,
         reboots: bool,
     },
-    BackUp,
+    /// Makes a backup with the owner's clock at this offset.
+    BackUp(i16),
     RestoreByName(HostSlot),
 }
 
@@ -173,7 +175,7 @@ impl Model {
             );
             operations.extend(others().map(Operation::ChangeReplicaHost));
             operations.extend(Some(self.owner).filter(can_restore).map(Operation::Restore));
-            operations.extend([Operation::Resize, Operation::BackUp, Operation::BackUp]);
+            operations.push(Operation::Resize);
             operations.extend((self.disks.len() < DISKS_MAX).then_some(Operation::AddDisk));
             operations.extend(
                 [self.snapshot
@@ -213,9 +215,15 @@ impl Model {
             let hours = *CLOCK_OFFSETS.choose(rng).expect("there are offsets");
             operations.extend((hours != self.clocks[host]).then_some(Operation::SetClock(host, hours)));
         }
+        if self.is_usable(self.owner) {
+            let hours = *CLOCK_OFFSETS.choose(rng).expect("there are offsets");
+            operations.extend([Operation::BackUp(hours); 2]);
+        }
         if let Some(absent) = HOSTS.into_iter().find(|host| !self.is_usable(*host)) {
             let create = |reboots| Operation::Create { host, reboots };
-            operations.extend([create(false), create(can_reboot)]);
+            if self.bystanders.len() < BYSTANDERS_MAX {
+                operations.extend([create(false), create(can_reboot)]);
+            }
             if usable.len() == 2 && absent != self.owner {
                 operations.extend([Operation::ReplaceHost(absent); 4]);
             }
@@ -266,11 +274,7 @@ impl Model {
             Operation::ReplaceHost(host) => self.replace_host(host).await,
             Operation::Reboot(host) => self.reboot(&[host]).await,
             Operation::RebootAll => self.reboot(&self.usable_hosts().collect::<Vec<_>>()).await,
-            Operation::SetClock(host, hours) => {
-                self.cluster.set_clock(host, hours).await;
-                self.clocks[host] = hours;
-                self.is_replication_due |= host == owner;
-            }
+            Operation::SetClock(host, hours) => self.set_clock(host, hours).await,
             Operation::Create { host, reboots } => {
                 if reboots {
                     self.reboot(&[host]).await;
@@ -279,13 +283,20 @@ impl Model {
                 let (id, address) = self.cluster.create_bystander(host, &name).await;
                 self.bystanders.push((host, id, address));
             }
-            Operation::BackUp => {
+            Operation::BackUp(hours) => {
+                self.set_clock(owner, hours).await;
                 self.cluster.back_up(owner).await;
                 self.newest_backup = Some(self.journal.clone());
                 self.check_restore_by_name(owner).await;
             }
             Operation::RestoreByName(host) => self.check_restore_by_name(host).await,
         }
+    }
+
+    async fn set_clock(&mut self, host: HostSlot, hours: i16) {
+        self.cluster.set_clock(host, hours).await;
+        self.is_replication_due |= host == self.owner && hours != self.clocks[host];
+        self.clocks[host] = hours;
     }
 
     async fn remove_host(&mut self, host: HostSlot) {
@@ -611,7 +622,13 @@ async fn run_sequence(seed: u64) {
     let mut model = Model::new(seed.is_multiple_of(3), rng.random_bool(0.5)).await;
     model.check().await;
     for step in 1..=env_number("STEPS", DEFAULT_STEPS) {
-        let operations = [model.operations(), model.ageing_operations(&mut rng)].concat();
+        // Little can be checked while the owner is down, so favour the operations that end that state.
+        let weight = if model.is_usable(model.owner) { 1 } else { 3 };
+        let operations = [
+            model.operations().repeat(weight),
+            model.ageing_operations(&mut rng),
+        ]
+        .concat();
         let Some(operation) = operations.choose(&mut rng).copied() else {
             break;
         };
