@@ -452,5 +452,5 @@ async fn failing_checkpoints_raise_an_alert_while_the_mirror_is_in_sync() {
         let problems = pool.hosts[OWNER].info().await.health?.problems;
         (problems.into_iter()).find(|problem| matches!(problem, api::Problem::ReplicationFailing { .. }))
     });
-    assert_stays_in_sync(&pool, ledger, async { drop(alert.await) }).await;
+    Box::pin(assert_stays_in_sync(&pool, ledger, async { drop(alert.await) })).await;
 }

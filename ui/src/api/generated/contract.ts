@@ -91,6 +91,44 @@ export type AddHostRequest = { address: HostAddress,
 name: string | null, answers: LoginCredentials, };
 
 /**
+ * An instance in an incident.
+ */
+export type AffectedInstance = { 
+/**
+ * Instance ID.
+ */
+id: string, 
+/**
+ * Instance name.
+ */
+name: string, 
+/**
+ * Progress of its recovery.
+ */
+state: AffectedState, 
+/**
+ * The host that has the instance, or that is to start it.
+ */
+host: NamedHost, 
+/**
+ * Seconds of writes that the failover lost. `null` before a failover, and after a restore from backup.
+ */
+lost_s: number | null, 
+/**
+ * Why the start failed.
+ */
+error: string | null, 
+/**
+ * Whether its replication and HA work again, as far as it has any.
+ */
+is_protected: boolean, };
+
+/**
+ * Progress of an instance in an incident.
+ */
+export type AffectedState = "waiting" | "starting" | "failed_over" | "resumed" | "replica_lost" | "not_protected" | "replica_stale" | "replica_unreachable" | "failover_suspended" | "start_failed" | "gone" | "unknown";
+
+/**
  * An affinity or anti-affinity rule.
  */
 export type Affinity = { 
@@ -192,7 +230,7 @@ keyring?: string, };
 /**
  * An operation recorded in the audit log.
  */
-export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "storage_key_replace" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
+export type AuditAction = "instance_set" | "instance_start" | "instance_stop" | "instance_restart" | "instance_reset" | "instance_delete" | "console_open" | "screen_open" | "console_login" | "firewall_set" | "firewall_merge" | "snapshot_take" | "snapshot_delete" | "snapshot_revert" | "snapshot_clone" | "snapshot_schedule_set" | "snapshot_schedule_disable" | "copy_keep" | "copy_end" | "instance_move" | "move_cancel" | "pool_move_start" | "pool_move_abandon" | "pool_arrival_open" | "pool_arrival_abort" | "copy_start" | "copy_remove" | "backups_keep" | "backups_end" | "backups_run" | "backups_key" | "backups_find" | "backups_restore" | "backup_browse" | "backup_download" | "backups_check" | "backups_remove_damaged" | "backup_expiry_set" | "restore_point_pin" | "restore_point_delete" | "backup_job_set" | "backup_job_delete" | "backup_job_run" | "backup_jobs_merge" | "backup_target_set" | "backup_target_delete" | "backup_target_test" | "backup_targets_exchange" | "offsite_copy_set" | "restore_test_start" | "restore_test_schedule" | "plan_begin" | "plan_steer" | "plan_end" | "deleted_restore" | "deleted_remove" | "image_fetch" | "image_cancel" | "image_remove" | "storage_add" | "storage_remove" | "storage_key_replace" | "host_change" | "door_open" | "door_close" | "host_power" | "rolling_update_start" | "host_update" | "ups_set" | "ups_disable" | "host_link" | "host_unlink" | "pool_join" | "member_add" | "member_remove" | "host_replace" | "quorum_recover" | "notifications_set" | "notifications_test" | "notifications_read" | "metrics_listener_enable" | "metrics_listener_disable" | "failover_begin" | "failover_end" | "upkeep_set" | "token_create" | "token_revoke" | "users_set" | "user_remove" | "user_secret" | "users_merge" | "service_set" | "service_scale" | "service_end" | "stack_set" | "stack_end" | "export_start" | "export_delete" | "task_delete" | "task_retry" | "import_scan" | "import_start" | "unknown";
 
 /**
  * An entry in a host's audit log.
@@ -273,7 +311,7 @@ only?: BackupSelection,
  * Applies the same settings to all other reachable hosts, so that an instance is backed up whichever
  * host runs it.
  */
-everywhere?: boolean, } | { "kind": "new_key" } | { "kind": "end" } | { "kind": "run" } | { "kind": "retry" } | { "kind": "save_job", id: string, spec: BackupJobSpec, } | { "kind": "delete_job", id: string, } | { "kind": "run_job", id: string, } | { "kind": "list_runs", id: string, } | { "kind": "save_target", id: string, target: SetRemoteTarget, } | { "kind": "delete_target", id: string, } | { "kind": "test_target", id: string, target: SetRemoteTarget, } | { "kind": "get_target_key", id: string, } | { "kind": "set_offsite_copy", job: string, copy?: OffsiteCopy, } | { "kind": "test_restore", instance: string, } | { "kind": "list_restore_tests", instance: string, } | { "kind": "schedule_restore_tests", job: string, schedule?: Schedule, } | { "kind": "check" } | { "kind": "remove_damaged" } | { "kind": "restore", order: RestoreRequest, } | { "kind": "again" } | { "kind": "restore_all", place: BackupLocation, };
+everywhere?: boolean, } | { "kind": "new_key" } | { "kind": "end" } | { "kind": "run" } | { "kind": "retry" } | { "kind": "save_job", id: string, spec: BackupJobSpec, } | { "kind": "delete_job", id: string, } | { "kind": "run_job", id: string, } | { "kind": "list_runs", id: string, } | { "kind": "save_target", id: string, target: SetRemoteTarget, } | { "kind": "delete_target", id: string, } | { "kind": "test_target", id: string, target: SetRemoteTarget, } | { "kind": "get_target_key", id: string, } | { "kind": "set_offsite_copy", job: string, copy?: OffsiteCopy, } | { "kind": "test_restore", instance: string, } | { "kind": "list_restore_tests", instance: string, } | { "kind": "schedule_restore_tests", job: string, schedule?: Schedule, } | { "kind": "list_restore_points" } | { "kind": "pin_restore_point", backup: string, is_pinned: boolean, } | { "kind": "delete_restore_point", backup: string, } | { "kind": "set_expiry", expiry: BackupExpiry, } | { "kind": "check" } | { "kind": "remove_damaged" } | { "kind": "restore", order: RestoreRequest, } | { "kind": "again" } | { "kind": "restore_all", place: BackupLocation, };
 
 /**
  * Result of a [`BackupAction`]: the host's backup status, or the outcome of setting a new recovery key.
@@ -291,6 +329,10 @@ new_key?: string,
  * The runs that were listed, newest first.
  */
 runs?: Array<BackupRun>, 
+/**
+ * The restore points that were listed. Absent if the agent cannot list those of the pool.
+ */
+restore_points?: RestorePointList, 
 /**
  * The result of a connection test.
  */
@@ -421,6 +463,19 @@ link_target: string | null, };
 export type BackupEntryKind = "directory" | "file" | "symlink" | "special" | "unknown";
 
 /**
+ * When the backups expire that no job's retention covers. Body of `PUT /v1/backups/expiry`.
+ */
+export type BackupExpiry = { 
+/**
+ * Number of days for which a manual backup is kept: 1 to 36,500.
+ */
+manual_days: number, 
+/**
+ * Number of days for which the backups of a deleted instance or job are kept: 1 to 36,500.
+ */
+deleted_days: number, };
+
+/**
  * Why a backup cannot be relied on. Only a failure counts for an instance that would come back in another way.
  */
 export type BackupGap = "test_failed" | "test_overdue" | "test_inconclusive" | "untested";
@@ -434,7 +489,7 @@ export type BackupInfo = {
  */
 backup: string, 
 /**
- * ID of the host that made the backup.
+ * ID of the host whose repository has the backup.
  */
 machine: string, 
 /**
@@ -577,7 +632,7 @@ offset: number, };
 
 /**
  * Location of a backup repository. Body of `POST /v1/backups/find`. Without `folder` and `machine`, it
- * refers to this host's own backups.
+ * refers to the backups that this host can open without the recovery key.
  */
 export type BackupLocation = { 
 /**
@@ -1221,7 +1276,7 @@ accepted_agent?: string, } } | { "name": "login_answer", "args": { questions: st
 /**
  * One answer per prompt.
  */
-answers: Array<string>, } } | { "name": "machine_install", "args": { answer: InstallConfirmation, } } | { "name": "machine_install_cancel", "args": { question: string, } } | { "name": "machine_upgrade", "args": { machine: string, } } | { "name": "machine_leave", "args": { request: UninstallRequest, } } | { "name": "machine_suggest", "args": Record<symbol, never> } | { "name": "machine_switch", "args": { machine: string, action: PowerAction, } } | { "name": "rolling_update_preview", "args": { machine: string, options: RollingUpdateOptions, } } | { "name": "rolling_update_start", "args": { machine: string, id: string, options: RollingUpdateOptions, } } | { "name": "rolling_update_get", "args": { machine: string, } } | { "name": "ups_get", "args": { machine: string, } } | { "name": "ups_set", "args": { machine: string, ups: SetUps | null, } } | { "name": "machine_wake", "args": { machine: string, } } | { "name": "machines_link", "args": { machines: Array<string>, } } | { "name": "service_set", "args": { 
+answers: Array<string>, } } | { "name": "machine_install", "args": { answer: InstallConfirmation, } } | { "name": "machine_install_cancel", "args": { question: string, } } | { "name": "machine_upgrade", "args": { machine: string, } } | { "name": "machine_leave", "args": { request: UninstallRequest, } } | { "name": "machine_suggest", "args": Record<symbol, never> } | { "name": "machine_switch", "args": { machine: string, action: PowerAction, } } | { "name": "rolling_update_preview", "args": { machine: string, options: RollingUpdateOptions, } } | { "name": "rolling_update_start", "args": { machine: string, id: string, options: RollingUpdateOptions, } } | { "name": "rolling_update_get", "args": { machine: string, } } | { "name": "pool_members_list", "args": { machine: string, } } | { "name": "host_replacement_preview", "args": { machine: string, request: ReplaceHost, } } | { "name": "host_replacement_start", "args": { machine: string, request: ReplaceHost, } } | { "name": "quorum_recover", "args": { machine: string, failed: Array<string>, } } | { "name": "ups_get", "args": { machine: string, } } | { "name": "ups_set", "args": { machine: string, ups: SetUps | null, } } | { "name": "machine_wake", "args": { machine: string, } } | { "name": "machines_link", "args": { machines: Array<string>, } } | { "name": "service_set", "args": { 
 /**
  * Host that receives the request.
  */
@@ -1277,7 +1332,11 @@ after: number, } } | { "name": "notifications_set", "args": {
 /**
  * A webhook URL or an email address; absent disables notifications.
  */
-target: string | null, } } | { "name": "notifications_test", "args": Record<symbol, never> } | { "name": "tasks_list", "args": Record<symbol, never> } | { "name": "task_control", "args": { machine: string, task: string, action: TaskAction, } } | { "name": "backup_session_open", "args": { session: BackupSessionRef, request: OpenBackup, } } | { "name": "backup_session_get", "args": { session: BackupSessionRef, } } | { "name": "backup_session_close", "args": { session: BackupSessionRef, } } | { "name": "backup_session_list", "args": { session: BackupSessionRef, query: BackupListingQuery, } } | { "name": "backup_download_start", "args": { session: BackupSessionRef, request: StartBackupDownload, } } | { "name": "backup_download_step", "args": { session: BackupSessionRef, download: BackupDownload, } } | { "name": "backup_download_discard", "args": { session: BackupSessionRef, download: BackupDownload, } } | { "name": "export_start", "args": { host: string, target: ExportTarget, request: StartExport, } } | { "name": "export_step", "args": { host: string, target: ExportTarget, } } | { "name": "export_discard", "args": { host: string, target: ExportTarget, } } | { "name": "import_scan", "args": { host: string, source: ImportSource, } } | { "name": "import_key_get", "args": { host: string, } } | { "name": "import_files_list", "args": { path: string, } } | { "name": "import_upload", "args": { host: string, folder: string, files: Array<string>, } } | { "name": "import_upload_discard", "args": { host: string, upload: string, } } | { "name": "import_place", "args": { request: ImportPlacementRequest, } } | { "name": "import_start", "args": { host: string, id: string, request: StartImport, } } | { "name": "import_request_get", "args": { id: string, } } | { "name": "machine_audit", "args": { machine: string, 
+target: string | null, } } | { "name": "notifications_test", "args": Record<symbol, never> } | { "name": "tasks_list", "args": Record<symbol, never> } | { "name": "incidents_list", "args": { 
+/**
+ * Whether to leave out the resolved ones.
+ */
+open: boolean, } } | { "name": "instance_history_get", "args": { machine: string, instance: string, } } | { "name": "task_control", "args": { machine: string, task: string, action: TaskAction, } } | { "name": "backup_session_open", "args": { session: BackupSessionRef, request: OpenBackup, } } | { "name": "backup_session_get", "args": { session: BackupSessionRef, } } | { "name": "backup_session_close", "args": { session: BackupSessionRef, } } | { "name": "backup_session_list", "args": { session: BackupSessionRef, query: BackupListingQuery, } } | { "name": "backup_download_start", "args": { session: BackupSessionRef, request: StartBackupDownload, } } | { "name": "backup_download_step", "args": { session: BackupSessionRef, download: BackupDownload, } } | { "name": "backup_download_discard", "args": { session: BackupSessionRef, download: BackupDownload, } } | { "name": "export_start", "args": { host: string, target: ExportTarget, request: StartExport, } } | { "name": "export_step", "args": { host: string, target: ExportTarget, } } | { "name": "export_discard", "args": { host: string, target: ExportTarget, } } | { "name": "import_scan", "args": { host: string, source: ImportSource, } } | { "name": "import_key_get", "args": { host: string, } } | { "name": "import_files_list", "args": { path: string, } } | { "name": "import_upload", "args": { host: string, folder: string, files: Array<string>, } } | { "name": "import_upload_discard", "args": { host: string, upload: string, } } | { "name": "import_place", "args": { request: ImportPlacementRequest, } } | { "name": "import_start", "args": { host: string, id: string, request: StartImport, } } | { "name": "import_request_get", "args": { id: string, } } | { "name": "machine_audit", "args": { machine: string, 
 /**
  * The `earlier` cursor of the next newer page; absent for the newest page.
  */
@@ -1360,7 +1419,7 @@ instance_act: Instance | null, instance_change: Instance, hardware_set: Instance
 /**
  * `null` if the image defines its own users, or before the instance's first start.
  */
-console_login_get: ConsoleLogin | null, machine_add: AddHostOutcome, machine_remove: null, machine_storage: string | null, machine_backups: BackupActionResult, backups_find: Array<BackupInfo>, machine_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, machine_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, machine_install: AddHostOutcome | null, machine_install_cancel: boolean, machine_upgrade: AddHostOutcome | null, machine_leave: UninstallOutcome, machine_site_set: null, machine_key_authorize: null, machine_audit: AuditPage, tasks_list: TaskList, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, import_request_get: StartImport | null, machine_switch: null, machine_wake: null, rolling_update_preview: UpdatePreview, rolling_update_start: RollingUpdate, rolling_update_get: RollingUpdate | null, ups_get: UpsStatus, ups_set: null, machines_link: Array<HostOutcome>, machine_unlink: null, service_set: null, service_scale: null, service_hours_set: null, service_rent_set: null, service_certificate_set: null, service_roll_out: null, service_roll_back: null, service_end: null, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_secrets: Array<Role>, stack_kubeconfig: string, stack_end: null, door_open: null, door_ports_set: null, door_close: null, failover_begin: null, failover_end: null, upkeep_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, user_remove: null, roster_decode: RosterFile, class_preview: ClassPreview, student_enroll: Enrollment, qr_encode: Array<QrSymbol>, plan_apply: string, moves_apply: string, plan_steer: null, instance_travel: Instance, copy_start: null, machine_log: Array<LogLine>, notifications_set: Array<HostOutcome>, notifications_test: Array<HostOutcome>, machine_suggest: Array<HostSuggestion>, port_open: PortTunnel, deleted_list: Array<RecycleBinItem>, instance_snapshot: Instance, snapshot_schedule_set: Instance, firewall_get: FirewallStatus, firewall_set: FirewallStatus, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, file_send: FileUpload, file_send_cancel: boolean, deleted_restore: Instance, deleted_remove: null, activity_list: ActivityPage, plan_make: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, settings_set: Settings, versions_look: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
+console_login_get: ConsoleLogin | null, machine_add: AddHostOutcome, machine_remove: null, machine_storage: string | null, machine_backups: BackupActionResult, backups_find: Array<BackupInfo>, machine_drain_set: PoolHost, maintenance_enter: null, maintenance_exit: null, machine_reconnect: LoginChallenge | null, login_answer: AddHostOutcome | null, machine_install: AddHostOutcome | null, machine_install_cancel: boolean, machine_upgrade: AddHostOutcome | null, machine_leave: UninstallOutcome, machine_site_set: null, machine_key_authorize: null, machine_audit: AuditPage, tasks_list: TaskList, incidents_list: Array<Incident>, instance_history_get: InstanceHistory, task_control: null, backup_session_open: BackupSession, backup_session_get: BackupSession, backup_session_close: null, backup_session_list: BackupListing, backup_download_start: BackupDownload, backup_download_step: BackupSaveProgress, backup_download_discard: null, export_start: null, export_step: ExportProgress, export_discard: null, import_scan: Array<SourceVm>, import_key_get: ImportKey, import_files_list: LocalVmFiles, import_upload: ImportUpload, import_upload_discard: null, import_place: Array<PlacementPreview>, import_start: Task, import_request_get: StartImport | null, machine_switch: null, machine_wake: null, rolling_update_preview: UpdatePreview, rolling_update_start: RollingUpdate, rolling_update_get: RollingUpdate | null, pool_members_list: Array<PoolMember>, host_replacement_preview: ReplacementPreview, host_replacement_start: Task, quorum_recover: Task, ups_get: UpsStatus, ups_set: null, machines_link: Array<HostOutcome>, machine_unlink: null, service_set: null, service_scale: null, service_hours_set: null, service_rent_set: null, service_certificate_set: null, service_roll_out: null, service_roll_back: null, service_end: null, stack_templates: Array<StackTemplate>, stack_plan: StackPlan, stack_start: StackPlan, stack_secrets: Array<Role>, stack_kubeconfig: string, stack_end: null, door_open: null, door_ports_set: null, door_close: null, failover_begin: null, failover_end: null, upkeep_set: null, tokens_list: Array<PoolToken>, token_create: CreatedToken, token_revoke: null, users_list: UserDirectory, users_save: Array<SavedUser>, user_secret_issue: SavedUser, user_remove: null, roster_decode: RosterFile, class_preview: ClassPreview, student_enroll: Enrollment, qr_encode: Array<QrSymbol>, plan_apply: string, moves_apply: string, plan_steer: null, instance_travel: Instance, copy_start: null, machine_log: Array<LogLine>, notifications_set: Array<HostOutcome>, notifications_test: Array<HostOutcome>, machine_suggest: Array<HostSuggestion>, port_open: PortTunnel, deleted_list: Array<RecycleBinItem>, instance_snapshot: Instance, snapshot_schedule_set: Instance, firewall_get: FirewallStatus, firewall_set: FirewallStatus, group_firewalls_list: Array<GroupFirewall>, group_firewall_set: SavedGroupFirewall, file_send: FileUpload, file_send_cancel: boolean, deleted_restore: Instance, deleted_remove: null, activity_list: ActivityPage, plan_make: GeneratedPlan, plan_check: PlanValidity, recovery_check: HostFailureReport, recovery_report: Array<HostRecovery>, pools_list: Array<PoolSummary>, pools_place: Array<PoolPlacement>, pool_create: string, pool_rename: null, pool_forget: null, pool_move_start: Task, inventory_save: SavedFile, settings_set: Settings, versions_look: ReleaseInfo, metrics_listeners_list: MetricsListeners, metrics_listeners_set: Array<HostOutcome>, metrics_charts: Array<MetricsChart>, };
 
 /**
  * State of the desktop app's connection to a host.
@@ -1689,7 +1748,7 @@ error: ApiError | null, };
  *
  * Agent, connection and desktop errors share one enum, so that the UI translates them in one place.
  */
-export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "ceph_failed" | "mount_failed" | "disk_move_failed" | "notification_failed" | "power_failed" | "update_failed" | "ups_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
+export type ErrorCode = "malformed_request" | "body_too_large" | "invalid_name" | "out_of_range" | "no_such_endpoint" | "instance_not_found" | "snapshot_not_found" | "task_not_found" | "backup_session_not_found" | "image_not_found" | "image_corrupt" | "image_in_use" | "no_image" | "download_failed" | "name_taken" | "stale_generation" | "conflicting_spec" | "wrong_state" | "insufficient_memory" | "insufficient_disk" | "too_many_vcpus" | "no_engine" | "placement_rule" | "engine_failed" | "guest_panicked" | "port_taken" | "disk_full" | "events_lost" | "timed_out" | "internal" | "unreachable" | "host_key_unknown" | "host_key_changed" | "authentication_failed" | "passphrase_needed" | "bad_local_file" | "agent_missing" | "version_mismatch" | "protocol_violation" | "machine_not_found" | "machine_known" | "another_agent" | "storage_lost" | "storage_unfit" | "storage_in_use" | "ceph_failed" | "mount_failed" | "disk_move_failed" | "notification_failed" | "power_failed" | "update_failed" | "replacement_failed" | "ups_failed" | "link_failed" | "no_network" | "copy_failed" | "backup_failed" | "import_failed" | "export_failed" | "may_run_elsewhere" | "not_allowed" | "user_not_found" | "quota_exceeded" | "storage" | "cancelled" | "unknown";
 
 /**
  * A position in a host's event stream.
@@ -1743,6 +1802,11 @@ export type ExportTarget = { instance: string,
  * Chosen by the UI.
  */
 export: string, folder: string, };
+
+/**
+ * What has become of a failed host.
+ */
+export type FailedHostState = "down" | "returned" | "removed" | "unknown";
 
 /**
  * A failed restore. It can be retried for one day.
@@ -2034,6 +2098,10 @@ state: HaState,
  * IDs of the hosts that run the cluster store (etcd).
  */
 machines: Array<string>, 
+/**
+ * IDs of those among them whose etcd this host can reach, and which currently vote. Absent until checked.
+ */
+voting?: Array<string>, 
 /**
  * ID of the cluster leader. Absent while there is none.
  */
@@ -2569,6 +2637,23 @@ export type HostSuggestion = {
 host: string, name: string, source: SuggestionSource, };
 
 /**
+ * Wake-on-LAN state of a host that a plan has suspended.
+ */
+export type HostSuspension = { 
+/**
+ * When the host was suspended.
+ */
+since: Timestamp, 
+/**
+ * MAC addresses for Wake-on-LAN.
+ */
+wakes_on: Array<string>, 
+/**
+ * Whether a wake-up was requested. Hosts on the same network send magic packets until the host wakes.
+ */
+called: boolean, };
+
+/**
  * What a rolling update would do to one host.
  */
 export type HostUpdatePreview = { 
@@ -2938,6 +3023,86 @@ export type ImportUpload = {
  * The `upload` of an [`ImportSource`](api::ImportSource).
  */
 id: string, sent_mib: Mib, total_mib: Mib, is_complete: boolean, };
+
+/**
+ * The failure of one host in a pool with HA. Every host stores a copy.
+ */
+export type Incident = { 
+/**
+ * Incident ID.
+ */
+id: string, 
+/**
+ * Position among the pool's incidents, from 1. It orders them even if a clock was wrong.
+ */
+number: number, 
+/**
+ * Incremented on every change. Of two copies, the higher revision is newer.
+ */
+revision: number, 
+/**
+ * The host that failed.
+ */
+host: NamedHost, 
+/**
+ * What has become of that host.
+ */
+host_state: FailedHostState, 
+/**
+ * Time of the host's last heartbeat.
+ */
+failed_at: Timestamp, 
+/**
+ * When nothing was left to do. `null` while the incident is open.
+ */
+resolved_at: Timestamp | null, 
+/**
+ * Seconds until HA restarts the waiting instances. `null` if none is waiting.
+ */
+failover_in_s: number | null, 
+/**
+ * The instances that were on the host or had their replica there, except members of services without HA.
+ */
+instances: Array<AffectedInstance>, 
+/**
+ * What is left to do to be protected again, most urgent first.
+ */
+remaining: Array<RemainingStep>, 
+/**
+ * What happened, oldest first.
+ */
+timeline: Array<IncidentEvent>, 
+/**
+ * The notifications that have been sent.
+ */
+notification: IncidentNotification, };
+
+/**
+ * An entry in an incident's timeline.
+ */
+export type IncidentEvent = { 
+/**
+ * When it was observed, by the clock of the host that recorded it.
+ */
+at: Timestamp, 
+/**
+ * What happened.
+ */
+kind: IncidentEventKind, 
+/**
+ * The instance as it was then, for an event of an instance.
+ */
+instance: AffectedInstance | null, };
+
+/**
+ * What happened in an incident.
+ */
+export type IncidentEventKind = "host_failed" | "detected" | "instance_changed" | "instance_protected" | "notified" | "host_returned" | "host_removed" | "resolved" | "unknown";
+
+/**
+ * The notifications that have been sent for an incident.
+ */
+export type IncidentNotification = "pending" | "sent" | "done" | "unknown";
 
 /**
  * Reachability of a host from an ingress gateway.
@@ -3430,6 +3595,53 @@ name: string,
 size_mib: Mib, };
 
 /**
+ * A change in an instance's state or host.
+ */
+export type InstanceEvent = { 
+/**
+ * The instance's ownership epoch at the time. With `sequence`, it identifies and orders the events.
+ */
+epoch: number, 
+/**
+ * Position among the events of that epoch.
+ */
+sequence: number, 
+/**
+ * When it happened, by the clock of `host`.
+ */
+at: Timestamp, 
+/**
+ * What happened.
+ */
+kind: InstanceEventKind, 
+/**
+ * The host that had the instance afterwards.
+ */
+host: NamedHost, 
+/**
+ * Why the instance failed.
+ */
+error: string | null, };
+
+/**
+ * What happened to an instance.
+ */
+export type InstanceEventKind = "created" | "started" | "stopped" | "failed" | "arrived" | "failed_over" | "unknown";
+
+/**
+ * The events and finished tasks of an instance on all hosts that have run it.
+ */
+export type InstanceHistory = { 
+/**
+ * The last 200 events, newest first.
+ */
+events: Array<InstanceEvent>, 
+/**
+ * The last 100 finished tasks, newest first.
+ */
+tasks: Array<InstanceTask>, };
+
+/**
  * Status of an instance's migration.
  */
 export type InstanceMigration = { 
@@ -3595,6 +3807,19 @@ udp_ports?: Array<PortForwardSpec>,
  * Firewall rules. An update without this field keeps the current ones; `{}` removes them.
  */
 firewall?: Firewall, };
+
+/**
+ * A finished task and the host that ran it.
+ */
+export type InstanceTask = { 
+/**
+ * The host, which may have left the pool since.
+ */
+host: NamedHost, 
+/**
+ * The task.
+ */
+task: Task, };
 
 /**
  * A partial update of an instance. Absent fields are unchanged.
@@ -4119,6 +4344,19 @@ instance: string, } | { "reason": "placed" } | { "reason": "breaks_rule",
 rule: Refusal, };
 
 /**
+ * A host with the name that it had at the time, which outlives its membership.
+ */
+export type NamedHost = { 
+/**
+ * Host ID.
+ */
+id: string, 
+/**
+ * Display name.
+ */
+name: string, };
+
+/**
  * Rate limits of a NIC, applied separately to each direction. An absent limit means unlimited. Bursts may
  * use up to 100 ms worth of the limit.
  */
@@ -4313,9 +4551,48 @@ place: BackupLocation, };
 export type OtherRuntime = "proxmox" | "libvirt" | "incus" | "lxd" | "xen" | "virtualbox" | "docker";
 
 /**
+ * The public keys and endpoints that peers need to connect to a host on the cluster network.
+ */
+export type PeerConfig = { 
+/**
+ * WireGuard public key, Base64-encoded.
+ */
+key: string, 
+/**
+ * SHA-256 fingerprint of the agent's certificate, in hex.
+ */
+certificate: string, 
+/**
+ * WireGuard UDP port. Inside the cluster network, the agent listens on the TCP port with the same
+ * number.
+ */
+port: number, 
+/**
+ * Host names or IP addresses at which the host is reachable, in addition to its own addresses.
+ */
+hosts: Array<string>, 
+/**
+ * The host's etcd certificate, as Base64-encoded DER. Older agents omit it.
+ */
+store_certificate?: string, };
+
+/**
  * Reachability of a peer on the cluster network.
  */
 export type PeerState = "up" | "connecting" | "silent" | "unknown";
+
+/**
+ * An instance of a failed host that can continue from a replica.
+ */
+export type PendingFailover = { 
+/**
+ * Name of the instance.
+ */
+name: string, 
+/**
+ * Point in time of the replica's data.
+ */
+taken_at: Timestamp, };
 
 /**
  * An instance and its host.
@@ -4791,6 +5068,59 @@ delay_ms: number | null,
 clock_ahead_s: number, };
 
 /**
+ * A host's entry in the cluster configuration.
+ */
+export type PoolMember = { 
+/**
+ * Host ID, as in [`HostInfo`](super::HostInfo).
+ */
+machine: string, 
+/**
+ * Incremented on every change to this entry.
+ */
+generation: number, 
+/**
+ * Whether the host has left the pool.
+ */
+left: boolean, 
+/**
+ * Host number, 1 to 254, unique within the pool.
+ */
+number: number, 
+/**
+ * The host's display name when it joined.
+ */
+name: string, 
+/**
+ * The host's location, such as `office` or `cellar`. Absent if not set.
+ */
+site?: string, 
+/**
+ * SSH destination used by the desktop app that added the host. Absent for that app's own computer.
+ */
+address?: string, 
+/**
+ * When the host joined. If two hosts claim the same number, the one that joined later is renumbered.
+ */
+joined_at: Timestamp, 
+/**
+ * IP addresses that the host reports for itself. The pool's instances cannot reach them.
+ */
+addresses: Array<string>, 
+/**
+ * Keys and endpoints for the cluster network. Absent if the host has not joined it.
+ */
+link?: PeerConfig, 
+/**
+ * Present while the host is suspended by a plan.
+ */
+asleep?: HostSuspension, 
+/**
+ * When another host took this one's place. A desktop app that managed it then does not add it again.
+ */
+replaced_at?: Timestamp, };
+
+/**
  * Summary of the pool that a host belongs to.
  */
 export type PoolMembership = { 
@@ -5125,7 +5455,19 @@ checks: Array<string>, } | { "kind": "memory_pressure",
 /**
  * Percentage of the last five minutes spent stalled, rounded to a multiple of ten.
  */
-stalled_percent: number, } | { "kind": "clock_unset" } | { "kind": "restart_pending" } | { "kind": "ups_on_battery", 
+stalled_percent: number, } | { "kind": "clock_unset" } | { "kind": "clock_skew", 
+/**
+ * The difference, rounded to ten seconds.
+ */
+seconds: number, 
+/**
+ * Whether this host's clock is the later one.
+ */
+is_ahead: boolean, } | { "kind": "clock_jumped", 
+/**
+ * The size of the jump, rounded to ten seconds.
+ */
+seconds: number, } | { "kind": "restart_pending" } | { "kind": "ups_on_battery", 
 /**
  * Name of the UPS.
  */
@@ -5145,7 +5487,15 @@ id: string,
 /**
  * Instance name.
  */
-name: string, } | { "kind": "backups_late", 
+name: string, } | { "kind": "duplicate_address", 
+/**
+ * The IPv4 address.
+ */
+address: string, 
+/**
+ * The names of the instances. The first keeps the address; the others get a new one when they start.
+ */
+instances: Array<string>, } | { "kind": "backups_late", 
 /**
  * The backup target.
  */
@@ -5241,7 +5591,15 @@ cause: HaObstacle,
 /**
  * The names of the instances.
  */
-instances: Array<string>, } | { "kind": "unknown" };
+instances: Array<string>, } | { "kind": "ha_voters_missing", 
+/**
+ * The number of voting hosts.
+ */
+voters: number, } | { "kind": "ha_voter_failing", 
+/**
+ * The cause.
+ */
+reason: string, } | { "kind": "unknown" };
 
 /**
  * A QR code without its quiet zone.
@@ -5530,6 +5888,24 @@ newest: string | null,
 page: string, };
 
 /**
+ * Something that is left to do in an incident.
+ */
+export type RemainingStep = { 
+/**
+ * What to do.
+ */
+kind: RemainingStepKind, 
+/**
+ * Names of the instances, backup jobs or host concerned.
+ */
+names: Array<string>, };
+
+/**
+ * What is left to do in an incident.
+ */
+export type RemainingStepKind = "recover_instances" | "restore_host" | "restore_voters" | "restore_replicas" | "move_backups" | "unknown";
+
+/**
  * A remote backup target of the pool. A job or a backup location names it with the `folder` `target:ID`.
  */
 export type RemoteTarget = { 
@@ -5617,6 +5993,52 @@ export type ReplaceCephKey = {
 key: string, };
 
 /**
+ * Body of `PUT /v1/host-replacement` and of its preview.
+ */
+export type ReplaceHost = { 
+/**
+ * ID of the host to replace. It may have been removed from the pool already.
+ */
+host: string, 
+/**
+ * Confirms that the host, if it is unreachable, is powered off for good.
+ */
+force: boolean, };
+
+/**
+ * What replacing a host would do.
+ */
+export type ReplacementPreview = { 
+/**
+ * Whether the host responds. Only then can its instances migrate, and its stored backups be copied.
+ */
+is_reachable: boolean, 
+/**
+ * Names of the instances that migrate off the host.
+ */
+migrations: Array<string>, 
+/**
+ * The instances that continue from their replicas.
+ */
+failovers: Array<PendingFailover>, 
+/**
+ * Names of the instances whose replica is on the host.
+ */
+replicas: Array<string>, 
+/**
+ * Names of the backup jobs whose target is the host.
+ */
+backup_jobs: Array<string>, 
+/**
+ * Whether the new host becomes a voting host in its place.
+ */
+moves_vote: boolean, 
+/**
+ * Why the replacement cannot start.
+ */
+obstacle: ApiError | null, };
+
+/**
  * Host and age of a complete replica.
  */
 export type ReplicaLocation = { 
@@ -5688,6 +6110,80 @@ failure: string,
  * Number of instances that could not be placed after that failure.
  */
 stranded: number, };
+
+/**
+ * A backup, with its place in the order of backups and its retention.
+ */
+export type RestorePoint = { 
+/**
+ * ID of the host on which the instance was at the time.
+ */
+taken_by: string, 
+/**
+ * Where the repository is.
+ */
+target: BackupDestination, 
+/**
+ * The instance's ownership epoch at the time. Absent if an older agent made the backup.
+ */
+epoch?: number, 
+/**
+ * Orders the backups of one epoch, whatever the clocks showed.
+ */
+sequence: number, 
+/**
+ * Whether any host but `machine` needs the recovery key to restore it.
+ */
+needs_key: boolean, 
+/**
+ * What decides how long it is kept.
+ */
+retention: RetentionReason, 
+/**
+ * When it expires. Absent unless it expires by age.
+ */
+expires_at?: Timestamp, 
+/**
+ * Backup ID.
+ */
+backup: string, 
+/**
+ * ID of the host whose repository has the backup.
+ */
+machine: string, 
+/**
+ * Name of that host at the time of the backup.
+ */
+machine_name: string, 
+/**
+ * Instance ID.
+ */
+instance: string, 
+/**
+ * Instance name at the time of the backup.
+ */
+name: string, 
+/**
+ * Point in time that the backup captures.
+ */
+taken_at: Timestamp, };
+
+/**
+ * Response of `GET /v1/restore-points`.
+ */
+export type RestorePointList = { 
+/**
+ * The restore points of all instances, including deleted ones, newest first.
+ */
+points: Array<RestorePoint>, 
+/**
+ * The pool's expiry rule.
+ */
+expiry: BackupExpiry, 
+/**
+ * IDs of the hosts that share this list, so that they need not be asked as well.
+ */
+hosts: Array<string>, };
 
 /**
  * Body of `POST /v1/backups/restore`: a [`RestoreBackup`] with a choice of storage pool.
@@ -5803,6 +6299,11 @@ instances: number,
  * Number of templates added back to the template list.
  */
 templates: number, };
+
+/**
+ * What decides how long a restore point is kept.
+ */
+export type RetentionReason = "pinned" | "newest" | "tested" | "retained" | "paused" | "replaced" | "manual" | "deleted_job" | "deleted_instance" | "unconfirmed" | "unmanaged" | "unknown";
 
 /**
  * A service's role in a stack.
@@ -7218,7 +7719,7 @@ export type TaskAction = "cancel" | "retry" | "dismiss";
 /**
  * The operation that a task performs.
  */
-export type TaskKind = "image_download" | "image_upload" | "image_save" | "disk_copy" | "disk_move" | "replication" | "migration" | "pool_move" | "pool_arrival" | "backup" | "restore" | "backup_browse" | "offsite_copy" | "restore_test" | "snapshot" | "plan" | "rolling_update" | "vm_import" | "vm_export" | "unknown";
+export type TaskKind = "image_download" | "image_upload" | "image_save" | "disk_copy" | "disk_move" | "replication" | "migration" | "pool_move" | "pool_arrival" | "backup" | "restore" | "backup_browse" | "offsite_copy" | "restore_test" | "snapshot" | "plan" | "rolling_update" | "host_replacement" | "quorum_recovery" | "vm_import" | "vm_export" | "unknown";
 
 /**
  * The merged tasks of the connected hosts.
@@ -7258,7 +7759,7 @@ state: TaskState, };
 /**
  * The work that one step does.
  */
-export type TaskStepKind = "wait" | "locate" | "receive" | "verify" | "import" | "start_appliance" | "snapshot" | "copy_disks" | "switch_disk" | "remove_copy" | "copy_memory" | "boot" | "update_host" | "shut_down" | "hand_over" | "migrate" | "unknown";
+export type TaskStepKind = "wait" | "locate" | "receive" | "verify" | "import" | "start_appliance" | "snapshot" | "copy_disks" | "switch_disk" | "remove_copy" | "copy_memory" | "boot" | "update_host" | "shut_down" | "hand_over" | "migrate" | "evacuate" | "move_vote" | "move_replicas" | "move_backups" | "verify_protection" | "remove_host" | "unknown";
 
 /**
  * The object of a task.
