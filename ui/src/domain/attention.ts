@@ -11,7 +11,7 @@ import { findFailoverCleanups } from './failoverCleanup';
 import { formatList } from './format';
 import { isUnexpectedlyDown, listHostProblems, urgentProblems } from './health';
 import { summarizeHa } from './highAvailability';
-import { describeIncident, isDown } from './incidents';
+import { describeIncident, isDown, lacksVoters } from './incidents';
 import { phaseOf } from './lifecycle';
 import type { Message } from './message';
 import { partitionByRecoverability } from './migration';
@@ -76,7 +76,7 @@ export interface PoolObservation {
 export function listAlerts({ pool, report, backups, incidents, nowMs }: PoolObservation, i18n: I18n): readonly AttentionItem[] {
   const hosts = [...pool.hosts.values()];
   const failures = [...incidents.map((incident) => incidentAlert(incident, pool, i18n)), ...unrecordedFailureAlerts(pool, incidents, i18n)];
-  const isQuorumRiskTold = incidents.some(({ remaining }) => remaining.some(({ kind }) => kind === 'restore_voters')) || summarizeHa(pool)?.voters.some(isUnexpectedlyDown) === true;
+  const isQuorumRiskTold = incidents.some(lacksVoters) || summarizeHa(pool)?.voters.some(isUnexpectedlyDown) === true;
   return [
     ...quorumAlerts(pool, i18n),
     ...hosts.flatMap((host) => refusedHostAlerts(host, nowMs, i18n)),
@@ -230,13 +230,17 @@ const PAGE_BY_PROBLEM: Readonly<Partial<Record<MessageKey, RemedyPage>>> = {
   'problem.notifications': 'settings',
 };
 
-/** Leaves out a replica's lateness while an incident waits for it, and its failure if its host has left the pool. */
+/** Leaves out what an incident has left to do: a missing vote, and a replica that is late or whose host has left the pool. */
 function withoutToldProblems(host: PoolHost, incidents: readonly Incident[]): PoolHost {
   const told = incidents.flatMap(({ instances }) => instances.filter((instance) => !instance.is_protected).map(({ name }) => name));
-  if (told.length === 0 || !host.host?.health) return host;
+  if (incidents.length === 0 || !host.host?.health) return host;
   const peers = host.host.links?.machines ?? [];
-  const isTold = (problem: Problem) =>
-    (problem.kind === 'replication_late' || (problem.kind === 'replication_failing' && !peers.some(({ name }) => name === problem.host))) && problem.instances.every((name) => told.includes(name));
+  const isTold = (problem: Problem) => {
+    if (problem.kind === 'ha_voters_missing') return incidents.some(lacksVoters);
+    if (problem.kind !== 'replication_late' && problem.kind !== 'replication_failing') return false;
+    const isNews = problem.kind === 'replication_failing' && peers.some(({ name }) => name === problem.host);
+    return !isNews && problem.instances.every((name) => told.includes(name));
+  };
   return { ...host, host: { ...host.host, health: { ...host.host.health, problems: host.host.health.problems.filter((problem) => !isTold(problem)) } } };
 }
 

@@ -19,6 +19,10 @@ export function isFailingOver({ state }: AffectedInstance): boolean {
   return state === 'waiting' || state === 'starting';
 }
 
+export function lacksVoters({ remaining }: Incident): boolean {
+  return remaining.some(({ kind }) => kind === 'restore_voters');
+}
+
 /** Keeps the newest incident of each host. A host that fails again may leave an earlier one open. */
 export function newestPerHost(incidents: readonly Incident[]): readonly Incident[] {
   return incidents.filter((incident, index) => incidents.findIndex(({ host }) => host.id === incident.host.id) === index);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use api::client::{Client, RequestContext};
 use api::{
     ClusterConfig, ClusterStoreConfig, FailedHostState, HaState, HaStatus, HostInfo, Incident,
-    IncidentEventKind, IncidentNotification,
+    IncidentEventKind, IncidentNotification, RemainingStepKind,
 };
 use futures::future::join_all;
 use rand::seq::SliceRandom as _;
@@ -231,6 +231,8 @@ fn scope(open: &[Incident], pool: &ClusterConfig, silent: &[Uuid]) -> IncidentSc
             scope.healthy_hosts.push(member.name.clone());
         }
     }
+    let mut steps = open.iter().flat_map(|incident| &incident.remaining);
+    scope.lacks_voters = steps.any(|step| step.kind == RemainingStepKind::RestoreVoters);
     let instances = open.iter().flat_map(|incident| &incident.instances);
     let unprotected = instances.filter(|instance| !instance.is_protected);
     scope.instances = unprotected.map(|instance| instance.name.clone()).collect();

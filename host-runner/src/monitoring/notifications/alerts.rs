@@ -47,6 +47,8 @@ pub struct IncidentScope {
     pub failed_hosts: Vec<String>,
     /// The instances that are not protected again yet.
     pub instances: Vec<String>,
+    /// Whether one of them asks for another voting host.
+    pub lacks_voters: bool,
 }
 
 /// Leaves out the problems that an incident reports. One that was sent before stays, or it would count as resolved.
@@ -59,6 +61,7 @@ pub(super) fn outside_incidents(
     let is_in_incident = |problem: &Problem| match problem {
         // Only the HA leader has this problem, and it records an incident for each.
         Problem::MachineSilent { .. } => true,
+        Problem::HaVotersMissing { .. } => scope.lacks_voters,
         // A removed host has lost its name. A failure to reach the replica's new host is news.
         Problem::ReplicationFailing { host, instances, .. } => {
             scope.failed_hosts.contains(host) || (has_all(instances) && !scope.healthy_hosts.contains(host))
@@ -169,11 +172,13 @@ mod tests {
             healthy_hosts: vec!["atlas".to_owned()],
             failed_hosts: vec![machine.clone()],
             instances: vec!["db".to_owned()],
+            lacks_voters: true,
         };
         let told = [
             late("borea", "web"),
             late("atlas", "db"),
             failing("the other host"),
+            Problem::HaVotersMissing { voters: 2 },
             Problem::MachineSilent { machine },
         ];
         assert_eq!(outside_incidents(&[], &told, &scope), []);
