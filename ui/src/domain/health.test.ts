@@ -42,6 +42,11 @@ it('does not count deferrable or instance problems as urgent', () => {
   expect(urgentProblems(hostProblems).map(({ title }) => title.key)).toEqual(['problem.array_degraded']);
 });
 
+it('names the instances that must restart to resolve a duplicate address', () => {
+  const [problem] = listHostProblems(atlas([{ kind: 'duplicate_address', address: '10.77.1.1', instances: ['db', 'scratch'] }]), 'en');
+  expect(problem).toMatchObject({ isShared: true, description: { values: { keeper: 'db', names: 'scratch' } } });
+});
+
 it('reports clock skew with its size', () => {
   const [clock] = listHostProblems({ ...atlas([]), clock_ahead_s: -7200 }, 'en');
   expect(clock?.title).toEqual({ key: 'problem.clock_behind', values: { time: '2 h' } });
