@@ -344,7 +344,9 @@ fn longest_backing_chain_reaches_driver_in_order() {
 fn backing_chain_requires_one_fd_per_format() {
     let (api, driver) = test_server();
     let file = tempfile::tempfile().unwrap();
-    for (format_count, fd_count) in [(0, 0), (1, 0), (1, 2), (2, 1), (15, 16), (16, 16), (15, 253)] {
+    let (most, too_many) = (BACKING_FILES_MAX, BACKING_FILES_MAX + 1);
+    let at_limit = [(most, too_many), (too_many, too_many), (most, 253)];
+    for (format_count, fd_count) in [(0, 0), (1, 0), (1, 2), (2, 1)].into_iter().chain(at_limit) {
         let request = backing_chain_request(vec![DiskFormat::Qcow2; format_count]);
         let fds = vec![file.as_fd(); fd_count];
         let rejected = round_trip_with_fds(&api, &[(request.as_str(), fds.as_slice())]);

@@ -117,7 +117,7 @@ fn reopening_after_each_overlay_closes_merged_files() {
         let frozen = format!("layer-{}", round - 1);
         let merged = format!("merged-{round}");
         create_merged(&backend.dir.path().join(&merged), &model);
-        write_sector(&mut backend.guest, &mut model, u64::from(round) * 19, !round);
+        write_sector(&mut backend.guest, &mut model, u64::from(round) * 13, !round);
         backend = backend.with_overlay(&top);
         backend = reopen(backend, &[(frozen.as_str(), Qcow2), (merged.as_str(), Qcow2)]);
         assert!(read_all(&mut backend.guest) == model, "round {round}");

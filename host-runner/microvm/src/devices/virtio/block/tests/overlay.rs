@@ -552,7 +552,7 @@ fn backing_chain_length_is_limited() {
         let (backend, error) = expect_rejected(backend, &overlay);
         assert_eq!(
             error.to_string(),
-            "the disk's backing chain already has the maximum of 24 files; merge some of them and reopen the chain"
+            "the disk's backing chain already has the maximum of 32 files; merge some of them and reopen the chain"
         );
         // A chain of maximum length can still be opened.
         let (name, mut reopened) = (backend.name, BlockGuest::new(open(&longest_at_launch)));
