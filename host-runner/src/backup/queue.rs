@@ -66,6 +66,10 @@ impl BackupManager {
     pub(super) async fn update_runs(&self) {
         self.enqueue_manual_runs().await;
         let host = self.replication.host_id();
+        // A repair backs up only the instances on the repository's own host.
+        let mut damaged = self.catalog.damaged_elsewhere(host);
+        let states = lock(&self.settings).instances.clone();
+        damaged.retain(|(id, sequence)| states.get(id).is_some_and(|state| state.sequence == *sequence));
         let update = |records: &InstanceRecords| {
             self.run_store.update(|history| {
                 // Read under the history's lock, so that a manual run that was just queued counts as open.
@@ -77,7 +81,9 @@ impl BackupManager {
                         // A new target is empty, and must not stay so until the next start time.
                         let unsaved: BTreeSet<Uuid> = members(records, job)
                             .map(|record| record.id)
-                            .filter(|id| !self.has_backup(*id))
+                            .filter(|id| {
+                                !self.has_backup(*id) || damaged.iter().any(|(instance, _)| instance == id)
+                            })
                             .collect();
                         history.requeue(key, &unsaved);
                     }

@@ -38,13 +38,12 @@ export function mergeRuns(parts: Iterable<readonly [hostId: string, runs: readon
   const merged = new Map<string, { run: BackupRun; results: Map<string, RunResult> }>();
   const dates = new Map<string, number>();
   for (const [hostId, runs] of parts) {
-    let newerMs = Infinity;
+    let dateMs = 0;
     for (const run of runs) {
       const id = `${run.scheduled_at}-${String(run.is_manual)}`;
-      // Each host's order holds whatever its clock showed, and a date in the future says nothing.
-      const dateMs = Date.parse(run.scheduled_at);
-      if (dateMs <= Date.now() + CLOCK_SKEW_MAX_MS) newerMs = Math.min(newerMs, dateMs);
-      if (Number.isFinite(newerMs)) dates.set(id, Math.min(newerMs, dates.get(id) ?? Infinity));
+      // A run from a clock that was ahead follows the one that its host lists before it.
+      if (Date.parse(run.scheduled_at) <= Date.now() + CLOCK_SKEW_MAX_MS) dateMs = Date.parse(run.scheduled_at);
+      dates.set(id, Math.max(dateMs, dates.get(id) ?? 0));
       const results = merged.get(id)?.results ?? new Map<string, RunResult>();
       merged.set(id, { run, results });
       for (const result of run.results) {

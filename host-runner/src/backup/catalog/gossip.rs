@@ -63,11 +63,14 @@ impl BackupManager {
         let mut scope = before.scope;
         let has_changed_pools =
             scope.follow(pool.id, pool.is_alone(host)) || (scope.has_left() && !before.scope.has_left());
+        // A pool's configuration drops its earliest former members, so the catalog's own hosts count too.
+        let listed = (before.shared.repositories.values())
+            .flat_map(|listing| [Some(listing.owner), listing.destination.machine]);
         let known = pool
             .members
             .iter()
             .map(|member| member.machine)
-            .chain(before.removed_hosts.iter().copied());
+            .chain(listed.flatten());
         let removed: BTreeSet<Uuid> = known
             .filter(|other| *other != host && pool.member(*other).is_none())
             .collect();

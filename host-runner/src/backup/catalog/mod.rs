@@ -103,6 +103,24 @@ impl BackupCatalog {
         at_targets.map(|(backup, _)| backup.clone()).collect()
     }
 
+    /// Returns the instance and the sequence number of each backup that another host has found damaged.
+    pub fn damaged_elsewhere(&self, host: Uuid) -> BTreeSet<(Uuid, u64)> {
+        let (catalog, mut damaged) = (self.store.get(), BTreeSet::new());
+        for listing in catalog
+            .shared
+            .repositories
+            .values()
+            .filter(|listing| listing.owner != host)
+        {
+            let backups = listing
+                .backups
+                .iter()
+                .filter(|backup| listing.damaged.contains(&backup.id));
+            damaged.extend(backups.map(|backup| (backup.instance, backup.sequence())));
+        }
+        damaged
+    }
+
     /// Returns the instances that have a restore point.
     pub fn instances(&self) -> BTreeSet<Uuid> {
         let catalog = self.store.get();

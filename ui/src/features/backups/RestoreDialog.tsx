@@ -157,7 +157,7 @@ function RestoreForm({ host, report, points, request, onHostChange }: SharedProp
     if (!isListing) void listBackups();
   };
   // A malformed key explains the failure, so flag the key field and hide the host's error about the backups.
-  const isKeyMalformed = listError !== undefined && source !== SOURCE_OWN && key.trim() !== '' && !isRecoveryKey(key);
+  const isKeyMalformed = (source === SOURCE_OWN ? restoreError : listError) !== undefined && key.trim() !== '' && !isRecoveryKey(key);
 
   const instances = groupBackupsByInstance(listing?.found ?? []);
   const requestedBackup = listing?.found.find(({ backup: id }) => id === request.point) ?? listing?.found.find(({ instance }) => instance === requestedInstanceId);
@@ -197,7 +197,7 @@ function RestoreForm({ host, report, points, request, onHostChange }: SharedProp
           ? i18n.t('backups.restore.choose')
           : effectiveMode === 'new' && name.trim() === ''
             ? i18n.t('backups.restore.name.missing')
-            : lockedTarget && !isRecoveryKey(key)
+            : lockedTarget && key.trim() === ''
               ? i18n.t('restore_points.key.missing')
               : undefined;
   const onStarted = () => {

@@ -170,7 +170,7 @@ export const backups = {
   'restore_points.kept.unknown': 'Unknown',
   'restore_points.needs_key': 'Needs the recovery key',
   'restore_points.key.hint': 'The pool cannot open the backups of {{host}} without it.',
-  'restore_points.key.missing': 'Enter the complete recovery key.',
+  'restore_points.key.missing': 'Enter the recovery key.',
   'restore_points.more': 'More actions for the restore point of {{date}}',
   'restore_points.outdated': 'Upgrade the agent of this host first.',
   'restore_points.pin': 'Pin restore point',

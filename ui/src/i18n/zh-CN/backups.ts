@@ -171,7 +171,7 @@ export const backups: InWords<typeof english> = {
   'restore_points.kept.unknown': '未知',
   'restore_points.needs_key': '需要恢复密钥',
   'restore_points.key.hint': '没有此密钥，资源池无法打开 {{host}} 的备份。',
-  'restore_points.key.missing': '请输入完整的恢复密钥。',
+  'restore_points.key.missing': '请输入恢复密钥。',
   'restore_points.more': '{{date}} 还原点的更多操作',
   'restore_points.outdated': '请先升级此主机的代理。',
   'restore_points.pin': '固定还原点',
