@@ -238,6 +238,7 @@ impl BackupError {
             Self::Migrating { .. } => {
                 ApiError::new(ErrorCode::BackupFailed, message).with("why", "migrating")
             }
+            Self::Pinned { .. } => ApiError::new(ErrorCode::WrongState, message).with("action", "delete"),
             Self::Cancelled => ApiError::new(ErrorCode::Cancelled, message),
             Self::BlockingTask(_) => ApiError::new(ErrorCode::Internal, message),
             _ => ApiError::new(ErrorCode::BackupFailed, message),

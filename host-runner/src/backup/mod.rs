@@ -671,7 +671,7 @@ impl BackupManager {
     }
 
     /// Lists the backups at a location, newest first. An unreadable repository does not hide the others. The default
-    /// location has this host's repository, and the backups that its instances have in any other.
+    /// location has this host's repository, and the backups that its instances have in those of other hosts.
     ///
     /// # Errors
     /// Fails if the location has no repository that the recovery key opens.

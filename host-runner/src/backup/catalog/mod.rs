@@ -348,11 +348,14 @@ impl BackupManager {
         tests
     }
 
-    /// Returns the restorable backups of this host's instances, each with the owner of its repository.
+    /// Returns the restorable backups of this host's instances in the repositories of other hosts, each with
+    /// the owner of its repository.
     pub(super) async fn backups_of_local_instances(&self) -> Vec<(StoredBackup, Uuid, String)> {
         let (instances, catalog) = (self.local_instances().await, self.catalog.store.get());
         let points = catalog.restore_points(None).into_iter();
-        let local = points.filter(|(backup, _)| instances.contains(&backup.instance));
+        let host = self.replication.host_id();
+        let local =
+            points.filter(|(backup, listing)| listing.owner != host && instances.contains(&backup.instance));
         local
             .map(|(backup, listing)| (backup.clone(), listing.owner, listing.owner_name.clone()))
             .collect()

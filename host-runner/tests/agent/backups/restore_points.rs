@@ -65,7 +65,7 @@ async fn restore_point_is_deleted_only_while_it_is_not_pinned() {
     assert_eq!(pin(true).await, RetentionReason::Pinned);
     delete()
         .await
-        .expect_error(StatusCode::CONFLICT, ErrorCode::BackupFailed);
+        .expect_error(StatusCode::CONFLICT, ErrorCode::WrongState);
     assert_eq!(pin(false).await, RetentionReason::Newest);
     assert_eq!(
         delete().await.expect::<RestorePointList>(StatusCode::OK).points,
