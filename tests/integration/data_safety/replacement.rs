@@ -136,15 +136,15 @@ mod long {
             cluster.swap_hardware(host).await;
             let (via, new) = (&cluster.hosts[(host + 1) % HOSTS.len()], cluster.host_ids[host]);
             via.fail(
-                &format!("host replace {old} --with {new} --yes"),
+                &format!("host replace {old} --by {new} --yes"),
                 REFUSED,
                 "powered off for good",
             );
             // The first host has this computer's name.
             let hosts = if host == 0 {
-                format!("{old} --with {new}")
+                format!("{old} --by {new}")
             } else {
-                format!("{name} --with {name}")
+                format!("{name} --by {name}")
             };
             via.succeed(&format!("host replace {hosts} --force --yes --timeout 300"));
             cluster.wait_until_all_vote().await;
@@ -184,7 +184,7 @@ mod long {
         cluster.host_ids[1] = new_id;
         let is_accepted = async || {
             (cluster.hosts[0]
-                .run("host replace machine-2 --with machine-4 --yes")
+                .run("host replace machine-2 --by machine-4 --yes")
                 .0
                 == 0)
                 .then_some(())

@@ -158,7 +158,7 @@ pub struct HostReplaceArgs {
     pub host: HostNameArgs,
 
     /// Name or ID of the host that takes its place
-    #[arg(long = "with", value_name = "HOST")]
+    #[arg(long = "by", value_name = "HOST")]
     pub new_host: String,
 
     /// Confirm that the host, which cannot be reached, is powered off for good; its instances fail over
