@@ -156,6 +156,7 @@ impl RemoteRepository {
                 .method(method)
                 .uri(self.repository_uri(path))
                 .header(HOST, "host-runner")
+                .header(READ_TOKEN_HEADER, self.read_token.as_str())
                 .body(Body::empty())
                 .map_err(|error| error.to_string())?;
             let (response, _connection) = forward(self, None, request).await?;

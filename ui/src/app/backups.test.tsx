@@ -147,7 +147,7 @@ it('lists a failed host’s restore point without the recovery key, and asks for
 
 it('does not report a backup that waits for a migration as failed, nor its instance as backed up', async () => {
   const { platform } = await openPage('storages');
-  const { backups } = await platform.call('machine_backups', { machine: fixtureId(1), action: { kind: 'look' } });
+  const { backups } = await session.platform.call('machine_backups', { machine: fixtureId(1), action: { kind: 'look' } });
   const problem = { code: 'backup_failed', message: 'it is migrating', details: { why: 'migrating' } } as const;
   const instances = (backups?.instances ?? []).map(({ instance, name }) => ({ instance, name, added_mib: 0, size_mib: 0, is_late: false, is_left_out: false, problem }));
   await overrideStatus(platform, { ...backups, instances });

@@ -2,13 +2,12 @@ import type { ReactNode } from 'react';
 
 import { DataTable, type Column } from '../../components/DataTable';
 import { createAgentNamer } from '../../domain/agentNames';
-import { formatAge, formatDateTime } from '../../domain/format';
+import { formatDateTime } from '../../domain/format';
 import { findInstance } from '../../domain/pool';
 import type { RestorePoint } from '../../domain/restorePoints';
 import { useI18n } from '../../i18n/useI18n';
 import { Button } from '../../primitives/Button';
 import { MenuButton } from '../../primitives/MenuButton';
-import { useNow } from '../../primitives/useNow';
 import { useSession } from '../../session';
 import styles from './Backups.module.css';
 import { useBackupAction } from './useBackupAction';
@@ -25,7 +24,6 @@ interface RestorePointTableProps {
 /** Restore points, with how long each is kept. */
 export function RestorePointTable({ label, points, showsInstance = false, empty, onChange }: RestorePointTableProps) {
   const i18n = useI18n();
-  const now = new Date(useNow(10_000));
   const pool = useSession().pool((state) => state.pool);
   const agentName = createAgentNamer(pool, i18n);
   const takenBy = ({ backup, listed }: RestorePoint) => {
@@ -46,7 +44,6 @@ export function RestorePointTable({ label, points, showsInstance = false, empty,
   const columns: readonly Column<RestorePoint>[] = [
     ...(showsInstance ? [{ id: 'name', label: i18n.t('backups.restore.instance'), cell: ({ backup }: RestorePoint) => backup.name }] : []),
     { id: 'time', label: i18n.t('backups.restore.point'), width: 170, cell: ({ backup }) => formatDateTime(new Date(backup.taken_at), i18n.locale) },
-    { id: 'age', label: i18n.t('backups.column.age'), width: 110, optional: true, cell: ({ backup }) => formatAge(new Date(backup.taken_at), now, i18n.locale) },
     { id: 'host', label: i18n.t('backups.column.host'), width: 110, optional: true, cell: takenBy },
     { id: 'kept', label: i18n.t('restore_points.kept'), cell: retention },
     { id: 'actions', label: i18n.t('table.actions'), hideLabel: true, width: 150, cell: (point) => <PointActions point={point} onChange={onChange} /> },
