@@ -6,8 +6,7 @@
 //!                                          arriving/    uploads in progress
 //! ```
 //!
-//! A host can modify only its own repository, but may do everything there that restic does. A compromised
-//! host can therefore delete its own backups, but not those of other hosts.
+//! A host can do everything that restic does in its own repository, and in those whose password it has.
 
 use std::fs;
 use std::io;

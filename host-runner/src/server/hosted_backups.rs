@@ -152,20 +152,20 @@ async fn handle_restic_request(
         .and_then(ResticResource::parse)
         .ok_or_else(not_found)?;
     let (method, hosted) = (request.method().clone(), &api.backups.hosted);
-    let is_read = method == Method::GET || method == Method::HEAD;
-    // The owner may have failed, so any host that can prove it has the repository password may read.
+    // An instance that has migrated stays in its repository, and the owner may have failed, so any host that can prove
+    // it has the repository password may use it.
     let read_token = request
         .headers()
         .get(READ_TOKEN_HEADER)
         .and_then(|read_token| read_token.to_str().ok());
     let is_owner = calling_host(api, caller)? == owner;
-    let is_allowed = is_owner
-        || (is_read
-            && hosted
-                .is_valid_read_token(owner, read_token.unwrap_or_default())
-                .await);
-    if !is_allowed {
-        let message = "access denied: the backups belong to another host, which alone can modify them; reading requires the repository password";
+    if !is_owner
+        && !hosted
+            .is_valid_read_token(owner, read_token.unwrap_or_default())
+            .await
+    {
+        let message =
+            "access denied: the backups belong to another host; using them requires the repository password";
         return Err(ApiError::new(ErrorCode::AuthenticationFailed, message).into());
     }
     let result = match (method.as_str(), resource) {
