@@ -6,8 +6,8 @@
 use std::time::{Duration, Instant};
 
 use api::{
-    DiskSpec, HaState, Instance, InstanceSpec, Mib, Problem, ReplicationConfig, RunState, SetPoolAutomation,
-    Timestamp,
+    DiskSpec, HaState, Incident, Instance, InstanceSpec, Mib, Problem, ReplicationConfig, RunState,
+    SetPoolAutomation, Timestamp,
 };
 use millpond::contract::{DataLoss, InstanceRecovery, RecoveryOutcome};
 use millpond::recovery::{ObservedHost, forecast};
@@ -17,7 +17,6 @@ use uuid::Uuid;
 
 use crate::agent_host::{AgentHost, BOOT_TIMEOUT, add_shared_storage, read_marker, write_marker};
 use crate::cluster_setup::{CLUSTER_TIMEOUT, form_cluster, wait_for_peers};
-use crate::history::wait_for_incident;
 
 /// The pool's virtual IP, in the switch's subnet.
 const VIRTUAL_IP: &str = "198.19.7.200";
@@ -258,10 +257,27 @@ async fn partitioned_host_is_fenced_and_its_instance_fails_over() {
     );
 }
 
+/// Waits until the host's only incident satisfies `condition`.
+pub async fn wait_for_incident(
+    host: &AgentHost,
+    description: &str,
+    condition: impl Fn(&Incident) -> bool,
+) -> Incident {
+    let mut last = Vec::new();
+    let wait = wait_until_async(description, BOOT_TIMEOUT, async || {
+        last = host.client.incidents(&host.context, false).await.ok()?;
+        last.first()
+            .filter(|incident| last.len() == 1 && condition(incident))
+            .cloned()
+    });
+    let outcome = wait.await;
+    outcome.unwrap_or_else(|err| panic!("{err}; last seen: {last:#?}\n{}", host.agent.log()))
+}
+
 /// Checks that the history has followed the instance, and that the host that was cut off has learned of its incident.
 async fn assert_failover_is_recorded(owner: &AgentHost, returned: &AgentHost, id: Uuid) {
     use api::InstanceEventKind::{Created, FailedOver, Started};
-    let is_resolved = |incident: &api::Incident| !incident.is_open();
+    let is_resolved = |incident: &Incident| !incident.is_open();
     let incident = wait_for_incident(returned, "the incident is resolved", is_resolved).await;
     let instances: Vec<_> = incident
         .instances

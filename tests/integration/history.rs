@@ -1,38 +1,18 @@
 //! Incidents, and the history that follows an instance through a migration and a failover.
 
-use api::Incident;
-use support::wait_until_async;
-
-use crate::agent_host::{AgentHost, BOOT_TIMEOUT};
-
-/// Waits until the host's only incident satisfies `condition`.
-pub async fn wait_for_incident(
-    host: &AgentHost,
-    description: &str,
-    condition: impl Fn(&Incident) -> bool,
-) -> Incident {
-    let mut last = Vec::new();
-    let wait = wait_until_async(description, BOOT_TIMEOUT, async || {
-        last = host.client.incidents(&host.context, false).await.ok()?;
-        last.first()
-            .filter(|incident| last.len() == 1 && condition(incident))
-            .cloned()
-    });
-    let outcome = wait.await;
-    outcome.unwrap_or_else(|err| panic!("{err}; last seen: {last:#?}\n{}", host.agent.log()))
-}
-
 mod long {
     use std::path::Path;
 
     use api::{
-        AffectedState, DiskSpec, FailedHostState, IncidentNotification, InstanceEventKind, InstanceSpec,
-        Metric, MetricsRange, Mib, NotificationTarget, RemainingStepKind, TaskKind, TaskState, Timestamp,
+        AffectedState, DiskSpec, FailedHostState, Incident, IncidentNotification, InstanceEventKind,
+        InstanceSpec, Metric, MetricsRange, Mib, NotificationTarget, RemainingStepKind, TaskKind, TaskState,
+        Timestamp,
     };
+    use support::wait_until_async;
     use uuid::Uuid;
 
-    use super::*;
-    use crate::failover::{protect_instance, set_link_state, start_ha_pool};
+    use crate::agent_host::{AgentHost, BOOT_TIMEOUT};
+    use crate::failover::{protect_instance, set_link_state, start_ha_pool, wait_for_incident};
     use crate::migration::migrate;
 
     /// Appends the body of each request to the file in its argument, as one line.
