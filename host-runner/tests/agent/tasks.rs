@@ -156,11 +156,13 @@ async fn failure_is_listed_until_dismissed_and_expires_after_30_days() {
     assert!(run_cli(agent, &["task", "list", "--all"]).await.1.contains(&id));
     assert_eq!(agent.get::<Vec<ImageDownload>>("/v1/downloads").await, []);
 
+    // Only running time counts, however old the clock makes the task look.
     for (age_days, status) in [(29, StatusCode::OK), (31, StatusCode::NOT_FOUND)] {
         agent.sigterm().await;
         let mut stored: Value = serde_json::from_str(&agent.stored_tasks()).unwrap();
         assert_eq!(stored["tasks"][0]["task"]["dismissed"], true);
-        let updated_at = Timestamp::from_unix_ms(failed.updated_at.unix_ms() - age_days * DAY_MS);
+        let updated_at = Timestamp::from_unix_ms(failed.updated_at.unix_ms() - 365 * DAY_MS);
+        stored["tasks"][0]["idle_ms"] = json!(age_days * DAY_MS);
         stored["tasks"][0]["task"]["updated_at"] = json!(updated_at);
         std::fs::write(agent.state_dir().join("tasks.json"), stored.to_string()).unwrap();
         agent.launch().await;
