@@ -323,7 +323,9 @@ it('shows an instance’s status and restore points in its Backups tab, and rest
   const { user, platform } = await openPage('backed_up');
   await user.click(within(rowOf('By instance', 'mail')).getByRole('link'));
   expect(await screen.findByRole('region', { name: 'Backup status' })).toHaveTextContent('SucceededLast backup5 hours ago');
-  await user.click(within(await screen.findByRole('row', { name: /\b2 days ago/ })).getByRole('button', { name: 'Restore…' }));
+  const points = within(await screen.findByRole('table', { name: 'Restore points' }));
+  const [, , third] = await points.findAllByRole('button', { name: 'Restore…' });
+  await user.click(third ?? document.body);
   await screen.findByRole('combobox', { name: 'Restore point' });
   await user.click(screen.getByRole('button', { name: 'Restore instance' }));
   expect(actionsSent(platform)).toMatchObject([{ action: { order: { backup: 'mail-53h' } } }]);

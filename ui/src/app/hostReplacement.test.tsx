@@ -1,6 +1,6 @@
 // Replacing a host and recovering the quorum, from the High availability page.
 
-import { screen, waitFor, within } from '@testing-library/react';
+import { act, screen, waitFor, within } from '@testing-library/react';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 // Preload the on-demand components, so that queries do not time out on a busy computer.
@@ -19,7 +19,7 @@ afterEach(() => session.dispose());
 async function openDialog(button: string, ...scene: Parameters<typeof openScene>) {
   const app = openScene(...scene);
   session = app.session;
-  await app.user.click(screen.getByRole('link', { name: /^High availability/ }));
+  act(() => session.view.getState().navigate({ page: 'ha' }));
   await app.user.click(await screen.findByRole('button', { name: button }));
   const sent = (name: string) => app.platform.commands.filter((command) => command.name === name).map(({ args }) => args);
   const find = (name: string) => [...session.pool.getState().pool.hosts.values()].find((host) => host.name === name);

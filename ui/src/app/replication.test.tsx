@@ -136,7 +136,9 @@ it('treats backups on the host’s local disk as no protection in every view', a
 it('looks for a failed host’s backups on a peer without backups, and warns that the restored instance is not backed up', async () => {
   const { user } = await setup(buildPool(NETWORKED_HOSTS, [tiny(1, 1)]));
   act(() => session.view.getState().openDialog({ kind: 'restore', host: fixtureId(2), instance: buildInstance(tiny(1, 1)).id, fromOtherHost: true }));
-  expect(await screen.findByRole('combobox', { name: 'Backup source' })).toHaveDisplayValue('Backups of other hosts, stored on this host');
+  const source = await screen.findByRole('combobox', { name: 'Backup source' });
+  expect(source).toHaveDisplayValue('The pool’s restore points');
+  await user.selectOptions(source, 'Backups of other hosts, stored on this host');
   await user.click(screen.getByRole('button', { name: 'List backups' }));
   await screen.findByLabelText('Restore point');
   await user.click(screen.getByRole('button', { name: 'Restore instance' }));

@@ -12,6 +12,7 @@ import { zhCN } from './zh-CN';
 /** For each enumeration, the message keys that a value requires, or the reason why no key is derived from its values. */
 const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string[]) | string>> = {
   ActivityKind: (kind) => [`activity.${kind}`],
+  AffectedState: (state) => [`incident.instance.${state}`],
   AfterImport: (then) => [`import.then.${then}`, `import.then.${then}.line`],
   AuditAction: (action) => [`audit.${action}`],
   BackupGap: (gap) => [`restore_tests.gap.${gap}`, `restore_tests.gap.${gap}.fix`],
@@ -34,6 +35,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   ExportCaveat: (caveat) => [`export.caveat.${caveat}`],
   ExportFormat: 'is only sent, never displayed from a response',
   ExportStage: (stage) => [`export.stage.${stage}`],
+  FailedHostState: (state) => [`incident.title.${state}`],
   FirewallAction: (value) => [`firewall.action.${value}`],
   FirewallDirection: (value) => [`firewall.direction.${value}`],
   FirewallInterface: (value) => [`firewall.interface.${value}`],
@@ -48,9 +50,12 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   ImportEffect: (effect) => [`import.effect.${effect}`],
   ImportSourceKind: (kind) => [`import.kind.${kind}`],
   ImportTopic: (topic) => [`import.topic.${topic}`],
+  // A change of an instance is described by its new state.
+  IncidentEventKind: (kind) => (kind === 'instance_changed' ? [] : [`incident.event.${kind}`]),
   InstallMethod: (method) => [`install.way.${method}`],
   InstallStep: (step) => [`install.step.${step}`],
   InstanceAction: (action) => [`action.${action}`, `action.${action}.title`],
+  InstanceEventKind: (kind) => [`history.event.${kind}`],
   LogLevel: (level) => [`log.level.${level}`],
   Metric: (metric) => [`metrics.series.${metric}`],
   MetricsRange: (range) => [`metrics.range.${range}`],
@@ -71,8 +76,10 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   RecoveryOutcome: (outcome) => [`report.outcome.${outcome}`],
   // A missing feature is named by its `HostFeature`.
   Refusal: (reason) => (reason === 'feature_missing' ? [] : [`refusal.${reason}`]),
+  RemainingStepKind: (kind) => [`incident.step.${kind}`],
   RemoteTargetFault: (fault) => [`backup_targets.fault.${fault}`, `backup_targets.fault.${fault}.remedy`],
   RestoreTestOutcome: (outcome) => [`restore_tests.state.${outcome}`, `restore_tests.note.${outcome}`],
+  RetentionReason: (reason) => [`restore_points.kept.${reason}`],
   // `running` is displayed as either the `booting` or the `ready` phase and has no message of its own.
   RunState: (state) => (state === 'running' ? ['phase.booting', 'phase.ready'] : [`phase.${state}`, `blocked.${state}`]),
   RosterProblem: (problem) => [`classes.roster.${problem}`],
@@ -109,6 +116,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   HostAddress: 'each variant has its own presentation',
   HypervisorRequest: 'not selectable in the form',
   ImageState: 'only the damaged state has a badge',
+  IncidentNotification: 'kept by the hosts; not displayed',
   InstallPrivileges: 'only determines whether to prompt for a password',
   LeftOutReason: 'handled exhaustively in domain/plans',
   MigrationAction: 'each variant is a button with its own label',
