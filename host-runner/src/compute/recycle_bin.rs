@@ -43,7 +43,7 @@ fn deleted_at(manifest: &InstanceManifest) -> Timestamp {
 }
 
 /// Returns the end of the entry's retention period.
-fn expires_at(manifest: &InstanceManifest) -> Timestamp {
+pub(crate) fn expires_at(manifest: &InstanceManifest) -> Timestamp {
     let retention_ms = i64::try_from(RETENTION_PERIOD.as_millis()).unwrap_or(i64::MAX);
     let deleted_at = deleted_at(manifest);
     Timestamp::from_unix_ms(deleted_at.unix_ms().saturating_add(retention_ms)).unwrap_or(deleted_at)

@@ -29,6 +29,7 @@ use super::restic::{ResticRepository, StoredBackup};
 use super::retention::{self, JobPolicy, Policy, Verdict};
 use super::target::BackupTarget;
 use super::{BackupError, BackupManager, BackupSetup, configured_target, lock, validation};
+use crate::compute::recycle_bin;
 use crate::state::registry::InstanceRecords;
 use crate::sys::clock::now;
 
@@ -259,10 +260,15 @@ impl BackupManager {
             if !seen.insert(id) {
                 continue;
             }
+            // The bin holds an entry past its date after a jump of the clock, or after the host was off.
+            let is_recoverable = || {
+                let entry = self.instances.recycle_bin.get(id);
+                entry.is_some_and(|entry| !catalog.clock.has_reached(recycle_bin::expires_at(&entry)))
+            };
             if !instances.contains(&id)
                 && (silent.contains(&newest.stamp.map_or(listing.owner, |stamp| stamp.host))
                     || self.replication.replicas.get(id).is_some()
-                    || self.instances.recycle_bin.get(id).is_some())
+                    || is_recoverable())
             {
                 instances.insert(id);
             }
