@@ -15,7 +15,7 @@ APP := -p host-runner -p microvm -p millpond --bins --no-default-features --feat
 # What `make test` builds: everything except the optimal solver, which alone takes 15 minutes. `make test-long` tests it.
 TESTED := --locked --workspace --no-default-features --features millpond/window,millpond/dev-server
 # Builds the practice pool's WebAssembly module, which the UI embeds.
-BUILD_WASM := CARGO='$(CARGO)' host-runner/practice/build-wasm.sh
+BUILD_WASM := CARGO='$(CARGO)' host-runner/crates/practice/build-wasm.sh
 # Target of the agent's binaries: glibc 2.28 and newer.
 OLDEST := x86_64-unknown-linux-gnu.2.28
 # The OpenTofu provider is a workspace of its own.
@@ -51,7 +51,7 @@ mkdir -p $(BUILT)/packages/programs
 for program in host-runner microvm; do
 	strip -o "$(BUILT)/packages/programs/$$program" "$(BUILT)/x86_64-unknown-linux-gnu/release/$$program"
 done
-node host-runner/packages/notices.mjs $(BUILT)/packages/programs/third-party.txt
+node host-runner/crates/packages/notices.mjs $(BUILT)/packages/programs/third-party.txt
 rm -rf $(BUILT)/packages/programs/man
 $(BUILT)/packages/programs/host-runner man $(BUILT)/packages/programs/man
 endef
@@ -124,7 +124,7 @@ package: practice ## Build the Debian packages of the app and the agent in targe
 package-windows: practice ## Cross-build the Windows installer in target/packages
 	tests/setup.sh package-windows
 	$(PROGRAMS_OF_AGENT)
-	host-runner/packages/build-for-windows.sh
+	host-runner/crates/packages/build-for-windows.sh
 	programs=$$(realpath $(BUILT))/packages/windows
 	mkdir -p "$$programs/agent"
 	cp -r $(BUILT)/packages/programs/{host-runner,microvm,man,third-party.txt} "$$programs/agent"
@@ -136,7 +136,7 @@ package-windows: practice ## Cross-build the Windows installer in target/package
 	cp "$$release/WebView2Loader.dll" "$$programs"
 	version=$$($(CARGO) pkgid -p millpond | sed 's/.*[#@]//')
 	makensis -V2 -DVERSION="$$version" -DPROGRAMS="$$programs" -DICON="$$PWD/icons/icon.ico" \
-		-DOUT="$$(realpath $(BUILT))/packages/millpond_$${version}_x64-setup.exe" host-runner/packages/windows.nsi
+		-DOUT="$$(realpath $(BUILT))/packages/millpond_$${version}_x64-setup.exe" host-runner/crates/packages/windows.nsi
 	ls -l $(BUILT)/packages/*-setup.exe
 
 opentofu-provider: ## Build the OpenTofu provider into a filesystem mirror: target/packages/opentofu

@@ -11,7 +11,7 @@ crates=$PWD
 target=${1:-}
 seconds=${2:-60}
 [[ $seconds =~ ^[1-9][0-9]*$ ]] || { echo "make fuzz: SECONDS is a number, not $seconds" >&2; exit 2; }
-mapfile -t targets < <(basename -s .rs -- */fuzz/fuzz_targets/*.rs)
+mapfile -t targets < <(basename -s .rs -- {.,crates}/*/fuzz/fuzz_targets/*.rs)
 if [ -n "$target" ]; then
 	if [[ " ${targets[*]} " != *" $target "* ]]; then
 		echo "make fuzz: no target $target; there are: ${targets[*]}" >&2
@@ -41,7 +41,7 @@ found=$built/corpus
 limits=(-timeout=10 -rss_limit_mb=2048 -max_len=8192)
 failed=()
 for name in "${targets[@]}"; do
-	cd "$(dirname "$crates"/*/fuzz/fuzz_targets/"$name.rs")/../.."
+	cd "$(dirname "$(find "$crates" -path "*/fuzz/fuzz_targets/$name.rs")")/../.."
 	"${fuzz[@]}" build "$name"
 	mkdir -p "$found/$name" "fuzz/corpus/$name"
 	echo "== $name, $seconds s"

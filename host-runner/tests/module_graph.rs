@@ -88,7 +88,7 @@ fn microvm_modules_form_no_cycle() {
 
 #[test]
 fn api_modules_form_no_cycle() {
-    let sources = read_crate("api/src");
+    let sources = read_crate("crates/api/src");
     assert_acyclic(&sibling_graph(&sources, &[]));
     let client = sibling_graph(&sources, &["client"]);
     assert!(

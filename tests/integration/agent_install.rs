@@ -32,8 +32,8 @@ const DISK_MIB: u32 = 2000;
 
 /// Source directories of the desktop app's installation code.
 const SOURCE_DIRS: [&str; 4] = [
-    "host-runner/api/src/client/ssh",
-    "host-runner/packages/src",
+    "host-runner/crates/api/src/client/ssh",
+    "host-runner/crates/packages/src",
     "src-tauri/src/hosts/provisioning",
     "src-tauri/src/hosts",
 ];
@@ -62,7 +62,7 @@ fn rust_files(dir: &str) -> Vec<String> {
 fn inputs() -> TestInputs {
     let scripts = ["leave.sh", "probe.sh"].map(|name| format!("src-tauri/src/hosts/provisioning/{name}"));
     let packaged = ["install.sh", "postinst", "prerm", "postrm"]
-        .map(|name| format!("host-runner/packages/agent/{name}"));
+        .map(|name| format!("host-runner/crates/packages/agent/{name}"));
     TestInputs::default()
         .programs(AGENT_BINARIES)
         .files([file!()])
@@ -410,7 +410,7 @@ mod long {
             package.expect("package is built"),
         )
         .expect("package file is written");
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../host-runner/packages/agent/install.sh");
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../host-runner/crates/packages/agent/install.sh");
         std::fs::copy(script, broken_dir.path().join("script")).expect("install script is copied");
         let dir = broken_dir.path().display();
         let output = fixture.exec(&format!(

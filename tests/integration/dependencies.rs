@@ -141,7 +141,7 @@ fn simulation_uses_no_platform_dependent_float_functions() {
 }
 
 fn assert_sources_avoid(crate_name: &str, patterns: &[impl AsRef<str>]) {
-    let crates = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../host-runner");
+    let crates = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../host-runner/crates");
     let mut dirs = vec![crates.join(crate_name).join("src")];
     let mut file_count = 0;
     while let Some(dir) = dirs.pop() {

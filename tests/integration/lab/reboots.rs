@@ -16,7 +16,7 @@ const SCRIPTS: [&str; 2] = ["tests/lab/agent.bash", "tests/lab/reboots"];
 const PACKAGE_FILES: [&str; 3] = [
     "host-runner/host-runner.service",
     "host-runner/host-runner-guests.service",
-    "host-runner/packages/agent/postinst",
+    "host-runner/crates/packages/agent/postinst",
 ];
 /// Overall timeout, sized for a busy build host.
 const TIMEOUT_S: &str = "1400";

@@ -16,7 +16,7 @@ use super::{DeployedStack, STACK, import_image};
 use crate::agent_host::AgentHost;
 use crate::stack_scripts::templates::target_dir;
 
-const TEMPLATE: &str = "host-runner/catalogue/stacks/kubernetes.toml";
+const TEMPLATE: &str = "host-runner/crates/catalogue/stacks/kubernetes.toml";
 const MIRROR: &str = "tests/integration/stack_guests/long/kubernetes/mirror.py";
 const WORKLOAD: &str = "tests/integration/stack_guests/long/kubernetes/web.yaml";
 const QEMU_WRAPPER: &str = "tests/integration/stack_guests/long/kubernetes/qemu-system-x86_64";

@@ -1,4 +1,4 @@
-// Generated from Rust: host-runner/practice and host-runner/planner. Do not edit.
+// Generated from Rust: host-runner/crates/practice and host-runner/crates/planner. Do not edit.
 // To regenerate: UPDATE_GENERATED=1 cargo test -p practice typescript
 
 /**

@@ -11,7 +11,7 @@ use ts_rs::TypeVisitor;
 
 use crate::bindings::{DeclarationCollector, assert_up_to_date};
 
-const HEADER: &str = "// Generated from Rust: host-runner/practice and host-runner/planner. Do not edit.\n\
+const HEADER: &str = "// Generated from Rust: host-runner/crates/practice and host-runner/crates/planner. Do not edit.\n\
     // To regenerate: UPDATE_GENERATED=1 cargo test -p practice typescript\n";
 
 #[test]
@@ -20,6 +20,6 @@ fn committed_typescript_matches_rust_types() {
     declarations.visit::<Request>();
     declarations.visit::<RequestResults>();
     declarations.visit::<RequestError>();
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ui/src/api/generated/practice.ts");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../ui/src/api/generated/practice.ts");
     assert_up_to_date(&path, &declarations.render(HEADER, &[]));
 }

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Compiles the practice pool to target/practice/practice.wasm. `tests/setup.sh practice` installs the toolchain.
 set -euo pipefail
-cd "$(dirname "$0")/../.."
+cd "$(dirname "$0")/../../.."
 
 readonly TARGET=wasm32-unknown-unknown
 cargo=("${CARGO:-cargo}")

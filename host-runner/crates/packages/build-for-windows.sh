@@ -3,7 +3,7 @@
 #
 # Needs Rust's standard library for Windows. If rustup cannot install it, Debian's Rust builds it from source (rust-web-src).
 set -euo pipefail
-cd "$(dirname "$0")/../.."
+cd "$(dirname "$0")/../../.."
 
 target=x86_64-pc-windows-gnu
 build=(build --locked --release --target $target -p millpond --bin millpond --no-default-features --features millpond/window)

@@ -7,12 +7,12 @@ use crate::debian::DebianPackage;
 use crate::tree::FileTree;
 use crate::{PackageError, required_libc};
 
-const LICENSE: &str = include_str!("../../../LICENSE");
+const LICENSE: &str = include_str!("../../../../LICENSE");
 const PRACTICE_FILE: &str = "millpond-practice.html";
 const ICONS: [(&str, &[u8]); 3] = [
-    ("32x32", include_bytes!("../../../icons/32x32.png")),
-    ("128x128", include_bytes!("../../../icons/128x128.png")),
-    ("256x256", include_bytes!("../../../icons/128x128@2x.png")),
+    ("32x32", include_bytes!("../../../../icons/32x32.png")),
+    ("128x128", include_bytes!("../../../../icons/128x128.png")),
+    ("256x256", include_bytes!("../../../../icons/128x128@2x.png")),
 ];
 const DESKTOP_ENTRY: &str = "[Desktop Entry]
 Type=Application

@@ -18,11 +18,11 @@ pub const INSTALL_DIR: &str = "/opt/millpond";
 /// respond. Its header documents the arguments.
 pub const INSTALL_SCRIPT: &str = include_str!("../agent/install.sh");
 
-const LICENSE: &str = include_str!("../../../LICENSE");
+const LICENSE: &str = include_str!("../../../../LICENSE");
 /// File with the third-party licences, installed next to the binaries.
 pub(crate) const NOTICES: &str = "third-party.txt";
-const UNIT: &str = include_str!("../../host-runner.service");
-const GUESTS_UNIT: &str = include_str!("../../host-runner-guests.service");
+const UNIT: &str = include_str!("../../../host-runner.service");
+const GUESTS_UNIT: &str = include_str!("../../../host-runner-guests.service");
 const MAINTAINER_SCRIPTS: [(&str, &str); 3] = [
     ("postinst", include_str!("../agent/postinst")),
     ("prerm", include_str!("../agent/prerm")),
