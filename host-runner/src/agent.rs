@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::Mib;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
@@ -30,37 +29,38 @@ use crate::compute::reconciler::{
 use crate::compute::recycle_bin::{RecycleBin, run_purge_loop};
 use crate::compute::shutdown::shut_down_guests_in_order;
 use crate::compute::start_checks::AdmissionController;
+pub use crate::compute::startup::{AgentConfig, AgentError};
 use crate::ha::HaManager;
-use crate::host::{self, HostError, HostInfoCache, HostProbe, HostProbeSettings};
+use crate::host::{self, HostInfoCache, HostProbe, HostProbeSettings};
 use crate::hypervisor::Hypervisors;
 use crate::hypervisor::cgroups::CgroupManager;
 use crate::hypervisor::instance_dir::InstanceFiles;
 use crate::hypervisor::microvm::SavedStateCache;
+use crate::images::ImageStore;
 use crate::images::downloads::DownloadManager;
-use crate::images::{ImageError, ImageStore};
 use crate::monitoring::health::HealthMonitor;
 use crate::monitoring::history::HistoryKeeper;
 use crate::monitoring::incidents::{IncidentLog, IncidentRecorder};
 use crate::monitoring::metrics::run_recorder;
-use crate::monitoring::notifications::Notifier;
 use crate::monitoring::prometheus::listener::MetricsListener;
 use crate::network::PoolNetwork;
+use crate::notifications::Notifier;
 use crate::replacement::ReplacementCoordinator;
 use crate::replication::{ReplicaStore, ReplicationManager};
 use crate::scheduler::auto_balance::AutoBalancer;
 use crate::scheduler::executor::PlanExecutor;
 use crate::server::audit_log::AuditLog;
-use crate::server::{self, AgentSocket, SocketAccess, SocketError};
+use crate::server::{self, AgentSocket, SocketAccess};
 use crate::services::ServiceManager;
-use crate::state::db::{InstanceDb, InstanceDbError, InstanceRecord};
+use crate::state::db::{InstanceDb, InstanceRecord};
 use crate::state::events::EventLog;
 use crate::state::manifest::InstanceManifest;
 use crate::state::registry::InstanceRegistry;
 use crate::state::tasks::TaskLog;
 use crate::storage::pools::StoragePools;
 use crate::sys::fs::FileError;
-use crate::sys::lockfile::{self, LockError};
-use crate::sys::paths::{AgentPaths, PathError};
+use crate::sys::lockfile;
+use crate::sys::paths::AgentPaths;
 use crate::sys::runtime_dir::RuntimeDir;
 use crate::sys::steady_clock;
 use crate::updates::{HostUpdater, UpdateCoordinator};
@@ -75,67 +75,6 @@ const HA_RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// File name of the pool API's socket in the runtime directory.
 const POOL_SOCKET: &str = "pool.sock";
 const BOOT_ID_PATH: &str = "/proc/sys/kernel/random/boot_id";
-
-/// Agent configuration, from the options of `host-runner serve`.
-#[derive(Debug, Clone)]
-pub struct AgentConfig {
-    pub paths: AgentPaths,
-    /// Upper limit on allocatable memory. `None` uses the host probe's default.
-    pub memory_cap: Option<Mib>,
-    /// Upper limit on allocatable disk space. `None` allows all free space.
-    pub disk_cap: Option<Mib>,
-    /// Whether instances get their own addresses on the pool network.
-    pub wants_pool_network: bool,
-    /// Host interfaces that are exempt from network isolation.
-    pub allowed_interfaces: Vec<String>,
-    /// Time that guests get to shut down when the host shuts down.
-    pub shutdown_deadline: Duration,
-    /// Watchdog that reboots the host if the guard processes cannot fence a guest.
-    pub watchdog: watchdog::WatchdogKind,
-}
-
-impl AgentConfig {
-    /// Returns whether this agent manages the pool network.
-    ///
-    /// The system-wide agent always does, even with user-mode networking: a network that an earlier agent set
-    /// up must be torn down once its guests have stopped.
-    fn manages_pool_network(&self) -> bool {
-        self.wants_pool_network || self.paths.is_system_wide()
-    }
-}
-
-/// Errors that prevent the agent from starting.
-#[derive(Debug, thiserror::Error)]
-pub enum AgentError {
-    /// The state or runtime directory is unusable.
-    #[error(transparent)]
-    Path(#[from] PathError),
-    /// Another agent is running, or the lock cannot be acquired.
-    #[error(transparent)]
-    Lock(#[from] LockError),
-    /// The API socket cannot be bound.
-    #[error(transparent)]
-    Socket(#[from] SocketError),
-    /// The instance database cannot be opened.
-    #[error(transparent)]
-    Database(#[from] InstanceDbError),
-    /// The image store cannot be opened.
-    #[error(transparent)]
-    Images(#[from] ImageError),
-    /// The instance directories cannot be created.
-    #[error(transparent)]
-    Files(#[from] FileError),
-    /// The host cannot be probed.
-    #[error(transparent)]
-    Host(#[from] HostError),
-    /// Reading a kernel file or installing a signal handler failed.
-    #[error("cannot {operation}")]
-    System {
-        operation: &'static str,
-        #[source]
-        err: std::io::Error,
-    },
-}
 
 /// Runs the agent until SIGTERM, SIGINT or SIGHUP.
 ///

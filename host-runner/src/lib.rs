@@ -6,29 +6,20 @@
 //! [`hypervisor`]. The instance database ([`state::db`]) persists both the desired and the observed state.
 //!
 //! Decisions are pure functions, such as those in [`compute::admission`] and [`state::validation`]; the
-//! remaining code observes the system and acts on it. `tests/module_graph.rs` enforces the order in which the
-//! top-level modules may import each other.
+//! remaining code observes the system and acts on it. This crate holds the server and the startup. The other domains
+//! are in `crates/host-runner-*`, and every crate imports them at its root, so that a path such as `crate::state`
+//! means the same in all.
 
 pub mod agent;
-mod backup;
 pub mod cli;
-mod cluster;
-pub mod compute;
-mod ha;
-pub mod host;
-pub mod hypervisor;
-pub mod images;
 mod monitoring;
-pub mod network;
 mod replacement;
-mod replication;
-mod scheduler;
 pub mod server;
-mod services;
-pub mod state;
-pub mod storage;
-pub mod sys;
-mod updates;
-mod ups;
-mod users;
-mod vm_import;
+
+use host_runner_backup as backup;
+pub use host_runner_base::{images, network, state, storage, sys};
+use host_runner_cluster::{
+    cluster, ha, notifications, replication, scheduler, services, updates, ups, users,
+};
+use host_runner_compute::vm_import;
+pub use host_runner_compute::{compute, host, hypervisor};

@@ -19,7 +19,8 @@ use super::caller::Caller;
 use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::{InstanceFilter, JsonBody, PathId, PathText};
-use crate::compute::manager::{CreateOutcome, InstanceError, InstanceManager, Precondition};
+use super::preconditions::RequestPrecondition;
+use crate::compute::manager::{CreateOutcome, InstanceError, InstanceManager};
 use crate::host::{HostError, MergeConfigError};
 use crate::images::ImageError;
 use crate::sys::blocking::spawn_blocking_thread;
@@ -235,7 +236,7 @@ pub async fn create(
     State(api): State<ApiState>,
     Extension(caller): Extension<Caller>,
     PathId(id): PathId,
-    precondition: Precondition,
+    RequestPrecondition(precondition): RequestPrecondition,
     JsonBody(body): JsonBody<CreateInstance>,
 ) -> InstanceResult {
     let login = caller.resolve_user().await;

@@ -59,7 +59,6 @@ mod restore_tests;
 mod screen;
 mod services;
 mod snapshots;
-mod socket;
 mod stacks;
 mod storage_pools;
 mod tasks;
@@ -99,8 +98,8 @@ use crate::images::downloads::DownloadManager;
 use crate::monitoring::history::HistoryKeeper;
 use crate::monitoring::incidents::IncidentLog;
 use crate::monitoring::metrics::UsageCounters;
-use crate::monitoring::notifications::Notifier;
 use crate::monitoring::prometheus::listener::MetricsListener;
+use crate::notifications::Notifier;
 use crate::replacement::ReplacementCoordinator;
 use crate::replication::ReplicationManager;
 use crate::scheduler::auto_balance::AutoBalancer;
@@ -114,9 +113,9 @@ use crate::users::UserManager;
 use crate::vm_import::VmImporter;
 
 pub use self::prometheus::metrics_router;
+pub use crate::sys::socket::{AgentSocket, SocketAccess, SocketError};
 pub use listener::serve;
 pub use openapi::document;
-pub use socket::{AgentSocket, SocketAccess, SocketError};
 
 /// Time limit from the start of a request to its response headers. It covers reading the request body, but
 /// not event streams or console sessions.

@@ -17,18 +17,20 @@ use crate::compute::manager::Precondition;
 /// Headers that make a write conditional.
 const PRECONDITION_HEADERS: [HeaderName; 3] = [IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE];
 
-/// Extracts the precondition of a request that creates or updates an instance.
-impl<S: Send + Sync> FromRequestParts<S> for Precondition {
+/// The precondition of a request that creates or updates an instance.
+pub struct RequestPrecondition(pub Precondition);
+
+impl<S: Send + Sync> FromRequestParts<S> for RequestPrecondition {
     type Rejection = ErrorResponse;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ErrorResponse> {
         // The middleware has already rejected values other than `*`.
         let has = |condition| parts.headers.contains_key(condition);
-        Ok(match (has(IF_NONE_MATCH), has(IF_MATCH)) {
-            (true, _) => Self::MustNotExist,
-            (false, true) => Self::MustExist,
-            (false, false) => Self::Unconditional,
-        })
+        Ok(Self(match (has(IF_NONE_MATCH), has(IF_MATCH)) {
+            (true, _) => Precondition::MustNotExist,
+            (false, true) => Precondition::MustExist,
+            (false, false) => Precondition::Unconditional,
+        }))
     }
 }
 

@@ -20,7 +20,7 @@ use super::rules::{self, HostReport, NotificationAction, Observation, Outage};
 use crate::backup::BackupManager;
 use crate::cluster::mesh::ClusterNetwork;
 use crate::ha::HaManager;
-use crate::monitoring::notifications::{IncidentDelivery, IncidentScope, Notifier};
+use crate::notifications::{IncidentDelivery, IncidentScope, Notifier};
 use crate::state::registry::InstanceRegistry;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock::now;

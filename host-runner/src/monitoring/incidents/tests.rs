@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::IncidentLog;
 use super::rules::{self, HostReport, NotificationAction, Observation, Outage, notification_action};
-use crate::monitoring::notifications::incident_text::{headline, summary_lines};
+use crate::notifications::incident_text::{headline, summary_lines};
 
 const ATLAS: Uuid = Uuid::from_u128(1);
 const BOREA: Uuid = Uuid::from_u128(2);

@@ -1,0 +1,209 @@
+//! Exchanges the catalog with the other hosts.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use api::client::{Client, ClientError, RequestContext};
+use api::{BackupInfo, BackupLocation, ClusterConfig, ErrorCode, Timestamp};
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::tables::{Catalog, CatalogVersions, Listing, Mark};
+use crate::history::HostHistory;
+use crate::host::revision;
+use crate::restic::{RetentionOwner, StoredBackup};
+use crate::run_history::RunHistory;
+use crate::sys::clock::now;
+use crate::{BackupManager, lock};
+
+/// The entries of a host's catalog that the asking host lacks, and the time on its clock.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct CatalogChanges {
+    now: Timestamp,
+    entries: Catalog,
+}
+
+impl BackupManager {
+    /// Answers a peer. The result has repository passwords.
+    pub fn catalog_changes(&self, known: &CatalogVersions) -> CatalogChanges {
+        self.publish_history();
+        CatalogChanges {
+            now: now(),
+            entries: self.catalog.store.get().shared.newer_than(known),
+        }
+    }
+
+    fn publish_history(&self) {
+        if self.ensure_settings_are_readable().is_err() {
+            return;
+        }
+        let config = lock(&self.settings).config.clone();
+        let history = HostHistory {
+            own_retention: config.as_ref().map(api::BackupConfig::retention),
+            own_interval_hours: config.map_or(0, |config| config.every_hours),
+            runs: self.run_store.read(RunHistory::finished),
+            tests: self.all_own_tests(),
+        };
+        let (host, catalog) = (self.replication.host_id().to_string(), self.catalog.store.get());
+        if *catalog
+            .shared
+            .histories
+            .get(&host)
+            .unwrap_or(&HostHistory::default())
+            != history
+        {
+            (self.catalog.store).update_or_log(|catalog| catalog.shared.histories.set(host, history, now()));
+        }
+    }
+
+    /// Records the pool and the hosts that it has removed. A host that has left keeps only its own repositories.
+    pub(crate) fn follow_pool_with_catalog(&self, pool: &ClusterConfig) {
+        let (host, before) = (self.replication.host_id(), self.catalog.store.get());
+        let mut scope = before.scope;
+        let has_changed_pools =
+            scope.follow(pool.id, pool.is_alone(host)) || (scope.has_left() && !before.scope.has_left());
+        // A pool's configuration drops its earliest former members, so the catalog's own hosts count too.
+        let listed = (before.shared.repositories.values())
+            .flat_map(|listing| [Some(listing.owner), listing.destination.machine]);
+        let known = pool
+            .members
+            .iter()
+            .map(|member| member.machine)
+            .chain(listed.flatten());
+        let removed: BTreeSet<Uuid> = known
+            .filter(|other| *other != host && pool.member(*other).is_none())
+            .collect();
+        lock(&self.catalog.answering).retain(|peer, _| pool.member(*peer).is_some());
+        if scope == before.scope && removed == before.removed_hosts {
+            return;
+        }
+        self.catalog.store.update_or_log(|catalog| {
+            (catalog.scope, catalog.removed_hosts) = (scope, removed);
+            if has_changed_pools {
+                catalog.shared = catalog.shared.of_host(host);
+                catalog.removed_hosts.clear();
+            }
+        });
+        self.catalog.cancel_delays();
+    }
+
+    /// Merges the catalogs of those peers that respond.
+    pub(crate) async fn fetch_catalogs(&self, peers: &[Uuid]) {
+        let known = &self.catalog.store.get().shared.versions();
+        let requests = peers.iter().map(|&peer| async move {
+            let Ok(client) = self.replication.client(peer) else {
+                return;
+            };
+            let result = client
+                .backup_catalog_changes(&RequestContext::generate(), known)
+                .await;
+            match result {
+                Ok(changes) => self.merge_catalog(peer, changes),
+                Err(error) => {
+                    lock(&self.catalog.answering).remove(&peer);
+                    if error.to_api().code == ErrorCode::NoSuchEndpoint
+                        && let Err(error) = Box::pin(self.list_older_peer(peer, client.for_host(peer))).await
+                    {
+                        tracing::debug!(%peer, %error, "cannot list the backups of an older agent");
+                    }
+                }
+            }
+        });
+        join_all(requests).await;
+    }
+
+    fn merge_catalog(&self, peer: Uuid, changes: CatalogChanges) {
+        let before = self.catalog.store.get();
+        if changes.entries != Catalog::default()
+            && let Err(error) = self
+                .catalog
+                .store
+                .update(|catalog| catalog.shared.merge(changes.entries))
+        {
+            // Without the peer's pins, this host must not count as informed.
+            lock(&self.catalog.answering).remove(&peer);
+            tracing::warn!(%error, "cannot store the backup catalog of a peer");
+            return;
+        }
+        lock(&self.catalog.answering).insert(peer, changes.now.unix_ms() - now().unix_ms());
+        let after = self.catalog.store.get();
+        if Arc::ptr_eq(&before, &after) {
+            return;
+        }
+        for (key, old) in before.shared.repositories.iter() {
+            if let Some(new) = after.shared.repositories.get(key).filter(|new| *new != old) {
+                self.react_to_listing(old, new);
+            }
+        }
+        let is_new_deletion = |(id, mark): (&String, &Mark)| {
+            *mark == Mark::Deleted && before.shared.marks.get(id) != Some(mark)
+        };
+        if after.shared.marks.iter().any(is_new_deletion) {
+            self.catalog.cancel_delays();
+            self.wake_backups.notify_one();
+        }
+        let last = self.catalog.last_result_sequence();
+        self.run_store.update(|history| history.continue_after(last));
+    }
+
+    fn react_to_listing(&self, old: &Listing, new: &Listing) {
+        let host = self.replication.host_id();
+        let ids = |listing: &Listing| -> BTreeSet<String> {
+            listing.backups.iter().map(|backup| backup.id.clone()).collect()
+        };
+        let (old_ids, new_ids) = (ids(old), ids(new));
+        // Of two simultaneous listings, the earlier one may have won.
+        let is_own = |backup: &&StoredBackup| backup.stamp.map_or(old.owner, |stamp| stamp.host) == host;
+        if old
+            .backups
+            .iter()
+            .filter(is_own)
+            .any(|backup| !new_ids.contains(&backup.id))
+        {
+            self.catalog.relist_soon(new.key());
+        }
+        if self.is_own_current(new) {
+            for backup in new.backups.iter().filter(|backup| !old_ids.contains(&backup.id)) {
+                self.offsite.note_backup(match backup.owner {
+                    RetentionOwner::Job(job) => Some(job),
+                    RetentionOwner::HostJob | RetentionOwner::Manual => None,
+                });
+            }
+        }
+    }
+
+    /// Lists the backups of a peer that cannot share them, so that they stay listed if it fails.
+    async fn list_older_peer(&self, peer: Uuid, client: Client) -> Result<(), ClientError> {
+        let context = RequestContext::generate();
+        let status = client.backups(&context).await?;
+        let Some(destination) = status.destination() else {
+            return Ok(());
+        };
+        let times: Vec<_> = status
+            .instances
+            .iter()
+            .map(|instance| instance.taken_at)
+            .collect();
+        let digest = revision(&(&destination, times, &status.check));
+        // Each listing runs restic there, so one that fails waits for the next change too.
+        if lock(&self.catalog.older_peers).insert(peer, digest.clone()) == Some(digest) {
+            return Ok(());
+        }
+        let to_stored = |backup: BackupInfo| StoredBackup {
+            id: backup.backup,
+            original: None,
+            owner: RetentionOwner::Manual,
+            instance: backup.instance,
+            name: backup.name,
+            taken_at: backup.taken_at,
+            stamp: None,
+        };
+        let found = client.find_backups(&context, &BackupLocation::default()).await?;
+        let backups = found.into_iter().map(to_stored).collect();
+        let listing =
+            Listing::without_password(peer, &self.replication.host_name(peer), destination, backups);
+        (self.catalog.store).update_or_log(|catalog| catalog.shared.record(listing, true, now()));
+        Ok(())
+    }
+}

@@ -1,0 +1,876 @@
+//! Scheduled backup and restore of this host's instances, using restic.
+//!
+//! ```text
+//! TARGET/millpond-backups/HOST/repository      restic repository
+//!                              password.age    its password, encrypted with the pool's recovery key
+//!                              machine.json    the host that owns it
+//!                              damaged/        files quarantined by a repair
+//! STATE/backups.json                           configuration, password and per-instance state
+//!       backups-spare.json                     spare copy of the password and the configuration
+//!       backups-catalog.json                   the restore points and passwords of the pool's repositories
+//!       backups-jobs.json                      the pool's backup jobs
+//!       backups-runs.json                      this host's part of their runs
+//!       backups-targets.json                   the pool's S3 and SFTP targets, and its off-site copies
+//!       backups-offsite.json                   the state of this host's off-site copies
+//!       backups-scratch/                       backups that are unpacked to be read or tested
+//!       backups-appliance/                     the cached image of the VM that reads them
+//! ```
+//!
+//! Each host has its own repository, and an instance's backups stay in the one where they began. The [`catalog`] lists
+//! them all. restic is given only immutable disk layers, so it reads and stores new layers and skips the rest.
+//! A restore unpacks a backup into a [replica](crate::replication) and promotes it.
+
+mod browse;
+mod catalog;
+mod ceph_placement;
+mod cluster_metadata;
+mod diagnostics;
+mod error;
+mod group_firewall;
+mod history;
+mod hosted;
+mod hosted_copy;
+mod instance_status;
+mod integrity;
+mod integrity_state;
+mod job_registry;
+mod job_rules;
+mod jobs;
+mod offsite;
+mod placement;
+mod proxy;
+mod quarantine;
+mod queue;
+mod recovery_key;
+mod remote;
+mod rest_protocol;
+mod restic;
+mod restic_process;
+mod restore;
+mod restore_queue;
+mod restore_test;
+mod retention;
+mod run_history;
+mod scratch;
+mod sequence;
+mod settings;
+mod settings_file;
+mod target;
+mod tasks;
+mod unpack;
+mod validation;
+mod worker;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use api::{
+    ApiError, BackupConfig, BackupDestination, BackupInfo, BackupJob, BackupLocation, BackupProgress,
+    BackupStatus, Problem, RecoveryKey, RestoreRequest, Timestamp,
+};
+use host_runner_base::{images, state, storage, sys};
+use host_runner_cluster::{cluster, replication, users};
+use host_runner_compute::{compute, host, hypervisor};
+use tokio::sync::Notify;
+use uuid::Uuid;
+
+pub use self::browse::{BackupBrowser, BrowseError};
+pub use self::catalog::CatalogChanges;
+pub use self::error::BackupError;
+pub use self::hosted::HostedRepositoryError;
+pub use self::proxy::{QUARANTINE_QUERY, READ_TOKEN_HEADER};
+pub use self::rest_protocol::{LIST_MEDIA_TYPE, ResticResource, parse_range};
+
+use self::catalog::BackupCatalog;
+use self::cluster_metadata::TemplateStore;
+use self::hosted::HostedRepositories;
+use self::integrity::LastCheck;
+use self::integrity_state::IntegrityState;
+use self::job_registry::JobRegistry;
+use self::job_rules::Schedules;
+use self::offsite::OffsiteCopies;
+use self::remote::{RemoteFolder, TargetRegistry};
+use self::restic::{RepositoryLocation, ResticRepository, StoredBackup};
+use self::restore::OpenRepository;
+use self::restore_test::RestoreTests;
+use self::run_history::RunStore;
+use self::settings::{BackupSettings, InstanceBackupState, TargetConfig};
+use self::settings_file::SettingsFile;
+use self::target::{BackupTarget, OWNER_FILE, PASSWORD_FILE, RepositoryOwner, TargetState};
+use self::unpack::RestoreProgress;
+use crate::compute::error::InstanceError;
+use crate::compute::fencing::LeaseManager;
+use crate::compute::manager::InstanceManager;
+use crate::host::HostInfoCache;
+use crate::replication::{ReplicationError, ReplicationManager};
+use crate::state::db::InstanceRecord;
+use crate::state::registry::InstanceRecords;
+use crate::state::validation::check_name;
+use crate::sys::blocking::spawn_blocking_thread;
+use crate::sys::clock::now;
+use crate::sys::fs::{FileError, file_error};
+use crate::users::UserManager;
+
+/// Time limit for a file system operation on the backup target.
+const TARGET_IO_TIMEOUT: Duration = Duration::from_secs(25);
+/// How long after agent startup to wait for a share to be mounted or the target host to become reachable.
+const STARTUP_GRACE_PERIOD: Duration = Duration::from_secs(120);
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Delay before a failed backup, check, prune, metadata write or target setup is retried.
+const RETRY_DELAY: Duration = Duration::from_secs(10 * 60);
+/// Where disks and shares are usually mounted.
+const MOUNT_LOCATIONS: [&str; 3] = ["/mnt", "/media", "/run/media"];
+
+/// Runs the backups, repository checks and restores of this host.
+#[derive(Debug)]
+pub struct BackupManager {
+    state_dir: PathBuf,
+    instances: Arc<InstanceManager>,
+    replication: Arc<ReplicationManager>,
+    leases: Arc<LeaseManager>,
+    users: Arc<UserManager>,
+    host_info: Arc<HostInfoCache>,
+    /// Start time of the agent.
+    started_at: Instant,
+    /// Repositories that this host stores for other hosts.
+    pub hosted: HostedRepositories,
+    templates: TemplateStore,
+    job_registry: JobRegistry,
+    catalog: BackupCatalog,
+    targets: Arc<TargetRegistry>,
+    offsite: OffsiteCopies,
+    run_store: RunStore,
+    restore_tests: RestoreTests,
+    /// Held while the target is chosen and set up, so that two changes do not initialize one repository.
+    target_lock: tokio::sync::Mutex<()>,
+    target_failure: Mutex<Option<TargetFailure>>,
+    settings_file: SettingsFile,
+    settings: Mutex<BackupSettings>,
+    /// Why the settings cannot be read. While this is set, `settings` is a placeholder and nothing is saved.
+    settings_error: Mutex<Option<FileError>>,
+    /// Counts manual backup requests, to detect one that arrives while a backup is running.
+    run_requests: AtomicU64,
+    last_check: Mutex<Option<LastCheck>>,
+    restore_progress: Arc<RestoreProgress>,
+    /// Progress of the running backup.
+    backup_progress: Mutex<Option<BackupProgress>>,
+    /// Held during a restore, so that no prune or repair removes data that is being read.
+    restore_lock: tokio::sync::Mutex<()>,
+    /// Time of each instance's last failed backup, which delays the retry.
+    backup_failed_at: Mutex<BTreeMap<Uuid, Instant>>,
+    prune_failure: Mutex<Option<PruneFailure>>,
+    /// Time of the last failed write of the cluster metadata, which delays the retry.
+    metadata_failed_at: Mutex<Option<Instant>>,
+    wake_backups: Notify,
+    wake_restores: Notify,
+}
+
+/// The last failure to set up the target of the jobs.
+#[derive(Debug)]
+struct TargetFailure {
+    retry_at: Instant,
+    error: ApiError,
+}
+
+/// The last failure to prune old backups.
+#[derive(Debug)]
+struct PruneFailure {
+    at: Instant,
+    /// Number of consecutive failures.
+    attempts: u32,
+    error: ApiError,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl BackupManager {
+    /// Loads the backup state from `state_dir` and cleans up after an interrupted restore.
+    pub fn open(
+        state_dir: &Path,
+        instances: &Arc<InstanceManager>,
+        replication: &Arc<ReplicationManager>,
+        leases: &Arc<LeaseManager>,
+        users: &Arc<UserManager>,
+    ) -> Self {
+        restore::remove_partial_restores(state_dir, &instances.files);
+        scratch::remove_leftovers(state_dir);
+        let manager = Self {
+            state_dir: state_dir.to_owned(),
+            instances: Arc::clone(instances),
+            replication: Arc::clone(replication),
+            leases: Arc::clone(leases),
+            users: Arc::clone(users),
+            host_info: Arc::clone(&instances.admission.facts),
+            started_at: Instant::now(),
+            hosted: HostedRepositories::open(state_dir),
+            templates: TemplateStore::open(state_dir),
+            job_registry: JobRegistry::open(state_dir),
+            catalog: BackupCatalog::open(state_dir),
+            targets: Arc::new(TargetRegistry::open(state_dir)),
+            offsite: OffsiteCopies::open(state_dir),
+            run_store: RunStore::open(state_dir),
+            restore_tests: RestoreTests::open(state_dir, instances),
+            target_lock: tokio::sync::Mutex::default(),
+            target_failure: Mutex::default(),
+            settings_file: SettingsFile::new(state_dir),
+            settings: Mutex::new(BackupSettings::placeholder()),
+            settings_error: Mutex::default(),
+            run_requests: AtomicU64::default(),
+            last_check: Mutex::default(),
+            restore_progress: Arc::default(),
+            backup_progress: Mutex::default(),
+            restore_lock: tokio::sync::Mutex::default(),
+            backup_failed_at: Mutex::default(),
+            prune_failure: Mutex::default(),
+            metadata_failed_at: Mutex::default(),
+            wake_backups: Notify::new(),
+            wake_restores: Notify::new(),
+        };
+        manager.load_settings();
+        manager
+    }
+
+    /// Loads the settings. Runs at startup, and again on every pass while they are unreadable.
+    fn load_settings(&self) {
+        let mut settings = match self.settings_file.load() {
+            Ok(settings) => settings,
+            Err(error) => {
+                let mut last_error = lock(&self.settings_error);
+                if last_error.is_none() {
+                    tracing::error!(error = &error as &dyn std::error::Error, "backups are suspended");
+                }
+                *last_error = Some(error);
+                return;
+            }
+        };
+        restore_queue::record_interruption(&mut settings.restore_queue);
+        let is_in_use = settings.target_config().is_some() || !settings.restore_queue.is_empty();
+        *lock(&self.settings) = settings;
+        *lock(&self.settings_error) = None;
+        self.cancel_target_retry_delay();
+        if is_in_use {
+            // Records the restart for a restore in progress, and creates whichever copy of the settings is missing.
+            self.update_settings_or_log(|_| {});
+        }
+        self.wake_restores.notify_one();
+    }
+
+    fn ensure_settings_are_readable(&self) -> Result<(), BackupError> {
+        let error = lock(&self.settings_error).as_ref().map(FileError::to_api);
+        error.map_or(Ok(()), |error| {
+            Err(BackupError::SettingsUnreadable(Box::new(error)))
+        })
+    }
+
+    /// Returns the backup status of the host and of each instance.
+    pub async fn status(&self) -> BackupStatus {
+        let has_disks = |record: &InstanceRecord| !record.spec.disks.is_empty() && !record.intent.deleting;
+        let settings = lock(&self.settings).clone();
+        let (schedules, target) = (self.schedules(), settings.target_config());
+        // A job that targets this host counts too, so that the instances here are reported as left out.
+        let has_schedules = schedules.config.is_some() || !self.jobs().jobs.is_empty();
+        let deadlines = job_deadlines(&schedules);
+        let instance_status = |record| self.instance_status(record, &settings, &schedules, &deadlines);
+        let list = |records: &InstanceRecords| -> Vec<InstanceRecord> {
+            let listed = records
+                .values()
+                .filter(|record| has_schedules && has_disks(record));
+            listed.cloned().collect()
+        };
+        let records = self.instances.registry.read(list).await;
+        let instances = records.iter().map(instance_status).collect();
+        let jobs = Some(self.job_statuses(&self.local_instances().await));
+        let restore = settings.restore_queue.iter().find(|pending| pending.is_active());
+        let restore = restore.map(|pending| BackupProgress {
+            name: pending.name.clone(),
+            is_restore: true,
+            percent: self.restore_progress.percent(),
+        });
+        let failed_restores = self.failed_restores();
+        BackupStatus {
+            instances,
+            is_on_own_disk: target.is_some() && settings.is_on_own_disk,
+            check: target.is_some().then(|| self.check_status(&settings.integrity)),
+            settings_problem: self
+                .ensure_settings_are_readable()
+                .err()
+                .map(|error| error.to_api()),
+            keep: settings.config,
+            jobs,
+            remote_targets: Some(self.targets.list().targets),
+            target: target.map(|target| target.destination),
+            work: restore.or_else(|| lock(&self.backup_progress).clone()),
+            problem: failed_restores.last().map(|last| last.problem.clone()),
+            failed: Some(failed_restores).filter(|failed_restores| !failed_restores.is_empty()),
+            untidy: lock(&self.prune_failure)
+                .as_ref()
+                .map(|failure| failure.error.clone()),
+        }
+    }
+
+    /// Returns the health problems to report: unreadable settings, a damaged repository, overdue backups and
+    /// failing prunes.
+    pub fn problems(&self) -> Vec<Problem> {
+        if let Some(error) = lock(&self.settings_error).as_ref() {
+            let file = error.path.display().to_string();
+            return vec![Problem::BackupSettingsUnreadable { file }];
+        }
+        // Failing checks also block pruning.
+        let is_prune_failing = self.failed_check_attempts() > 1
+            || lock(&self.prune_failure)
+                .as_ref()
+                .is_some_and(|failure| failure.attempts > 1);
+        let settings = lock(&self.settings).clone();
+        let schedules = self.schedules();
+        let destination = settings.target_config().map(|target| target.destination);
+        let Some(destination) = destination.or_else(|| Some(schedules.jobs.first()?.spec.target.clone()))
+        else {
+            return self.unattended_damage();
+        };
+        let deadlines = job_deadlines(&schedules);
+        let is_late = |(id, state): &(&Uuid, &InstanceBackupState)| {
+            let taken_at = job_rules::unless_in_future(state.last_taken_at(), now());
+            let is_host_job_late = schedules.config.as_ref().is_some_and(|config| {
+                settings::is_overdue(taken_at.unwrap_or(settings.enabled_at), config.every_hours)
+            });
+            let is_job_late = || {
+                deadlines
+                    .iter()
+                    .any(|&(job, deadline)| taken_at < Some(deadline) && self.is_failing(job, **id))
+            };
+            state.last_error.is_some() && (is_host_job_late || is_job_late())
+        };
+        let late = settings.instances.iter().filter(is_late).count();
+        let target_name = self.target_name(&destination);
+        let late = (late > 0).then(|| Problem::BackupsLate {
+            folder: target_name.clone(),
+            instances: u32::try_from(late).unwrap_or(u32::MAX),
+        });
+        let damaged = settings
+            .integrity
+            .damage
+            .as_ref()
+            .map(|damage| Problem::BackupsDamaged {
+                folder: target_name.clone(),
+                backups: u32::try_from(damage.damaged_backups.len()).unwrap_or(u32::MAX),
+            });
+        let prune_problem = is_prune_failing.then_some(Problem::BackupsStay { folder: target_name });
+        damaged
+            .into_iter()
+            .chain(late)
+            .chain(prune_problem)
+            .chain(self.unattended_damage())
+            .chain(self.offsite_problems())
+            .collect()
+    }
+
+    /// Returns whether an instance has not succeeded in the open scheduled run of a job.
+    fn is_failing(&self, job: &BackupJob, instance: Uuid) -> bool {
+        job_rules::scheduled_run(job, now()).is_some_and(|run| {
+            self.run_store
+                .read(|history| history.unfinished(run).any(|result| result.instance == instance))
+        })
+    }
+
+    /// Sets the host's own backup settings, and initializes the repository if needed.
+    ///
+    /// # Errors
+    /// Fails if the configuration is invalid, restic is not installed, or the target is unavailable or not
+    /// writable.
+    pub async fn enable(&self, config: BackupConfig) -> Result<(), BackupError> {
+        settings::validate(&config)?;
+        let _target_guard = self.target_lock.lock().await;
+        let target = TargetConfig::from_host_config(&config);
+        self.set_up_target(&target, |settings| {
+            (settings.config, settings.job_target) = (Some(config), None);
+        })
+        .await
+    }
+
+    /// Initializes the repository at a target if needed, then records the target with `commit`.
+    async fn set_up_target(
+        &self,
+        config: &TargetConfig,
+        commit: impl FnOnce(&mut BackupSettings),
+    ) -> Result<(), BackupError> {
+        recovery_key::parse_public(&config.recovery_key)?;
+        // Persist the password first: a repository is useless without it.
+        self.update_settings(|_| {})?;
+        let owner = self.owner();
+        let target = configured_target(&config.destination, owner.id);
+        let (password, is_same_target) = {
+            let settings = lock(&self.settings);
+            let previous = settings
+                .target_config()
+                .map(|previous| configured_target(&previous.destination, owner.id));
+            (settings.password.clone(), previous.as_ref() == Some(&target))
+        };
+        let repository = self.repository(&target, password);
+        if self.prepare_target(&config.destination, is_same_target).await? {
+            repository.init().await?;
+        }
+        // An existing repository may have been created with another password by an earlier installation on
+        // this host.
+        repository.verify_password().await?;
+        let files = self.recovery_files(&config.recovery_key)?;
+        self.write_metadata_files(&target, files).await?;
+        let is_on_own_disk = self.is_on_own_disk(&target).await;
+        self.update_settings(|settings| {
+            settings.is_on_own_disk = is_on_own_disk;
+            if !is_same_target {
+                settings.instances.clear();
+                settings.enabled_at = now();
+                settings.integrity = IntegrityState::default();
+            }
+            commit(settings);
+        })?;
+        *lock(&self.last_check) = None;
+        *lock(&self.target_failure) = None;
+        self.cancel_retry_delays();
+        Ok(())
+    }
+
+    /// Makes a target ready for this host's repository. Returns whether the repository has yet to be initialized.
+    async fn prepare_target(
+        &self,
+        destination: &BackupDestination,
+        had_repository: bool,
+    ) -> Result<bool, BackupError> {
+        let (target, dir) = (
+            configured_target(destination, self.replication.host_id()),
+            destination.folder.clone(),
+        );
+        match self.probe_target(&target).await? {
+            TargetState::Initialized => return Ok(false),
+            TargetState::DirectoryMissing if had_repository || !may_create_dir(Path::new(&dir)) => {
+                return Err(BackupError::DirectoryNotFound { dir });
+            }
+            // The directory is probably the mount point of a missing disk or share.
+            TargetState::Empty if had_repository => return Err(self.missing_repository_error(&target)),
+            TargetState::Empty | TargetState::DirectoryMissing => {}
+        }
+        if let BackupTarget::Directory(path) = target {
+            let create = move || match fs::create_dir_all(&path) {
+                Err(err) if err.kind() == ErrorKind::PermissionDenied => {
+                    Err(BackupError::PermissionDenied { dir })
+                }
+                result => Ok(result.map_err(file_error("create", &path))?),
+            };
+            with_io_timeout(create).await??;
+        }
+        Ok(true)
+    }
+
+    /// Returns the metadata files with which the holder of a recovery key finds and opens this host's repository.
+    fn recovery_files(&self, public_key: &str) -> Result<Vec<(&'static str, Vec<u8>)>, BackupError> {
+        let password = lock(&self.settings).password.clone();
+        let encrypted = recovery_key::encrypt(password.as_bytes(), &recovery_key::parse_public(public_key)?)?;
+        let owner = serde_json::to_vec_pretty(&self.owner());
+        let owner = owner.map_err(|error| BackupError::RecoveryKey(error.to_string()))?;
+        Ok(vec![(PASSWORD_FILE, encrypted), (OWNER_FILE, owner)])
+    }
+
+    /// Removes the host's own backup settings. Their backups expire as those of a deleted job.
+    pub async fn disable(&self) -> Result<(), BackupError> {
+        let _target_guard = self.target_lock.lock().await;
+        let jobs = self.local_jobs();
+        self.update_settings(|settings| {
+            // Jobs with the same target continue in the repository, with its state.
+            let is_used =
+                |target: &TargetConfig| jobs.iter().any(|job| job.spec.target == target.destination);
+            settings.job_target = settings.target_config().filter(is_used);
+            settings.config = None;
+        })?;
+        self.wake_backups.notify_one();
+        Ok(())
+    }
+
+    /// Makes the worker retry now whatever is waiting after a failure.
+    fn cancel_retry_delays(&self) {
+        lock(&self.backup_failed_at).clear();
+        self.cancel_target_retry_delay();
+        self.catalog.cancel_delays();
+        self.wake_backups.notify_one();
+        self.retry_failed_copies();
+    }
+
+    fn cancel_target_retry_delay(&self) {
+        if let Some(failure) = lock(&self.target_failure).as_mut() {
+            failure.retry_at = Instant::now();
+        }
+    }
+
+    /// Queues an immediate backup of every selected instance.
+    ///
+    /// # Errors
+    /// Fails if every selected instance is migrating, or if the request cannot be persisted.
+    pub async fn back_up_now(&self) -> Result<(), BackupError> {
+        let schedules = self.schedules();
+        let list_selected = |records: &InstanceRecords| -> Vec<InstanceRecord> {
+            let selected = records
+                .values()
+                .filter(|record| schedules.covers(record) && !record.spec.disks.is_empty());
+            selected.cloned().collect()
+        };
+        let selected = self.instances.registry.read(list_selected).await;
+        let conflicts: Option<Vec<BackupError>> = selected.iter().map(migration_conflict).collect();
+        if let Some(conflict) = conflicts.into_iter().flatten().next() {
+            return Err(conflict);
+        }
+        for record in &selected {
+            self.instances
+                .task_log
+                .expect_start(tasks::backup_task(record).key);
+        }
+        self.run_requests.fetch_add(1, Ordering::Relaxed);
+        self.update_settings(|settings| {
+            for record in &selected {
+                settings.instances.entry(record.id).or_default().is_due = true;
+            }
+        })?;
+        self.cancel_retry_delays();
+        Ok(())
+    }
+
+    /// Replaces instance `old_id` with `new_id` in every backup selection that lists it.
+    pub fn replace_in_selection(&self, old_id: Uuid, new_id: Uuid) {
+        self.replace_in_job_selections(old_id, new_id);
+        if lock(&self.settings).config.is_none() {
+            return;
+        }
+        self.update_settings_or_log(|settings| {
+            let selection = settings.config.as_mut().and_then(|config| config.only.as_mut());
+            let selected = selection
+                .into_iter()
+                .flat_map(|selection| &mut selection.instances);
+            selected.filter(|id| **id == old_id).for_each(|id| *id = new_id);
+        });
+    }
+
+    /// Generates a recovery key pair without storing it.
+    pub fn generate_recovery_key() -> RecoveryKey {
+        recovery_key::generate()
+    }
+
+    /// Changes the settings and persists them. If that fails, they are left unchanged.
+    fn update_settings(&self, change: impl FnOnce(&mut BackupSettings)) -> Result<(), BackupError> {
+        self.ensure_settings_are_readable()?;
+        let mut settings = lock(&self.settings);
+        let mut changed = settings.clone();
+        change(&mut changed);
+        self.settings_file.save(&changed)?;
+        *settings = changed;
+        Ok(())
+    }
+
+    /// Changes the settings on behalf of a background task. If they cannot be persisted, the change stays in
+    /// memory and is saved with the next one.
+    fn update_settings_or_log(&self, change: impl FnOnce(&mut BackupSettings)) {
+        if self.ensure_settings_are_readable().is_err() {
+            return;
+        }
+        let mut settings = lock(&self.settings);
+        change(&mut settings);
+        if let Err(error) = self.settings_file.save(&settings) {
+            tracing::warn!(
+                error = &error as &dyn std::error::Error,
+                "cannot save the backup state"
+            );
+        }
+    }
+
+    /// Returns this host's identity as the owner of a repository.
+    fn owner(&self) -> RepositoryOwner {
+        let host = self.host_info.current();
+        let pool = self.host_info.cluster_config().ok();
+        let member_name = pool.and_then(|pool| Some(pool.member(host.id)?.name.clone()));
+        RepositoryOwner {
+            id: host.id,
+            name: member_name.unwrap_or_else(|| host.hostname.clone()),
+            read_token_hash: proxy::hash_read_token(&proxy::read_token(&lock(&self.settings).password)),
+        }
+    }
+
+    fn repository(&self, target: &BackupTarget, password: String) -> ResticRepository {
+        ResticRepository {
+            location: match target {
+                BackupTarget::Directory(dir) => RepositoryLocation::Directory(dir.join("repository")),
+                BackupTarget::Remote { target, owner } => {
+                    RepositoryLocation::Remote(self.remote_folder(*target, *owner))
+                }
+                BackupTarget::Host { target_host, owner } => {
+                    RepositoryLocation::Host(self.remote_repository(*target_host, *owner, &password))
+                }
+            },
+            password,
+            cache_dir: self.state_dir.join("backups-cache"),
+        }
+    }
+
+    fn remote_folder(&self, target: Uuid, owner: Uuid) -> RemoteFolder {
+        RemoteFolder::new(&self.targets, target, owner)
+    }
+
+    /// Returns this host's configuration and repository, or `None` if backups are disabled.
+    fn current_setup(&self) -> Option<BackupSetup> {
+        let jobs = self.local_jobs();
+        let settings = lock(&self.settings);
+        let target_config = settings.target_config()?;
+        let target = configured_target(&target_config.destination, self.host_info.current().id);
+        Some(BackupSetup {
+            schedules: Schedules {
+                config: settings.config.clone(),
+                jobs,
+            },
+            repository: self.repository(&target, settings.password.clone()),
+            target,
+            target_config,
+        })
+    }
+
+    /// Fails unless the target has a repository. An empty directory may be the mount point of a missing disk,
+    /// so no repository is created in it.
+    async fn ensure_repository_exists(&self, target: &BackupTarget) -> Result<(), BackupError> {
+        match self.probe_target(target).await? {
+            TargetState::Initialized => Ok(()),
+            TargetState::Empty | TargetState::DirectoryMissing => Err(self.missing_repository_error(target)),
+        }
+    }
+
+    /// Waits for the repository during the startup grace period, since the host may still be booting.
+    async fn wait_for_repository(&self, target: &BackupTarget) {
+        while self.started_at.elapsed() < STARTUP_GRACE_PERIOD
+            && self.ensure_repository_exists(target).await.is_err()
+        {
+            tokio::time::sleep(STARTUP_POLL_INTERVAL).await;
+        }
+    }
+
+    fn missing_repository_error(&self, target: &BackupTarget) -> BackupError {
+        match target {
+            BackupTarget::Directory(path) => BackupError::RepositoryMissing { path: path.clone() },
+            BackupTarget::Remote { target, .. } => BackupError::RemoteRepositoryMissing {
+                host_name: self.target_name(&BackupDestination::remote(*target)),
+            },
+            BackupTarget::Host { target_host, .. } => BackupError::RemoteRepositoryMissing {
+                host_name: self.replication.host_name(*target_host),
+            },
+        }
+    }
+
+    /// Returns the display name of the target: the name of a host or a remote target, or a directory.
+    fn target_name(&self, destination: &BackupDestination) -> String {
+        let host = destination.machine.map(|host| self.replication.host_name(host));
+        host.or_else(|| self.targets.name(destination.remote_target()?).ok())
+            .unwrap_or_else(|| destination.folder.clone())
+    }
+
+    /// Lists the backups at a location, newest first. An unreadable repository does not hide the others. The default
+    /// location has this host's repository, and the backups that its instances have in those of other hosts.
+    ///
+    /// # Errors
+    /// Fails if the location has no repository that the recovery key opens.
+    pub async fn list_backups(&self, location: &BackupLocation) -> Result<Vec<BackupInfo>, BackupError> {
+        let destination = location_destination(location);
+        let mut backups = match destination {
+            Some(_) => Vec::new(),
+            None => self.backups_of_local_instances().await,
+        };
+        let opened = match self.open_repositories(location).await {
+            Err(BackupError::NoBackups) if !backups.is_empty() => Vec::new(),
+            opened => opened?,
+        };
+        let (mut unreadable, mut is_any_readable) = (None, false);
+        for OpenRepository {
+            owner, repository, ..
+        } in opened
+        {
+            let listed = match self.list_restorable(&repository).await {
+                Ok(listed) => listed,
+                Err(error) => {
+                    unreadable = Some(error);
+                    continue;
+                }
+            };
+            is_any_readable |= !listed.is_empty();
+            if let Some(destination) = destination.clone() {
+                self.adopt_repository(
+                    (owner.id, &owner.name),
+                    destination,
+                    &repository.password,
+                    &listed,
+                );
+            }
+            let ids: BTreeSet<&String> = listed.iter().map(|backup| &backup.id).collect();
+            backups.retain(|(backup, ..)| !ids.contains(&backup.id));
+            backups.extend(
+                listed
+                    .into_iter()
+                    .map(|backup| (backup, owner.id, owner.name.clone())),
+            );
+        }
+        if let Some(error) = unreadable.filter(|_| !is_any_readable) {
+            return Err(error);
+        }
+        api::sort_backups(&mut backups, |(backup, ..)| backup.order());
+        Ok(backups
+            .iter()
+            .map(|(backup, owner, name)| backup.to_api(*owner, name))
+            .collect())
+    }
+
+    /// Lists the backups in a repository, newest first, except those that are known to be damaged or were deleted.
+    async fn list_restorable(&self, repository: &ResticRepository) -> Result<Vec<StoredBackup>, BackupError> {
+        let mut backups = repository.stored_backups().await?;
+        let host = self.replication.host_id();
+        backups.retain(|backup| !self.catalog.is_unrestorable(backup, host));
+        let settings = lock(&self.settings);
+        let damaged = settings.integrity.damaged_backups();
+        backups.retain(|backup| damaged.iter().all(|damaged| damaged.backup != backup.id));
+        Ok(backups)
+    }
+
+    /// Queues the restore of one instance.
+    ///
+    /// # Errors
+    /// Fails if another restore is in progress, the name is taken, the instance runs on another host, or the
+    /// repository cannot be opened.
+    pub async fn restore(&self, request: RestoreRequest) -> Result<(), BackupError> {
+        if let Some(name) = &request.new_name {
+            check_name(name).map_err(|rule| ReplicationError::from(InstanceError::from(rule)))?;
+            let check_name_is_free =
+                |records: &InstanceRecords| self.instances.check_name_unused(Uuid::nil(), name, records);
+            (self.instances.registry.read(check_name_is_free).await).map_err(ReplicationError::from)?;
+        } else if self.replication.replicas.get(request.instance).is_some() {
+            return Err(BackupError::OwnedByAnotherHost);
+        } else {
+            self.replication.ensure_no_live_owner(request.instance).await?;
+        }
+        if let Some(storage) = request
+            .storage
+            .as_deref()
+            .filter(|name| *name != api::planner_input::DEFAULT_STORAGE)
+        {
+            let pools = self.instances.files.storages();
+            if pools.ceph(storage)?.is_none() {
+                pools.data_dir(storage)?;
+            }
+        }
+        let restore = self.prepare_restore(request).await?;
+        self.enqueue_restores(vec![restore])
+    }
+}
+
+/// A snapshot of this host's backup configuration, with the target and repository that it selects.
+struct BackupSetup {
+    schedules: Schedules,
+    target_config: TargetConfig,
+    target: BackupTarget,
+    repository: ResticRepository,
+}
+
+impl BackupSetup {
+    fn is_target_of(&self, job: &BackupJob) -> bool {
+        job.spec.target == self.target_config.destination
+    }
+}
+
+/// Returns the target that a location names, or `None` for the default location.
+fn location_destination(location: &BackupLocation) -> Option<BackupDestination> {
+    (location.folder.is_some() || location.machine.is_some()).then(|| BackupDestination {
+        folder: location.folder.clone().unwrap_or_default(),
+        machine: location.machine,
+    })
+}
+
+/// Pairs each job with the time before which an instance's last backup is overdue.
+fn job_deadlines(schedules: &Schedules) -> Vec<(&BackupJob, Timestamp)> {
+    let jobs = schedules.jobs.iter();
+    jobs.filter_map(|job| Some((job, job_rules::overdue_before(job, now())?)))
+        .collect()
+}
+
+/// Returns the error that postpones the backup of a migrating instance.
+fn migration_conflict(record: &InstanceRecord) -> Option<BackupError> {
+    record.active_migration().map(|_| BackupError::Migrating {
+        name: record.spec.name.clone(),
+    })
+}
+
+/// Returns the target that a configuration selects for the backups of host `owner`.
+fn configured_target(destination: &BackupDestination, owner: Uuid) -> BackupTarget {
+    match (destination.machine, destination.remote_target()) {
+        (Some(target_host), _) => BackupTarget::Host { target_host, owner },
+        (None, Some(target)) => BackupTarget::Remote { target, owner },
+        (None, None) => BackupTarget::in_dir(Path::new(&destination.folder), owner),
+    }
+}
+
+/// Fails if the destination is a mount point without its disk or share. A repository there would fill the host's own
+/// disk, be lost with it, and disappear when the share is mounted.
+async fn ensure_is_mounted(destination: &BackupDestination) -> Result<(), BackupError> {
+    let dir = destination.folder.clone();
+    let path = PathBuf::from(&dir);
+    if with_io_timeout(move || is_bare_mount_point(&path, &MOUNT_LOCATIONS)).await? {
+        return Err(BackupError::NotMounted { dir });
+    }
+    Ok(())
+}
+
+/// Runs blocking I/O on the backup target with a timeout, because a disk or share can hang forever.
+async fn with_io_timeout<T: Send + 'static>(
+    operation: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, BackupError> {
+    let result = tokio::time::timeout(TARGET_IO_TIMEOUT, spawn_blocking_thread(operation)).await;
+    Ok(result.map_err(|_| BackupError::TargetUnresponsive)??)
+}
+/// Returns whether a missing target directory may be created. Its parent must exist, and it must be outside
+/// the usual mount locations, where a missing directory means that a disk or share is not mounted.
+fn may_create_dir(dir: &Path) -> bool {
+    dir.parent().is_some_and(Path::is_dir) && !MOUNT_LOCATIONS.iter().any(|mount| dir.starts_with(mount))
+}
+
+/// Returns whether `dir` is an empty directory in one of `locations`, with nothing mounted on it or on the way to it.
+fn is_bare_mount_point(dir: &Path, locations: &[&str]) -> bool {
+    let device = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.dev());
+    let location = locations.iter().find(|location| dir.starts_with(location));
+    let outside = location.and_then(|location| Path::new(location).parent());
+    outside.is_some_and(|outside| device(outside) == device(dir))
+        && fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn target_dir_is_not_created_at_mount_points() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(may_create_dir(&dir.path().join("backups")));
+        assert!(
+            !may_create_dir(&dir.path().join("deep/backups")),
+            "a missing parent suggests a typo"
+        );
+        assert!(!may_create_dir(Path::new("/mnt/usb")));
+    }
+
+    #[test]
+    fn only_an_empty_directory_in_a_mount_location_is_a_bare_mount_point() {
+        let root = tempfile::tempdir().unwrap();
+        let (location, dir) = (root.path().join("mnt"), root.path().join("mnt/nas"));
+        let locations = [location.to_str().unwrap()];
+        fs::create_dir_all(&dir).unwrap();
+        assert!(is_bare_mount_point(&dir, &locations));
+        assert!(!is_bare_mount_point(&dir, &[]));
+        fs::create_dir(dir.join("millpond-backups")).unwrap();
+        assert!(!is_bare_mount_point(&dir, &locations));
+    }
+}

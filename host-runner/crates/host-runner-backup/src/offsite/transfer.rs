@@ -1,0 +1,183 @@
+//! One pass over an off-site copy: sets up its repository, copies the missing backups, and checks and prunes it.
+//!
+//! Every step can be repeated, and restic saves a backup only after all of its data, so a pass may be killed anywhere.
+
+use std::collections::BTreeSet;
+
+use api::{BackupJob, OffsiteCopy, TaskStepKind};
+use uuid::Uuid;
+
+use super::state::CopyState;
+use super::{selection, task_key};
+use crate::diagnostics::indicates_damage;
+use crate::restic::{ResticRepository, RetentionOwner, StoredBackup};
+use crate::settings::has_elapsed;
+use crate::state::registry::InstanceRecords;
+use crate::sys::clock::now;
+use crate::target::CLUSTER_METADATA_FILE;
+use crate::{BackupError, BackupManager, BackupSetup, configured_target, ensure_is_mounted, job_rules};
+
+/// A little under a day, so that the pass after each daily run prunes.
+const PRUNE_INTERVAL_MS: i64 = 23 * 3_600_000;
+
+impl BackupManager {
+    /// Runs one pass. `backups_made` is the count of backups when it was started.
+    pub(super) async fn update_copy(
+        &self,
+        setup: &BackupSetup,
+        job: &BackupJob,
+        copy: &OffsiteCopy,
+        state: &CopyState,
+        backups_made: [Option<u64>; 2],
+    ) -> Result<(), BackupError> {
+        let started_at = now();
+        self.wait_for_repository(&setup.target).await;
+        self.ensure_repository_exists(&setup.target).await?;
+        let repository = self.open_copy(setup, copy, state.has_repository).await?;
+        (self.offsite.states).update(job.id, |state| state.has_repository = true);
+        repository.unlock().await?;
+        let originals = self.backups_to_keep_offsite(&setup.repository, job).await?;
+        let missing = selection::missing(originals, repository.stored_backups().await?);
+        if !missing.is_empty() {
+            self.offsite.states.update(job.id, |state| {
+                state.pending_since.get_or_insert(started_at);
+            });
+        }
+        self.copy_backups(&setup.repository, &repository, &missing, job.id, copy)
+            .await?;
+        self.offsite.states.update(job.id, |state| {
+            state.copied_at = Some(now());
+            state.pending_since = (self.offsite.backups_made(job.id) != backups_made).then_some(started_at);
+        });
+        if !job.spec.is_paused && has_elapsed(state.pruned_at, PRUNE_INTERVAL_MS) {
+            Box::pin(self.prune_copy(setup, &repository, job.id, copy)).await?;
+        }
+        Ok(())
+    }
+
+    /// Creates the repository of a copy if needed, and updates the files with which the recovery key opens it.
+    async fn open_copy(
+        &self,
+        setup: &BackupSetup,
+        copy: &OffsiteCopy,
+        had_repository: bool,
+    ) -> Result<ResticRepository, BackupError> {
+        let host = self.replication.host_id();
+        if copy.target.machine == Some(host) {
+            return Err(BackupError::OffsiteIsThisHost);
+        }
+        let target = configured_target(&copy.target, host);
+        let repository = self.repository(&target, setup.repository.password.clone());
+        ensure_is_mounted(&copy.target).await?;
+        if self.prepare_target(&copy.target, had_repository).await? {
+            repository.init_like(&setup.repository).await?;
+        }
+        // Two targets can name the same place, where the copy's retention would prune the originals.
+        if repository.id().await? == setup.repository.id().await? {
+            return Err(BackupError::OffsiteIsPrimary);
+        }
+        let recovery_key = &setup.target_config.recovery_key;
+        let mut files = self.recovery_files(recovery_key)?;
+        if let Ok(pool) = self.host_info.cluster_config() {
+            files.push((
+                CLUSTER_METADATA_FILE,
+                self.encrypt_cluster_metadata(pool, recovery_key)?,
+            ));
+        }
+        self.write_metadata_files(&target, files).await?;
+        Ok(repository)
+    }
+
+    /// Returns the job's scheduled backups and the manual ones of its instances, except those known to be damaged.
+    async fn backups_to_keep_offsite(
+        &self,
+        repository: &ResticRepository,
+        job: &BackupJob,
+    ) -> Result<Vec<StoredBackup>, BackupError> {
+        let list_selected = |records: &InstanceRecords| -> BTreeSet<Uuid> {
+            let selected = records.values().filter(|record| job_rules::selects(job, record));
+            selected.map(|record| record.id).collect()
+        };
+        let mut selected = self.instances.registry.read(list_selected).await;
+        let mut backups = self.list_restorable(repository).await?;
+        // The instances that have migrated away are still backed up into this repository.
+        let scheduled = backups
+            .iter()
+            .filter(|backup| backup.owner == RetentionOwner::Job(job.id));
+        selected.extend(scheduled.map(|backup| backup.instance));
+        backups.retain(|backup| {
+            let is_selected = job.spec.selection.is_none() || selected.contains(&backup.instance);
+            backup.owner == RetentionOwner::Job(job.id)
+                || (backup.owner == RetentionOwner::Manual && is_selected)
+        });
+        Ok(backups)
+    }
+
+    async fn copy_backups(
+        &self,
+        source: &ResticRepository,
+        repository: &ResticRepository,
+        backups: &[StoredBackup],
+        job: Uuid,
+        copy: &OffsiteCopy,
+    ) -> Result<(), BackupError> {
+        let (task, mut damage) = (task_key(job), None);
+        for (index, backup) in backups.iter().enumerate() {
+            let on_progress = |percent: u8| {
+                let total = u8::try_from((index * 100 + usize::from(percent)) / backups.len()).ok();
+                (self.instances.task_log).progress(&task, TaskStepKind::CopyDisks, total, None);
+            };
+            on_progress(0);
+            match repository
+                .copy_from(source, &backup.id, copy.upload_mbit_per_s, on_progress)
+                .await
+            {
+                // One unreadable backup must not hold back the later ones.
+                Err(BackupError::Restic { reason }) if indicates_damage(&reason) => {
+                    damage = Some(BackupError::Restic { reason });
+                }
+                result => result?,
+            }
+        }
+        damage.map_or(Ok(()), Err)
+    }
+
+    /// Checks the metadata of a copy, and applies its retention.
+    async fn prune_copy(
+        &self,
+        setup: &BackupSetup,
+        repository: &ResticRepository,
+        job: Uuid,
+        copy: &OffsiteCopy,
+    ) -> Result<(), BackupError> {
+        // The retention may have been extended while this host was offline.
+        let is_confirmed =
+            self.confirm_policies(setup).await && self.targets.offsite_copy(job).as_ref() == Some(copy);
+        // A restore may be reading the copy. The lock is not kept, because a restore must not wait for a slow link.
+        if !is_confirmed || self.restore_lock.try_lock().is_err() {
+            return Ok(());
+        }
+        (self.instances.task_log).progress(&task_key(job), TaskStepKind::Verify, None, None);
+        if let Some(findings) = repository.check_integrity(None).await? {
+            return Err(BackupError::OffsiteDamaged {
+                reason: findings.reason(),
+            });
+        }
+        if self.restore_lock.try_lock().is_err() {
+            // A restore has started during the check.
+            return Ok(());
+        }
+        let (backups, mut policy) = (repository.stored_backups().await?, self.retention_policy().await);
+        for (id, other) in &mut policy.jobs {
+            // Each job prunes its own copies.
+            (other.retention, other.is_paused) = (copy.retention, *id != job);
+        }
+        let expired = self.expired(&backups.iter().collect::<Vec<_>>(), &policy).await;
+        repository
+            .forget(&expired.into_iter().collect::<Vec<_>>())
+            .await?;
+        repository.prune().await?;
+        self.offsite.states.update(job, |state| state.pruned_at = now());
+        Ok(())
+    }
+}

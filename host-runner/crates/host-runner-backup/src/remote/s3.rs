@@ -1,0 +1,344 @@
+//! A client for the four S3 operations that the agent needs. Source: Amazon S3 API reference.
+
+use std::fmt;
+use std::ops::Range;
+use std::time::Duration;
+
+use api::{RemoteTargetFault, S3Bucket};
+use http_client::RequestFailure;
+use reqwest::header::{CONTENT_LENGTH, RANGE};
+use reqwest::redirect::Policy;
+use reqwest::{Client, Method, RequestBuilder, StatusCode};
+use roxmltree::{Document, Node};
+use url::{Host, Position, Url};
+
+use super::signature::{SignedParts, Signer, encode_query};
+use super::{FILE_BYTES_MAX, LISTING_ENTRIES_MAX, RemoteEntry, RemoteError, trust};
+use crate::sys::clock::now;
+
+const DEFAULT_REGION: &str = "us-east-1";
+/// How long a server may stay silent. An upload must finish within it, plus its size at [`UPLOAD_BYTES_PER_S_MIN`].
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(20);
+const UPLOAD_BYTES_PER_S_MIN: u64 = 32 << 10;
+
+/// Returns the region that requests to a bucket are signed for.
+pub fn region(bucket: &S3Bucket) -> &str {
+    match bucket.region.as_str() {
+        "" => DEFAULT_REGION,
+        region => region,
+    }
+}
+
+/// Returns the key of the object at a path below the bucket's prefix.
+pub fn object_key(prefix: &str, path: &str) -> String {
+    match prefix.trim_matches('/') {
+        "" => path.to_owned(),
+        prefix => format!("{prefix}/{path}"),
+    }
+}
+
+pub struct S3Client {
+    http: Client,
+    signer: Signer,
+    /// The URL of the bucket, which ends with a slash.
+    bucket_url: Url,
+    prefix: String,
+}
+
+impl fmt::Debug for S3Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("S3Client")
+            .field("bucket_url", &self.bucket_url.as_str())
+            .finish_non_exhaustive()
+    }
+}
+
+/// A complete response.
+struct Reply {
+    status: StatusCode,
+    body: Vec<u8>,
+}
+
+impl S3Client {
+    pub fn new(bucket: &S3Bucket, secret: &str) -> Result<Self, RemoteError> {
+        let bucket_url = bucket_url(bucket).ok_or_else(|| RemoteError::other("the endpoint is invalid"))?;
+        // A redirect would invalidate the signature.
+        let mut builder = http_client::builder().redirect(Policy::none()).no_gzip();
+        if is_loopback(&bucket_url) {
+            // As restic does.
+            builder = builder.no_proxy();
+        }
+        if let Some(pem) = &bucket.ca_certificate {
+            let invalid =
+                || RemoteError::new(RemoteTargetFault::Certificate, "the CA certificate is invalid");
+            builder = builder.tls_backend_preconfigured(trust::client_config(pem).ok_or_else(invalid)?);
+        }
+        Ok(Self {
+            http: builder.build().map_err(|error| request_error(&error))?,
+            signer: Signer {
+                key_id: bucket.access_key_id.clone(),
+                secret: secret.to_owned(),
+                region: region(bucket).to_owned(),
+            },
+            bucket_url,
+            prefix: bucket.prefix.clone(),
+        })
+    }
+
+    pub async fn list(&self, dir: &str) -> Result<Vec<RemoteEntry>, RemoteError> {
+        let prefix = format!("{}/", object_key(&self.prefix, dir));
+        let (mut entries, mut token) = (Vec::new(), None::<String>);
+        // Counts empty pages too.
+        let mut listed = 0;
+        while listed < LISTING_ENTRIES_MAX {
+            let mut query = vec![
+                ("list-type", "2"),
+                ("delimiter", "/"),
+                ("prefix", prefix.as_str()),
+            ];
+            query.extend(token.as_deref().map(|token| ("continuation-token", token)));
+            let request = self.request(Method::GET, "", &encode_query(query), Vec::new());
+            let body = send(request, SILENCE_TIMEOUT).await?.into_success()?;
+            let (page, next) = parse_listing(&String::from_utf8_lossy(&body), &prefix)
+                .ok_or_else(|| RemoteError::other("the endpoint does not respond like an S3 service"))?;
+            listed += page.len().max(1_000);
+            entries.extend(page);
+            token = next;
+            if token.is_none() {
+                return Ok(entries);
+            }
+        }
+        Err(RemoteError::other(format!("{dir} has too many entries")))
+    }
+
+    pub async fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Option<Vec<u8>>, RemoteError> {
+        let mut request = self.request(Method::GET, &object_key(&self.prefix, path), "", Vec::new());
+        if let Some(range) = range {
+            request = request.header(
+                RANGE,
+                format!("bytes={}-{}", range.start, range.end.saturating_sub(1)),
+            );
+        }
+        let reply = send(request, SILENCE_TIMEOUT).await?;
+        if reply.status == StatusCode::NOT_FOUND && reply.error_field("Code").as_deref() == Some("NoSuchKey")
+        {
+            return Ok(None);
+        }
+        reply.into_success().map(Some)
+    }
+
+    pub async fn write(&self, path: &str, content: Vec<u8>) -> Result<(), RemoteError> {
+        let length = content.len() as u64;
+        let request = self.request(Method::PUT, &object_key(&self.prefix, path), "", content);
+        let timeout = SILENCE_TIMEOUT + Duration::from_secs(length / UPLOAD_BYTES_PER_S_MIN);
+        let reply = send(request.header(CONTENT_LENGTH, length), timeout).await?;
+        reply.into_success().map(drop)
+    }
+
+    pub async fn delete(&self, path: &str) -> Result<(), RemoteError> {
+        let request = self.request(Method::DELETE, &object_key(&self.prefix, path), "", Vec::new());
+        send(request, SILENCE_TIMEOUT).await?.into_success().map(drop)
+    }
+
+    fn request(&self, method: Method, key: &str, query: &str, body: Vec<u8>) -> RequestBuilder {
+        let mut url = self.bucket_url.clone();
+        url.set_path(&format!("{}{key}", self.bucket_url.path()));
+        url.set_query(Some(query).filter(|query| !query.is_empty()));
+        let parts = SignedParts {
+            method: method.as_str(),
+            host: &url[Position::BeforeHost..Position::AfterPort],
+            path: url.path(),
+            query,
+            body: &body,
+        };
+        let headers = self.signer.headers(&parts, now());
+        let request = self.http.request(method, url).body(body);
+        (headers.into_iter()).fold(request, |request, (name, value)| request.header(name, value))
+    }
+}
+
+fn bucket_url(bucket: &S3Bucket) -> Option<Url> {
+    let mut url = Url::parse(&bucket.endpoint).ok()?;
+    if bucket.is_dns_style {
+        let host = format!("{}.{}", bucket.bucket, url.host_str()?);
+        url.set_host(Some(&host)).ok()?;
+    } else {
+        url.set_path(&format!("/{}/", bucket.bucket));
+    }
+    Some(url)
+}
+
+fn is_loopback(url: &Url) -> bool {
+    match url.host() {
+        Some(Host::Domain(name)) => name == "localhost",
+        Some(Host::Ipv4(address)) => address.is_loopback(),
+        Some(Host::Ipv6(address)) => address.is_loopback(),
+        None => false,
+    }
+}
+
+/// Sends a request. `timeout` bounds the time until the response begins.
+async fn send(request: RequestBuilder, timeout: Duration) -> Result<Reply, RemoteError> {
+    let mut response = within(timeout, request.send()).await?;
+    let mut body = Vec::new();
+    while let Some(chunk) = within(SILENCE_TIMEOUT, response.chunk()).await? {
+        body.extend_from_slice(&chunk);
+        if body.len() as u64 > FILE_BYTES_MAX {
+            return Err(RemoteError::other("the response is too large"));
+        }
+    }
+    Ok(Reply {
+        status: response.status(),
+        body,
+    })
+}
+
+async fn within<T>(
+    timeout: Duration,
+    step: impl Future<Output = reqwest::Result<T>>,
+) -> Result<T, RemoteError> {
+    let result = tokio::time::timeout(timeout, step).await;
+    let result = result.map_err(|_| RemoteError::timed_out())?;
+    result.map_err(|error| request_error(&error))
+}
+
+fn request_error(error: &reqwest::Error) -> RemoteError {
+    match RequestFailure::classify(error) {
+        RequestFailure::Certificate(cause) => RemoteError::new(
+            RemoteTargetFault::Certificate,
+            format!("the server's certificate is not trusted: {cause}"),
+        ),
+        RequestFailure::InvalidUrl(cause) => RemoteError::other(cause),
+        RequestFailure::Unreachable(cause) | RequestFailure::Interrupted(cause) => {
+            RemoteError::new(RemoteTargetFault::Unreachable, cause)
+        }
+    }
+}
+
+impl Reply {
+    fn error_field(&self, name: &str) -> Option<String> {
+        let text = String::from_utf8_lossy(&self.body);
+        let document = Document::parse(&text).ok()?;
+        child_text(document.root_element(), name).map(str::to_owned)
+    }
+
+    fn into_success(self) -> Result<Vec<u8>, RemoteError> {
+        if self.status.is_success() {
+            return Ok(self.body);
+        }
+        let code = self.error_field("Code");
+        let fault = match (code.as_deref(), self.status) {
+            (Some("InvalidAccessKeyId" | "SignatureDoesNotMatch"), _) | (_, StatusCode::UNAUTHORIZED) => {
+                RemoteTargetFault::Credentials
+            }
+            (Some("RequestTimeTooSkewed" | "RequestNotReadyYet"), _) => RemoteTargetFault::ClockSkew,
+            (Some("AuthorizationHeaderMalformed" | "PermanentRedirect" | "InvalidRegion"), _) => {
+                RemoteTargetFault::WrongRegion
+            }
+            (Some("NoSuchBucket"), _) => RemoteTargetFault::BucketMissing,
+            (_, StatusCode::FORBIDDEN) => RemoteTargetFault::AccessDenied,
+            (_, StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT) => {
+                RemoteTargetFault::Unreachable
+            }
+            _ => RemoteTargetFault::Unknown,
+        };
+        let cause = match (code, self.error_field("Message")) {
+            (Some(code), Some(message)) => format!("{code}: {}", message.trim_end_matches('.')),
+            (Some(code), None) => code,
+            (None, _) => format!("the server responded with {}", self.status),
+        };
+        Err(RemoteError::new(fault, cause))
+    }
+}
+
+fn child_text<'a>(node: Node<'a, '_>, name: &str) -> Option<&'a str> {
+    node.children()
+        .find(|child| child.tag_name().name() == name)?
+        .text()
+}
+
+/// Parses a page of `ListObjectsV2` into its entries and the token of the next page.
+fn parse_listing(text: &str, prefix: &str) -> Option<(Vec<RemoteEntry>, Option<String>)> {
+    let document = Document::parse(text).ok()?;
+    let root = document.root_element();
+    if !root.tag_name().name().starts_with("ListBucket") {
+        return None;
+    }
+    let entries = root.children().filter_map(|node| {
+        let key = match node.tag_name().name() {
+            "Contents" => child_text(node, "Key")?,
+            "CommonPrefixes" => child_text(node, "Prefix")?,
+            _ => return None,
+        };
+        let name = key.strip_prefix(prefix)?.trim_end_matches('/');
+        let size = child_text(node, "Size").and_then(|size| size.parse().ok());
+        (!name.is_empty()).then(|| RemoteEntry {
+            name: name.to_owned(),
+            size: size.unwrap_or_default(),
+        })
+    });
+    let next = match child_text(root, "IsTruncated") {
+        Some("true") => Some(child_text(root, "NextContinuationToken")?.to_owned()),
+        _ => None,
+    };
+    Some((entries.collect(), next))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::remote::rules::tests::bucket;
+
+    #[test]
+    fn error_responses_are_classified() {
+        for (status, code, fault) in [
+            (403, "SignatureDoesNotMatch", RemoteTargetFault::Credentials),
+            (403, "RequestTimeTooSkewed", RemoteTargetFault::ClockSkew),
+            (403, "AccessDenied", RemoteTargetFault::AccessDenied),
+            (
+                400,
+                "AuthorizationHeaderMalformed",
+                RemoteTargetFault::WrongRegion,
+            ),
+            (404, "NoSuchBucket", RemoteTargetFault::BucketMissing),
+            (503, "<", RemoteTargetFault::Unreachable),
+        ] {
+            let reply = Reply {
+                status: StatusCode::from_u16(status).unwrap(),
+                body: format!("<Error><Code>{code}</Code></Error>").into_bytes(),
+            };
+            assert_eq!(reply.into_success().unwrap_err().fault, fault, "{code}");
+        }
+    }
+
+    #[test]
+    fn listing_has_files_folders_and_the_next_page() {
+        let text = "<ListBucketResult xmlns='http://s3.amazonaws.com/doc/2006-03-01/'><IsTruncated>true</IsTruncated>\
+            <NextContinuationToken>t</NextContinuationToken><Contents><Key>p/</Key></Contents>\
+            <Contents><Key>p/config</Key><Size>7</Size></Contents><CommonPrefixes><Prefix>p/data/</Prefix></CommonPrefixes></ListBucketResult>";
+        let (entries, next) = parse_listing(text, "p/").unwrap();
+        let entries: Vec<_> = entries
+            .iter()
+            .map(|entry| (entry.name.as_str(), entry.size))
+            .collect();
+        assert_eq!(
+            (entries, next.as_deref()),
+            (vec![("config", 7), ("data", 0)], Some("t"))
+        );
+        assert_eq!(parse_listing("<html/>", "p/"), None);
+    }
+
+    #[test]
+    fn bucket_is_addressed_in_the_path_or_the_host_name() {
+        let mut bucket = bucket();
+        assert_eq!(
+            bucket_url(&bucket).unwrap().as_str(),
+            "https://s3.example:9000/vault/"
+        );
+        bucket.is_dns_style = true;
+        assert_eq!(
+            bucket_url(&bucket).unwrap().as_str(),
+            "https://vault.s3.example:9000/"
+        );
+    }
+}

@@ -1,0 +1,145 @@
+//! Arguments of `host-runner backup job`, and those that a host's own backup settings share with it.
+
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use api::BackupRetention;
+use clap::{Args, Subcommand};
+
+use super::{ConfirmArgs, JsonArgs, TargetArgs, WaitArgs};
+use crate::schedule::ScheduleArgs;
+
+/// Subcommands of `backup job`.
+#[derive(Debug, Subcommand)]
+pub enum BackupJobCommand {
+    /// List the pool's backup jobs
+    List {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
+    /// Create a backup job, or replace all settings of the job with this name (idempotent)
+    ///
+    /// The pool's first job creates the recovery key. If a host fails, only that key decrypts its backups.
+    Set(Box<BackupJobSetArgs>),
+    /// Run a job on all hosts now; its backups expire as `backup expiry` shows
+    Run {
+        #[command(flatten)]
+        job: BackupJobArgs,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
+    /// Show the result of a job's runs for each instance, newest first
+    History {
+        #[command(flatten)]
+        job: BackupJobArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
+    /// Suspend a job's scheduled runs and its pruning
+    Pause(BackupJobArgs),
+    /// Resume a paused job
+    Resume(BackupJobArgs),
+    /// Delete a job and its history; its backups expire as `backup expiry` shows
+    Delete {
+        #[command(flatten)]
+        job: BackupJobArgs,
+        #[command(flatten)]
+        confirmation: ConfirmArgs,
+    },
+}
+
+/// Names one backup job.
+#[derive(Debug, Args)]
+pub struct BackupJobArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    /// Job name
+    #[arg(value_name = "JOB")]
+    pub name: String,
+}
+
+/// Options of `backup job set`.
+#[derive(Debug, Args)]
+pub struct BackupJobSetArgs {
+    #[command(flatten)]
+    pub job: BackupJobArgs,
+
+    #[command(flatten)]
+    pub settings: BackupSettingsArgs,
+
+    #[command(flatten)]
+    pub schedule: ScheduleArgs,
+
+    #[command(flatten)]
+    pub output: JsonArgs,
+}
+
+/// What is backed up, where to, and for how long.
+#[derive(Debug, Args)]
+pub struct BackupSettingsArgs {
+    /// Backup target: a folder on each host, host:NAME, or the name of an S3 or SFTP target
+    #[arg(long, value_name = "TARGET")]
+    pub to: BackupTargetArg,
+
+    /// Back up this instance; repeat for more [default: all instances, including future ones]
+    #[arg(long = "instance", value_name = "NAME")]
+    pub instances: Vec<String>,
+
+    /// Back up the current and future members of this group; repeat for more
+    #[arg(long = "group", value_name = "NAME")]
+    pub groups: Vec<String>,
+
+    /// Number of days for which the last backup is kept
+    #[arg(long, value_name = "N", default_value_t = 7)]
+    pub daily: u32,
+
+    /// Number of weeks for which the last backup is kept
+    #[arg(long, value_name = "N", default_value_t = 4)]
+    pub weekly: u32,
+
+    /// Number of months for which the last backup is kept
+    #[arg(long, value_name = "N", default_value_t = 6)]
+    pub monthly: u32,
+
+    /// File of the recovery key; a pool without a key adopts the one in it, or saves a new one there
+    /// [default: a new key is printed]
+    #[arg(long, value_name = "FILE")]
+    pub key_file: Option<PathBuf>,
+}
+
+impl BackupSettingsArgs {
+    pub fn retention(&self) -> BackupRetention {
+        BackupRetention {
+            daily: self.daily,
+            weekly: self.weekly,
+            monthly: self.monthly,
+        }
+    }
+}
+
+/// A place where backups are stored.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BackupTargetArg {
+    /// An absolute path.
+    Folder(String),
+    /// Name or ID of a host.
+    Host(String),
+    /// Name or ID of an S3 or SFTP target.
+    Remote(String),
+}
+
+impl FromStr for BackupTargetArg {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text.strip_prefix("host:") {
+            _ if text.starts_with('/') => Ok(Self::Folder(text.to_owned())),
+            Some(host) if !host.is_empty() => Ok(Self::Host(host.to_owned())),
+            None if !text.is_empty() => Ok(Self::Remote(text.to_owned())),
+            _ => Err("expected an absolute path, host:NAME, or the name of an S3 or SFTP target"),
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! Arguments of `host-runner backup test`.
+
+use clap::{Args, Subcommand};
+
+use super::instance::InstanceNamesArgs;
+use super::{JsonArgs, TargetArgs};
+use crate::schedule::ScheduleArgs;
+
+/// Subcommands of `backup test`.
+#[derive(Debug, Subcommand)]
+pub enum RestoreTestCommand {
+    /// Restore the newest backup of instances, boot it without a network, and discard it
+    ///
+    /// Waits for the results, and exits with status 1 unless all tests pass. An interrupted command leaves its test
+    /// running as a task.
+    Run {
+        #[command(flatten)]
+        instances: InstanceNamesArgs,
+
+        /// Time limit for the boot, from 1 to 3600 [default: 600, or more for a slow instance]
+        #[arg(long, value_name = "SECONDS")]
+        boot_timeout: Option<u32>,
+    },
+    /// List the results of instances on a host, newest first
+    List {
+        #[command(flatten)]
+        instances: InstanceNamesArgs,
+        #[command(flatten)]
+        output: JsonArgs,
+    },
+    /// Test the instances of a backup job on a schedule
+    Schedule {
+        #[command(flatten)]
+        job: RestoreTestJobArgs,
+
+        #[command(flatten)]
+        schedule: ScheduleArgs,
+    },
+    /// Disable the scheduled tests of a backup job
+    Disable(RestoreTestJobArgs),
+}
+
+/// Selects a backup job.
+#[derive(Debug, Args)]
+pub struct RestoreTestJobArgs {
+    #[command(flatten)]
+    pub target: TargetArgs,
+
+    /// Name or ID of the backup job
+    #[arg(value_name = "JOB")]
+    pub name: String,
+}

@@ -1,0 +1,34 @@
+//! Arguments of `host-runner snapshot-schedule`.
+
+use clap::{Args, Subcommand};
+
+use super::PoolQueryArgs;
+use super::instance::InstanceNamesArgs;
+use crate::schedule::ScheduleArgs;
+
+/// Subcommands of `snapshot-schedule`.
+#[derive(Debug, Subcommand)]
+pub enum SnapshotScheduleCommand {
+    /// List the snapshot schedules of the pool's instances
+    List(PoolQueryArgs),
+    /// Create or replace the snapshot schedule of instances
+    ///
+    /// A new schedule takes its first snapshot immediately.
+    Set(SnapshotScheduleSetArgs),
+    /// Disable the snapshot schedule of instances; existing snapshots are kept
+    Disable(InstanceNamesArgs),
+}
+
+/// Options of `snapshot-schedule set`.
+#[derive(Debug, Args)]
+pub struct SnapshotScheduleSetArgs {
+    #[command(flatten)]
+    pub instances: InstanceNamesArgs,
+
+    #[command(flatten)]
+    pub schedule: ScheduleArgs,
+
+    /// Number of scheduled snapshots to keep, from 1 to 10
+    #[arg(long, value_name = "COUNT", default_value_t = 7)]
+    pub keep: u32,
+}

@@ -1,0 +1,282 @@
+//! `backup`: dispatches its subcommands, and implements those that concern the hosts' repositories.
+
+use std::process::ExitCode;
+
+use api::{BackupConfig, BackupStatus, ErrorCode, Task, TaskKind};
+
+use super::client::{AgentClient, RequestError};
+use super::formatting::pluralize;
+use super::output::{OnHost, confirm, print_json};
+use super::table::{Align, Table};
+use super::wait::{KnownTasks, Waiter};
+use super::{
+    CommandError, backup_files, backup_job, backup_restore, backup_retention, backup_target, print,
+    print_notice, recovery_key, refusal, restore_test,
+};
+use crate::args::{BackupCommand, BackupSettingsArgs, CommonArgs, ConfirmArgs, TargetArgs};
+
+/// Runs a `backup` subcommand.
+pub async fn run(common: &CommonArgs, command: BackupCommand) -> Result<ExitCode, CommandError> {
+    let connect = async |target: TargetArgs| Box::pin(AgentClient::connect(common, &target)).await;
+    match command {
+        BackupCommand::Test { command } => return Box::pin(restore_test::run(common, command)).await,
+        BackupCommand::Target { command } => {
+            return Box::pin(backup_target::run_target(common, command)).await;
+        }
+        BackupCommand::Offsite { command } => {
+            return Box::pin(backup_target::run_offsite(common, command)).await;
+        }
+        BackupCommand::Job { command } => Box::pin(backup_job::run(common, command)).await?,
+        BackupCommand::Files(args) => Box::pin(backup_files::list(common, &args)).await?,
+        BackupCommand::Fetch(args) => Box::pin(backup_files::save(common, &args)).await?,
+        BackupCommand::List(args) => Box::pin(backup_restore::list(common, &args)).await?,
+        BackupCommand::Pin(args) => Box::pin(backup_retention::pin(common, &args, true)).await?,
+        BackupCommand::Unpin(args) => Box::pin(backup_retention::pin(common, &args, false)).await?,
+        BackupCommand::Delete {
+            target,
+            id,
+            confirmation,
+        } => {
+            Box::pin(backup_retention::delete(
+                &connect(target).await?,
+                &id,
+                confirmation,
+            ))
+            .await?;
+        }
+        BackupCommand::Expiry(args) => Box::pin(backup_retention::expiry(common, &args)).await?,
+        BackupCommand::Restore(args) => Box::pin(backup_restore::restore(common, *args)).await?,
+        BackupCommand::RestoreAll {
+            target,
+            source,
+            confirmation,
+            wait,
+        } => {
+            let (agent, waiter) = (connect(target).await?, Waiter::if_requested(wait));
+            Box::pin(backup_restore::restore_all(&agent, &source, confirmation, waiter)).await?;
+        }
+        BackupCommand::RetryRestore { target, wait } => {
+            let agent = connect(target).await?;
+            Box::pin(backup_restore::retry(&agent, Waiter::if_requested(wait))).await?;
+        }
+        BackupCommand::ReplaceKey {
+            target,
+            key_file,
+            confirmation,
+        } => {
+            let agent = connect(target).await?;
+            Box::pin(recovery_key::replace(&agent, key_file.as_deref(), confirmation)).await?;
+        }
+        BackupCommand::Status { target, output } => {
+            let hosts = statuses(&connect(target).await?).await?;
+            if output.json {
+                let rows = hosts.iter().map(|(host, status)| OnHost::new(host, status));
+                print_json(&rows.collect::<Vec<_>>())?;
+            } else {
+                print(&format_status(&hosts))?;
+            }
+        }
+        BackupCommand::Run { target, failed, wait } => {
+            let agent = connect(target).await?;
+            Box::pin(back_up(&agent, failed, Waiter::if_requested(wait))).await?;
+        }
+        BackupCommand::Check { target, wait } => {
+            Box::pin(check(&connect(target).await?, Waiter::if_requested(wait))).await?;
+        }
+        BackupCommand::RemoveDamaged { target, confirmation } => {
+            Box::pin(remove_damaged(&connect(target).await?, confirmation)).await?;
+        }
+        BackupCommand::Enable {
+            target,
+            settings,
+            every_hours,
+        } => Box::pin(enable(&connect(target).await?, &settings, every_hours)).await?,
+        BackupCommand::Disable(target) => {
+            let agent = connect(target).await?;
+            let disabled = agent.client.disable_backups(&agent.context).await;
+            disabled.map_err(|err| agent.wrap_error(err))?;
+            print_notice(&format!(
+                "{} has no backup settings of its own",
+                agent.host_name()
+            ));
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn statuses(agent: &AgentClient) -> Result<Vec<(AgentClient, BackupStatus)>, RequestError> {
+    let request = agent.on_each_host(async |host| host.client.backups(&host.context).await);
+    Box::pin(request).await
+}
+
+/// Returns the hosts that write backups, or an error if there are none.
+async fn hosts_with_repository(
+    agent: &AgentClient,
+) -> Result<Vec<(AgentClient, BackupStatus)>, RequestError> {
+    let mut hosts = statuses(agent).await?;
+    hosts.retain(|(_, status)| status.destination().is_some());
+    if hosts.is_empty() {
+        let message = "no host has a backup repository; see `host-runner backup job list`";
+        return Err(refusal(ErrorCode::WrongState, message));
+    }
+    Ok(hosts)
+}
+
+async fn enable(
+    agent: &AgentClient,
+    settings: &BackupSettingsArgs,
+    every_hours: u32,
+) -> Result<(), CommandError> {
+    let target = backup_job::resolve_target(agent, &settings.to).await?;
+    let only = backup_job::resolve_selection(agent, settings).await?;
+    let status = agent.client.backups(&agent.context).await;
+    let current = status.map_err(|err| agent.wrap_error(err))?.keep;
+    let own_key = current.as_ref().map(|config| config.recovery_key.as_str());
+    let jobs = backup_job::fetch_jobs(agent).await?;
+    let key = recovery_key::public_key(agent, own_key, &jobs, settings.key_file.as_deref(), true);
+    let config = BackupConfig {
+        folder: target.folder,
+        machine: target.machine,
+        every_hours,
+        daily: settings.daily,
+        weekly: settings.weekly,
+        monthly: settings.monthly,
+        recovery_key: Box::pin(key).await?,
+        only,
+    };
+    let enabled = agent.client.enable_backups(&agent.context, &config).await;
+    enabled.map_err(|err| agent.wrap_error(err))?;
+    print_notice(&format!(
+        "{} makes backups every {every_hours} h",
+        agent.host_name()
+    ));
+    Ok(())
+}
+
+async fn back_up(agent: &AgentClient, only_failed: bool, waiter: Option<Waiter>) -> Result<(), RequestError> {
+    let mut started = Vec::new();
+    for (host, _) in hosts_with_repository(agent).await? {
+        let AgentClient { client, context, .. } = &host;
+        let before = KnownTasks::fetch(&host).await?;
+        let status = if only_failed {
+            client.retry_backups(context).await
+        } else {
+            client.run_backups(context).await
+        };
+        let status = status.map_err(|err| host.wrap_error(err))?;
+        print_notice(&format!("started the backups of {}", host.host_name()));
+        started.push((host, status.instances, before));
+    }
+    let Some(waiter) = waiter else { return Ok(()) };
+    for (host, instances, before) in started {
+        for backup in instances.iter().filter(|backup| !backup.is_left_out) {
+            let is_backup =
+                |task: &Task| task.kind == TaskKind::Backup && task.target.instance == Some(backup.instance);
+            waiter.new_task(&host, &before, is_backup).await?;
+            print_notice(&format!("backed up {}", backup.name));
+        }
+    }
+    Ok(())
+}
+
+async fn check(agent: &AgentClient, waiter: Option<Waiter>) -> Result<(), RequestError> {
+    let hosts = hosts_with_repository(agent).await?;
+    for (host, _) in &hosts {
+        let started = host.client.check_backups(&host.context).await;
+        started.map_err(|err| host.wrap_error(err))?;
+        print_notice(&format!("checking the repository of {}", host.host_name()));
+    }
+    let Some(waiter) = waiter else { return Ok(()) };
+    let mut problems = Vec::new();
+    for (host, _) in &hosts {
+        let poll = async || {
+            let status = host.client.backups(&host.context).await;
+            let check = status
+                .map_err(|err| host.wrap_error(err))?
+                .check
+                .unwrap_or_default();
+            Ok((!check.is_running || check.problem.is_some()).then_some(check))
+        };
+        let name = host.host_name();
+        let check = waiter.until(&format!("the check on {name}"), poll).await?;
+        let problem = check.problem.map(|problem| problem.message);
+        match problem.or(check
+            .damage
+            .map(|damage| format!("the repository is damaged: {}", damage.reason)))
+        {
+            Some(problem) => problems.push(format!("{name}: {problem}")),
+            None => print_notice(&format!("the repository of {name} is intact")),
+        }
+    }
+    if problems.is_empty() {
+        return Ok(());
+    }
+    Err(refusal(ErrorCode::BackupFailed, problems.join("\n")))
+}
+
+async fn remove_damaged(agent: &AgentClient, confirmation: ConfirmArgs) -> Result<(), RequestError> {
+    let mut has_damage = false;
+    for (host, status) in hosts_with_repository(agent).await? {
+        let damage = status.check.and_then(|check| check.damage);
+        let count = damage.map_or(0, |damage| damage.damaged_backups.len());
+        if count == 0 {
+            continue;
+        }
+        has_damage = true;
+        let backups = pluralize(count, "damaged backup");
+        let what = format!("{backups} of {}", host.host_name());
+        confirm(confirmation, &format!("delete {what}"))?;
+        let started = host.client.remove_damaged_backups(&host.context).await;
+        started.map_err(|err| host.wrap_error(err))?;
+        print_notice(&format!("deleting {what}"));
+    }
+    if !has_damage {
+        print_notice("no backup is known to be damaged");
+    }
+    Ok(())
+}
+
+fn format_status(hosts: &[(AgentClient, BackupStatus)]) -> String {
+    let mut table = Table::new(0, &[Align::Left; 5]);
+    table.row(["INSTANCE", "HOST", "LAST BACKUP", "SIZE", "STATE"]);
+    let mut problems = Table::new(0, &[Align::Left; 2]);
+    for (host, status) in hosts {
+        let name = host.host_name();
+        for backup in &status.instances {
+            let state = match (&backup.problem, backup.taken_at) {
+                (Some(problem), _) => problem.message.as_str(),
+                _ if backup.is_left_out || status.destination().is_none() => "not backed up",
+                _ if backup.is_late => "overdue",
+                (None, None) => "waiting for the first run",
+                (None, Some(_)) => "up to date",
+            };
+            table.row([
+                backup.name.clone(),
+                name.to_owned(),
+                (backup.taken_at).map_or_else(|| "-".to_owned(), |at| format!("{:.0}", at.0)),
+                backup.size_mib.to_string(),
+                state.to_owned(),
+            ]);
+        }
+        for problem in host_problems(status) {
+            problems.row([format!("{name}:"), problem]);
+        }
+    }
+    format!("{table}{problems}")
+}
+
+/// Words the problems that do not concern a single instance's backup.
+fn host_problems(status: &BackupStatus) -> Vec<String> {
+    let check = status.check.as_ref();
+    let errors = [&status.settings_problem, &status.problem, &status.untidy].into_iter();
+    let errors = errors.chain(check.map(|check| &check.problem));
+    let errors = errors.chain(status.jobs.iter().flatten().map(|job| &job.problem));
+    let mut problems: Vec<String> = errors.flatten().map(|error| error.message.clone()).collect();
+    if let Some(damage) = check.and_then(|check| check.damage.as_ref()) {
+        problems.push(format!("the repository is damaged: {}", damage.reason));
+    }
+    if status.is_on_own_disk {
+        problems.push("the backups are on the same file system as the instances' disks".to_owned());
+    }
+    problems
+}

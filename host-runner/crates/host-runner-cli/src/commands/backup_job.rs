@@ -1,0 +1,356 @@
+//! `backup job`: lists, sets, runs, pauses and deletes the pool's backup jobs.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use api::{
+    BackupDestination, BackupJob, BackupJobSet, BackupJobSpec, BackupRun, BackupRunResult, BackupSelection,
+    BackupStatus, ErrorCode, SetBackupJob,
+};
+use uuid::Uuid;
+
+use super::client::{AgentClient, RequestError};
+use super::formatting::pluralize;
+use super::lookup::find_by_name_or_id;
+use super::output::{OnHost, confirm, print_json};
+use super::table::{Align, Table};
+use super::wait::Waiter;
+use super::{CommandError, backup_target, print, print_notice, recovery_key, refusal};
+use crate::args::{
+    BackupJobArgs, BackupJobCommand, BackupJobSetArgs, BackupSettingsArgs, BackupTargetArg, CommonArgs,
+};
+use crate::schedule::describe;
+
+/// Runs a `backup job` subcommand.
+pub async fn run(common: &CommonArgs, command: BackupJobCommand) -> Result<(), CommandError> {
+    match command {
+        BackupJobCommand::List { target, output } => {
+            let agent = AgentClient::connect(common, &target).await?;
+            let status = agent.client.backups(&agent.context).await;
+            let status = status.map_err(|err| agent.wrap_error(err))?;
+            if output.json {
+                return print_json(&status.jobs.unwrap_or_default());
+            }
+            print(&format_jobs(&agent, &status))?;
+        }
+        BackupJobCommand::Set(args) => Box::pin(set(common, *args)).await?,
+        BackupJobCommand::Run { job, wait } => {
+            Box::pin(run_now(common, &job, Waiter::if_requested(wait))).await?;
+        }
+        BackupJobCommand::History { job, output } => {
+            let (agent, job) = Box::pin(locate(common, &job)).await?;
+            let mut runs = agent
+                .list_on_each_host(async |host| host.client.backup_runs(&host.context, job.id).await)
+                .await?;
+            sort_runs(&mut runs);
+            if output.json {
+                let rows = runs.iter().map(|(host, run)| OnHost::new(host, run));
+                return print_json(&rows.collect::<Vec<_>>());
+            }
+            print(&format_runs(&runs))?;
+        }
+        BackupJobCommand::Pause(job) => Box::pin(set_paused(common, &job, true)).await?,
+        BackupJobCommand::Resume(job) => Box::pin(set_paused(common, &job, false)).await?,
+        BackupJobCommand::Delete { job, confirmation } => {
+            let (agent, job) = Box::pin(locate(common, &job)).await?;
+            confirm(confirmation, &format!("delete backup job {}", job.spec.name))?;
+            let deleted = agent.client.delete_backup_job(&agent.context, job.id).await;
+            deleted.map_err(|err| agent.wrap_error(err))?;
+            publish_jobs(&agent, &fetch_jobs(&agent).await?).await?;
+            print_notice(&format!(
+                "deleted backup job {}; `host-runner backup list` shows when its backups expire",
+                job.spec.name
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the host's copy of the jobs.
+pub(super) async fn fetch_jobs(agent: &AgentClient) -> Result<BackupJobSet, RequestError> {
+    let jobs = agent.client.backup_jobs(&agent.context).await;
+    jobs.map_err(|err| agent.wrap_error(err))
+}
+
+/// Sends the jobs to every host now, although gossip would deliver them too, so that the next command finds
+/// them. Returns the status of the hosts that took them, and reports the others.
+pub(super) async fn publish_jobs(
+    agent: &AgentClient,
+    jobs: &BackupJobSet,
+) -> Result<Vec<(AgentClient, BackupStatus)>, RequestError> {
+    let requests = agent.hosts().into_iter().map(async |host: AgentClient| {
+        let result = host.client.merge_backup_jobs(&host.context, jobs).await;
+        (host, result)
+    });
+    let mut statuses = Vec::new();
+    for (host, result) in futures::future::join_all(requests).await {
+        match result {
+            Ok(status) => statuses.push((host, status)),
+            Err(err) if host.host_id() == agent.host_id() => return Err(host.wrap_error(err)),
+            Err(err) => print_notice(&format!(
+                "{} has not received the jobs yet: {err}",
+                host.host_name()
+            )),
+        }
+    }
+    Ok(statuses)
+}
+
+async fn locate(common: &CommonArgs, args: &BackupJobArgs) -> Result<(AgentClient, BackupJob), CommandError> {
+    let agent = AgentClient::connect(common, &args.target).await?;
+    let job = find_job(&fetch_jobs(&agent).await?, &args.name)?.clone();
+    Ok((agent, job))
+}
+
+fn find_job<'a>(jobs: &'a BackupJobSet, name: &str) -> Result<&'a BackupJob, RequestError> {
+    let candidates = jobs.jobs.iter().map(|job| (job.id, job.spec.name.as_str(), job));
+    Ok(find_by_name_or_id(
+        "backup job",
+        "in this pool",
+        candidates,
+        name,
+    )?)
+}
+
+pub(super) async fn resolve_target(
+    agent: &AgentClient,
+    target: &BackupTargetArg,
+) -> Result<BackupDestination, RequestError> {
+    Ok(match target {
+        BackupTargetArg::Folder(folder) => BackupDestination {
+            folder: folder.clone(),
+            machine: None,
+        },
+        BackupTargetArg::Host(name) => BackupDestination {
+            folder: String::new(),
+            machine: Some(agent.find_host(name)?.host_id()),
+        },
+        BackupTargetArg::Remote(name) => {
+            BackupDestination::remote(backup_target::find_target(agent, name).await?.id)
+        }
+    })
+}
+
+/// Returns the selected instances and groups, or `None` for all instances.
+pub(super) async fn resolve_selection(
+    agent: &AgentClient,
+    settings: &BackupSettingsArgs,
+) -> Result<Option<BackupSelection>, RequestError> {
+    if settings.instances.is_empty() && settings.groups.is_empty() {
+        return Ok(None);
+    }
+    let instances = agent.find_instances(&settings.instances).await?;
+    Ok(Some(BackupSelection {
+        instances: instances.iter().map(|located| located.instance.id).collect(),
+        groups: settings.groups.clone(),
+    }))
+}
+
+async fn set(common: &CommonArgs, args: BackupJobSetArgs) -> Result<(), CommandError> {
+    let agent = AgentClient::connect(common, &args.job.target).await?;
+    let (jobs, name) = (fetch_jobs(&agent).await?, args.job.name);
+    let exists = jobs.jobs.iter().any(|job| job.spec.name == name);
+    let existing = exists.then(|| find_job(&jobs, &name)).transpose()?;
+    let id = existing.map_or_else(Uuid::now_v7, |job| job.id);
+    let spec = BackupJobSpec {
+        name: name.clone(),
+        schedule: args.schedule.into_schedule(),
+        selection: Box::pin(resolve_selection(&agent, &args.settings)).await?,
+        retention: args.settings.retention(),
+        target: resolve_target(&agent, &args.settings.to).await?,
+        is_paused: existing.is_some_and(|job| job.spec.is_paused),
+    };
+    let (preferred, file) = (
+        jobs.recovery_key_for(id, &spec.target),
+        args.settings.key_file.as_deref(),
+    );
+    let recovery_key = recovery_key::public_key(&agent, preferred, &jobs, file, !args.output.json);
+    let request = SetBackupJob {
+        recovery_key: Box::pin(recovery_key).await?,
+        spec,
+    };
+    let previous_jobs = jobs;
+    let jobs = save(&agent, id, &request).await?;
+    let verb = if exists { "updated" } else { "created" };
+    print_notice(&format!(
+        "{verb} backup job {name}: {}",
+        describe(&request.spec.schedule)
+    ));
+    for other in jobs.jobs.iter().filter(|other| other.id != id) {
+        let has_moved =
+            |previous: &BackupJob| previous.id == other.id && previous.spec.target != other.spec.target;
+        if previous_jobs.jobs.iter().any(has_moved) {
+            print_notice(&format!(
+                "job {} also has the new target, because the jobs of a host share one",
+                other.spec.name
+            ));
+        }
+    }
+    if let Some(host) = request.spec.target.machine {
+        let host = agent.name_of(host);
+        print_notice(&format!(
+            "{host} stores the backups, so the job leaves out the instances on {host}"
+        ));
+    }
+    if args.output.json {
+        print_json(find_job(&jobs, &id.to_string())?)?;
+    }
+    Ok(())
+}
+
+/// Saves a job on every host, and reports the hosts that cannot use its target.
+async fn save(agent: &AgentClient, id: Uuid, request: &SetBackupJob) -> Result<BackupJobSet, RequestError> {
+    let saved = agent.client.set_backup_job(&agent.context, id, request).await;
+    saved.map_err(|err| agent.wrap_error(err))?;
+    let jobs = fetch_jobs(agent).await?;
+    for (host, status) in publish_jobs(agent, &jobs).await? {
+        let job = status
+            .jobs
+            .into_iter()
+            .flatten()
+            .find(|status| status.job.id == id);
+        if let Some(problem) = job.and_then(|status| status.problem) {
+            print_notice(&format!(
+                "{} cannot run the job: {}",
+                host.host_name(),
+                problem.message
+            ));
+        }
+    }
+    Ok(jobs)
+}
+
+async fn set_paused(common: &CommonArgs, args: &BackupJobArgs, is_paused: bool) -> Result<(), CommandError> {
+    let (agent, job) = locate(common, args).await?;
+    let request = SetBackupJob {
+        spec: BackupJobSpec {
+            is_paused,
+            ..job.spec
+        },
+        recovery_key: job.recovery_key,
+    };
+    save(&agent, job.id, &request).await?;
+    let verb = if is_paused { "paused" } else { "resumed" };
+    print_notice(&format!("{verb} backup job {}", request.spec.name));
+    Ok(())
+}
+
+async fn run_now(
+    common: &CommonArgs,
+    args: &BackupJobArgs,
+    waiter: Option<Waiter>,
+) -> Result<(), CommandError> {
+    let (agent, job) = locate(common, args).await?;
+    let started = agent.client.run_backup_job(&agent.context, job.id).await;
+    started.map_err(|err| agent.wrap_error(err))?;
+    let jobs = fetch_jobs(&agent).await?;
+    let requested_at = find_job(&jobs, &job.id.to_string())?.requested_at;
+    let hosts = publish_jobs(&agent, &jobs).await?;
+    let name = &job.spec.name;
+    print_notice(&format!("started backup job {name}"));
+    let Some(waiter) = waiter else { return Ok(()) };
+    let missed = agent.hosts().len().saturating_sub(hosts.len());
+    let mut runs = Vec::new();
+    for (host, _) in hosts {
+        let poll = async || {
+            let runs = host.client.backup_runs(&host.context, job.id).await;
+            let mut runs = runs.map_err(|err| host.wrap_error(err))?.into_iter();
+            let run = runs.find(|run| run.is_manual && Some(run.scheduled_at) == requested_at);
+            // A host without a selected instance lists no part of the run.
+            let mut results = run.iter().flat_map(|run| &run.results);
+            let is_finished = results.all(|result| result.finished_at.is_some());
+            Ok(is_finished.then(|| run.clone()))
+        };
+        let what = format!("the backups of {}", host.host_name());
+        let run = waiter.until(&what, poll).await?;
+        runs.extend(run.map(|run| (host, run)));
+    }
+    print(&format_runs(&runs))?;
+    let results = runs.iter().flat_map(|(_, run)| &run.results);
+    let message = match (results.filter(|result| !result.has_succeeded()).count(), missed) {
+        // The selected instances were deleted, or a group's name is misspelled.
+        (0, 0) if runs.is_empty() && job.spec.selection.is_some() => {
+            format!("backup job {name} selects no instance that it can back up")
+        }
+        (0, 0) => return Ok(()),
+        (0, _) => format!("backup job {name} did not run on {}", pluralize(missed, "host")),
+        (failed, _) => format!("{} of job {name} failed", pluralize(failed, "backup")),
+    };
+    Err(refusal(ErrorCode::BackupFailed, message).into())
+}
+
+fn format_jobs(agent: &AgentClient, status: &BackupStatus) -> String {
+    let jobs = status.jobs.as_deref().unwrap_or_default();
+    if jobs.is_empty() {
+        return "no backup jobs; create one with `host-runner backup job set`".to_owned();
+    }
+    let mut table = Table::new(0, &[Align::Left; 6]);
+    table.row(["NAME", "SCHEDULE", "TARGET", "INSTANCES", "KEEP", "NEXT RUN"]);
+    for job in jobs {
+        let spec = &job.job.spec;
+        let mut remote_targets = status.remote_targets.iter().flatten();
+        let remote = remote_targets.find(|target| Some(target.id) == spec.target.remote_target());
+        let keep = spec.retention;
+        table.row([
+            spec.name.clone(),
+            describe(&spec.schedule),
+            match (spec.target.machine, remote) {
+                (Some(host), _) => format!("host:{}", agent.name_of(host)),
+                (None, Some(remote)) => remote.spec.name.clone(),
+                (None, None) => spec.target.folder.clone(),
+            },
+            match &spec.selection {
+                Some(only) => format!(
+                    "{} and {}",
+                    only.instances.len(),
+                    pluralize(only.groups.len(), "group")
+                ),
+                None => "all".to_owned(),
+            },
+            format!(
+                "{} daily, {} weekly, {} monthly",
+                keep.daily, keep.weekly, keep.monthly
+            ),
+            (job.next_run_at).map_or_else(|| "paused".to_owned(), |at| format!("{:.0}", at.0)),
+        ]);
+    }
+    table.to_string()
+}
+
+/// Interleaves the hosts' runs by time, but keeps each host's own order, which does not depend on its clock.
+fn sort_runs(runs: &mut [(AgentClient, BackupRun)]) {
+    let (mut earliest, mut dates) = (BTreeMap::new(), BTreeMap::new());
+    let key = |(host, run): &(AgentClient, BackupRun)| (host.host_id(), run.scheduled_at, run.is_manual);
+    for entry @ (host, run) in &*runs {
+        let earliest = earliest.entry(host.host_id()).or_insert(run.scheduled_at);
+        *earliest = run.scheduled_at.min(*earliest);
+        dates.insert(key(entry), *earliest);
+    }
+    runs.sort_by_key(|entry| Reverse(dates.get(&key(entry)).copied()));
+}
+
+fn format_runs(runs: &[(AgentClient, BackupRun)]) -> String {
+    if runs.iter().all(|(_, run)| run.results.is_empty()) {
+        return "no instance was backed up".to_owned();
+    }
+    let outcome = |result: &BackupRunResult| match (&result.problem, result.finished_at) {
+        (Some(problem), _) => format!("failed: {}", problem.message),
+        (None, Some(_)) => "succeeded".to_owned(),
+        (None, None) => "running".to_owned(),
+    };
+    let mut table = Table::new(0, &[Align::Left; 6]);
+    table.row(["RUN", "KIND", "INSTANCE", "HOST", "ADDED", "RESULT"]);
+    for (host, run) in runs {
+        for result in &run.results {
+            table.row([
+                format!("{:.0}", run.scheduled_at.0),
+                (if run.is_manual { "manual" } else { "scheduled" }).to_owned(),
+                result.name.clone(),
+                host.host_name().to_owned(),
+                result.added_mib.to_string(),
+                outcome(result),
+            ]);
+        }
+    }
+    table.to_string()
+}

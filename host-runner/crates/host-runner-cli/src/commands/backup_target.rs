@@ -1,0 +1,284 @@
+//! `backup target` and `backup offsite`: manage S3 and SFTP targets, and the off-site copies of jobs.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use api::{
+    BackupDestination, BackupJob, BackupRetention, OffsiteCopy, OffsiteCopyStatus, RemoteTarget,
+    RemoteTargetFailure, RemoteTargetSpec, S3Bucket, SetRemoteTarget, SftpFolder,
+};
+use uuid::Uuid;
+
+use super::client::{AgentClient, RequestError};
+use super::formatting::sanitize_line;
+use super::lookup::{LookupError, find_by_name_or_id};
+use super::output::print_json;
+use super::table::{Align, Table};
+use super::{CommandError, print, print_notice, text_file};
+use crate::args::{
+    BackupTargetCommand, CommonArgs, OffsiteCommand, SetOffsiteArgs, SetS3TargetArgs, SetSftpTargetArgs,
+};
+
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// Runs a `backup target` subcommand.
+pub async fn run_target(common: &CommonArgs, command: BackupTargetCommand) -> Result<ExitCode, CommandError> {
+    match command {
+        BackupTargetCommand::List(args) => {
+            let agent = AgentClient::connect(common, &args.target).await?;
+            let targets = list_targets(&agent).await?;
+            if args.output.json {
+                print_json(&targets)?;
+            } else {
+                print(&format_targets(targets))?;
+            }
+        }
+        BackupTargetCommand::SetS3(args) => Box::pin(set_s3(common, args)).await?,
+        BackupTargetCommand::SetSftp(args) => return Box::pin(set_sftp(common, args)).await,
+        BackupTargetCommand::Test(args) => {
+            let agent = AgentClient::connect(common, &args.target).await?;
+            let target = find_target(&agent, &args.name).await?;
+            if let Some(failure) = test(&agent, target.id, target.spec).await? {
+                return Ok(report(&failure));
+            }
+            print_notice("the host can list, write, read and delete");
+        }
+        BackupTargetCommand::Delete(args) => {
+            let agent = AgentClient::connect(common, &args.target).await?;
+            let target = find_target(&agent, &args.name).await?;
+            let deleted = agent.client.delete_remote_target(&agent.context, target.id).await;
+            deleted.map_err(|err| agent.wrap_error(err))?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn set_s3(common: &CommonArgs, args: SetS3TargetArgs) -> Result<(), CommandError> {
+    let read = |path: &Path| text_file::read(path, FILE_BYTES_MAX);
+    let secret = args.secret_file.as_deref().map(read).transpose()?;
+    let bucket = S3Bucket {
+        endpoint: args.endpoint,
+        bucket: args.bucket,
+        prefix: args.prefix.unwrap_or_default(),
+        region: args.region.unwrap_or_default(),
+        access_key_id: args.access_key_id,
+        is_dns_style: args.dns_style,
+        ca_certificate: args.ca_file.as_deref().map(read).transpose()?,
+    };
+    let agent = AgentClient::connect(common, &args.named.target).await?;
+    let id = id_for(&agent, &args.named.name).await?;
+    let request = SetRemoteTarget {
+        spec: RemoteTargetSpec {
+            name: args.named.name,
+            s3: Some(bucket),
+            sftp: None,
+        },
+        secret_access_key: secret.map(|secret| secret.trim().to_owned()),
+    };
+    Ok(save(&agent, id, &request).await?)
+}
+
+async fn set_sftp(common: &CommonArgs, args: SetSftpTargetArgs) -> Result<ExitCode, CommandError> {
+    let agent = AgentClient::connect(common, &args.named.target).await?;
+    let id = id_for(&agent, &args.named.name).await?;
+    let spec = |host_key| RemoteTargetSpec {
+        name: args.named.name.clone(),
+        s3: None,
+        sftp: Some(SftpFolder {
+            host: args.server.clone(),
+            port: args.port,
+            user: args.user.clone(),
+            path: args.path.clone(),
+            host_key,
+        }),
+    };
+    // Without a host key, the test ends as soon as the server has presented one.
+    let failure = test(&agent, id, spec(None)).await?;
+    let Some(presented) = failure.as_ref().and_then(|failure| failure.host_key.clone()) else {
+        return Ok(failure.as_ref().map_or(ExitCode::FAILURE, report));
+    };
+    if args.fingerprint.as_ref() != Some(&presented.fingerprint) {
+        print_notice(&sanitize_line(&format!(
+            "nothing was saved: the server's host key is {}; if `ssh-keygen -lf` on the server prints the same, pass it as --fingerprint",
+            presented.fingerprint
+        )));
+        return Ok(ExitCode::FAILURE);
+    }
+    let request = SetRemoteTarget {
+        spec: spec(Some(presented.key)),
+        secret_access_key: None,
+    };
+    save(&agent, id, &request).await?;
+    let key = agent.client.remote_target_key(&agent.context, id).await;
+    print(&sanitize_line(
+        &key.map_err(|err| agent.wrap_error(err))?.public_key,
+    ))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn save(agent: &AgentClient, id: Uuid, request: &SetRemoteTarget) -> Result<(), RequestError> {
+    let saved = agent.client.set_remote_target(&agent.context, id, request).await;
+    saved.map_err(|err| agent.wrap_error(err))?;
+    print_notice("saved; check the connection with `host-runner backup target test`");
+    Ok(())
+}
+
+async fn test(
+    agent: &AgentClient,
+    id: Uuid,
+    spec: RemoteTargetSpec,
+) -> Result<Option<RemoteTargetFailure>, RequestError> {
+    let request = SetRemoteTarget {
+        spec,
+        secret_access_key: None,
+    };
+    let test = agent
+        .client
+        .test_remote_target(&agent.context, id, &request)
+        .await;
+    Ok(test.map_err(|err| agent.wrap_error(err))?.failure)
+}
+
+fn report(failure: &RemoteTargetFailure) -> ExitCode {
+    print_notice(&sanitize_line(&format!("{}; {}", failure.cause, failure.remedy)));
+    ExitCode::FAILURE
+}
+
+async fn list_targets(agent: &AgentClient) -> Result<Vec<RemoteTarget>, RequestError> {
+    let list = agent.client.remote_targets(&agent.context).await;
+    Ok(list.map_err(|err| agent.wrap_error(err))?.targets)
+}
+
+fn choose_target(targets: &[RemoteTarget], name: &str) -> Result<RemoteTarget, LookupError> {
+    let candidates = (targets.iter()).map(|target| (target.id, target.spec.name.as_str(), target));
+    find_by_name_or_id("backup target", "in this pool", candidates, name).cloned()
+}
+
+pub(super) async fn find_target(agent: &AgentClient, name: &str) -> Result<RemoteTarget, RequestError> {
+    Ok(choose_target(&list_targets(agent).await?, name)?)
+}
+
+/// Returns the ID of the target with exactly this name, or else a new one.
+async fn id_for(agent: &AgentClient, name: &str) -> Result<Uuid, RequestError> {
+    let targets = list_targets(agent).await?;
+    if targets.iter().all(|target| target.spec.name != name) {
+        return Ok(Uuid::now_v7());
+    }
+    Ok(choose_target(&targets, name)?.id)
+}
+
+fn format_targets(targets: Vec<RemoteTarget>) -> String {
+    let mut table = Table::new(0, &[Align::Left; 3]);
+    table.row(["NAME", "LOCATION", "ID"]);
+    for RemoteTarget { id, spec, .. } in targets {
+        let s3 = (spec.s3).map(|s3| {
+            format!(
+                "{}/{}/{}",
+                s3.endpoint.trim_end_matches('/'),
+                s3.bucket,
+                s3.prefix
+            )
+        });
+        let sftp = (spec.sftp).map(|sftp| format!("{}@{}:{}", sftp.user, sftp.host, sftp.path));
+        table.row([spec.name, s3.or(sftp).unwrap_or_default(), id.to_string()]);
+    }
+    table.to_string()
+}
+
+/// Runs a `backup offsite` subcommand.
+pub async fn run_offsite(common: &CommonArgs, command: OffsiteCommand) -> Result<ExitCode, CommandError> {
+    let (job, settings) = match &command {
+        OffsiteCommand::List(args) => {
+            let agent = AgentClient::connect(common, &args.target).await?;
+            let status = agent.client.backups(&agent.context).await;
+            let status = status.map_err(|err| agent.wrap_error(err))?;
+            if args.output.json {
+                let jobs = status.jobs.into_iter().flatten();
+                print_json(&jobs.filter(|job| job.offsite.is_some()).collect::<Vec<_>>())?;
+            } else {
+                print(&format_copies(status))?;
+            }
+            return Ok(ExitCode::SUCCESS);
+        }
+        OffsiteCommand::Set(args) => (&args.job, Some(args)),
+        OffsiteCommand::Disable(job) => (job, None),
+    };
+    let agent = AgentClient::connect(common, &job.target).await?;
+    let jobs = agent.client.backup_jobs(&agent.context).await;
+    let jobs = jobs.map_err(|err| agent.wrap_error(err))?.jobs;
+    let candidates = jobs.iter().map(|job| (job.id, job.spec.name.as_str(), job));
+    let job = find_by_name_or_id("backup job", "in this pool", candidates, &job.name)
+        .map_err(RequestError::from)?;
+    let copy = match settings {
+        Some(args) => Some(offsite_copy(&agent, job, args).await?),
+        None => None,
+    };
+    let changed = agent
+        .client
+        .set_offsite_copy(&agent.context, job.id, copy.as_ref())
+        .await;
+    print(&format_copies(changed.map_err(|err| agent.wrap_error(err))?))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn offsite_copy(
+    agent: &AgentClient,
+    job: &BackupJob,
+    args: &SetOffsiteArgs,
+) -> Result<OffsiteCopy, RequestError> {
+    let target = if args.to.starts_with('/') {
+        BackupDestination {
+            folder: args.to.clone(),
+            machine: None,
+        }
+    } else {
+        BackupDestination::remote(find_target(agent, &args.to).await?.id)
+    };
+    let of_job = job.spec.retention;
+    Ok(OffsiteCopy {
+        target,
+        retention: BackupRetention {
+            daily: args.daily.unwrap_or(of_job.daily),
+            weekly: args.weekly.unwrap_or(of_job.weekly),
+            monthly: args.monthly.unwrap_or(of_job.monthly),
+        },
+        upload_mbit_per_s: args.upload_limit,
+    })
+}
+
+fn format_copies(status: api::BackupStatus) -> String {
+    let targets = status.remote_targets.unwrap_or_default();
+    let mut table = Table::new(0, &[Align::Left; 4]);
+    table.row(["JOB", "TARGET", "COPIED", "STATE"]);
+    for job in status.jobs.into_iter().flatten() {
+        let Some(offsite) = job.offsite else {
+            continue;
+        };
+        let destination = &offsite.copy.target;
+        let remote = targets
+            .iter()
+            .find(|target| Some(target.id) == destination.remote_target());
+        let name = remote.map(|target| target.spec.name.clone());
+        let name = name.or(destination.machine.map(|host| format!("host {host}")));
+        table.row([
+            job.job.spec.name,
+            name.unwrap_or_else(|| destination.folder.clone()),
+            offsite
+                .copied_at
+                .map(|at| format!("{:.0}", at.0))
+                .unwrap_or_default(),
+            describe_state(&offsite),
+        ]);
+    }
+    table.to_string()
+}
+
+fn describe_state(status: &OffsiteCopyStatus) -> String {
+    match &status.problem {
+        Some(problem) => format!("failed: {}", problem.message),
+        None if status.is_late => "late".to_owned(),
+        None if status.pending_since.is_some() => "copying".to_owned(),
+        None if status.copied_at.is_some() => "up to date".to_owned(),
+        None => "not run yet".to_owned(),
+    }
+}

@@ -1,0 +1,248 @@
+//! `ha`: enables, disables and recovers high availability, and shows its state.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use api::{ApiError, ErrorCode, HaState, HaStatus, HostInfo, STORE_HOSTS_MIN};
+use planner::ha::voting_host_count;
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::client::{AgentClient, RequestError};
+use super::hosts::{partition, warn_skipped};
+use super::output::{OnHost, confirm, print_json};
+use super::progress::Progress;
+use super::table::{Align, Table};
+use super::wait::Waiter;
+use super::{CommandError, print, print_notice};
+use crate::args::{CommonArgs, ConfirmArgs, HaCommand, JsonArgs, WaitArgs};
+
+/// Time for the etcd certificate of a host that has just joined to reach the others.
+const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Runs an `ha` subcommand.
+pub async fn run(common: &CommonArgs, command: HaCommand) -> Result<ExitCode, CommandError> {
+    match command {
+        HaCommand::Enable { target, voters, wait } => {
+            let agent = AgentClient::connect(common, &target).await?;
+            let voters = choose_voters(&agent, &voters).await?;
+            enable(&agent, &voters).await?;
+            if let Some(waiter) = Waiter::if_requested(wait) {
+                let is_ready = |host: &HostInfo| {
+                    host.failover
+                        .as_ref()
+                        .is_some_and(|ha| ha.state == HaState::Ready)
+                };
+                wait_for_hosts(waiter, &agent, "HA to become ready", is_ready).await?;
+            }
+            let names: Vec<String> = voters.into_iter().map(|voter| agent.name_of(voter)).collect();
+            print_notice(&format!(
+                "enabled HA, with the cluster store on {}",
+                names.join(", ")
+            ));
+        }
+        HaCommand::Disable {
+            target,
+            confirm: confirmation,
+            wait,
+        } => {
+            let agent = AgentClient::connect(common, &target).await?;
+            confirm(
+                confirmation,
+                "disable HA, so that the instances of a failed host stay down",
+            )?;
+            let disabled = agent.client.disable_ha(&agent.context).await;
+            disabled.map_err(|err| agent.wrap_error(err))?;
+            if let Some(waiter) = Waiter::if_requested(wait) {
+                wait_for_hosts(waiter, &agent, "HA to stop", |host| host.failover.is_none()).await?;
+            }
+            print_notice("disabled HA");
+        }
+        HaCommand::Recover {
+            target,
+            failed,
+            confirm,
+            wait,
+        } => {
+            Box::pin(recover(
+                &AgentClient::connect(common, &target).await?,
+                &failed,
+                confirm,
+                wait,
+            ))
+            .await?;
+        }
+        HaCommand::Status { target, output } => {
+            status(&AgentClient::connect(common, &target).await?, output).await?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the named hosts, or else the current voters, or else hosts that respond.
+async fn choose_voters(agent: &AgentClient, names: &[String]) -> Result<Vec<Uuid>, RequestError> {
+    let current = agent.fetch_pool().await?.store.unwrap_or_default().machines;
+    if !names.is_empty() {
+        let named = names
+            .iter()
+            .map(|name| agent.find_host(name).map(|host| host.host_id()));
+        let named: Vec<Uuid> = named.collect::<Result<_, _>>()?;
+        // The agent would take another order for another store.
+        let is_same = named.len() == current.len() && current.iter().all(|voter| named.contains(voter));
+        return Ok(if is_same { current } else { named });
+    }
+    if !current.is_empty() {
+        return Ok(current);
+    }
+    let entry = agent.entry_host();
+    let mut hosts = entry
+        .on_each_host(async |host| host.client.host(&host.context).await)
+        .await?;
+    hosts.retain(|(_, info)| info.links.is_some());
+    if hosts.len() < STORE_HOSTS_MIN {
+        let message = format!(
+            "cannot enable HA: it needs {STORE_HOSTS_MIN} reachable hosts on the cluster network, and the pool has {}; add hosts with `host-runner host add`",
+            hosts.len()
+        );
+        return Err(RequestError::Failed(ApiError::new(
+            ErrorCode::WrongState,
+            message,
+        )));
+    }
+    // A laptop may leave the network.
+    hosts.sort_by_key(|(_, info)| info.portable);
+    hosts.truncate(voting_host_count(hosts.len()));
+    Ok(hosts.iter().map(|(host, _)| host.host_id()).collect())
+}
+
+async fn enable(agent: &AgentClient, voters: &[Uuid]) -> Result<(), RequestError> {
+    let have_certificates = async || {
+        let pool = agent.fetch_pool().await?;
+        let mut links = voters
+            .iter()
+            .filter_map(|voter| pool.member(*voter)?.link.as_ref());
+        Ok(links.all(|link| link.store_certificate.is_some()).then_some(()))
+    };
+    // If a certificate does not arrive, the agent's refusal names the host.
+    let waiter = Waiter::new(Some(CERTIFICATE_TIMEOUT));
+    if let Err(error) = waiter.until("the hosts' certificates", have_certificates).await {
+        tracing::debug!(%error, "a host has no etcd certificate");
+    }
+    let enabled = agent.client.enable_ha(&agent.context, voters.to_vec()).await;
+    enabled.map(drop).map_err(|err| agent.wrap_error(err))
+}
+
+async fn recover(
+    agent: &AgentClient,
+    failed: &[String],
+    confirmation: ConfirmArgs,
+    wait: WaitArgs,
+) -> Result<(), RequestError> {
+    let failed = failed
+        .iter()
+        .map(|name| agent.find_host(name).map(|host| host.host_id()));
+    let failed = failed.collect::<Result<_, _>>()?;
+    confirm(
+        confirmation,
+        "remove the failed hosts and start their instances from their replicas",
+    )?;
+    let task = agent.client.recover_quorum(&agent.context, failed).await;
+    let task = task.map_err(|err| agent.wrap_error(err))?;
+    if let Some(waiter) = Waiter::if_requested(wait) {
+        waiter.task(agent, task.id).await?;
+    }
+    print_notice(
+        "started a new cluster store; for each failed host, add a new one with `host-runner host add`, then run `host-runner host replace`",
+    );
+    Ok(())
+}
+
+/// Waits until `is_done` holds on every host that responds, and warns about the others.
+async fn wait_for_hosts(
+    waiter: Waiter,
+    agent: &AgentClient,
+    what: &str,
+    is_done: impl Fn(&HostInfo) -> bool,
+) -> Result<(), RequestError> {
+    let mut progress = Progress::new();
+    let poll = async || {
+        let results = agent.try_each_host(async |host| host.client.host(&host.context).await);
+        let (hosts, failures) = partition(results.await?);
+        let Some((host, info)) = hosts.iter().find(|(_, info)| !is_done(info)) else {
+            return Ok(Some(failures));
+        };
+        let trouble = info.failover.as_ref().and_then(|ha| ha.trouble.as_ref());
+        let trouble = trouble.map(|trouble| format!(": {trouble}")).unwrap_or_default();
+        progress.show(&format!("waiting for {}{trouble}", host.host_name()), None);
+        Ok(None)
+    };
+    let failures = waiter.until(what, poll).await?;
+    drop(progress);
+    failures.iter().for_each(warn_skipped);
+    Ok(())
+}
+
+/// A host's item in `ha status --json`.
+#[derive(Serialize)]
+struct HostHa {
+    /// `null` if HA is disabled.
+    failover: Option<HaStatus>,
+}
+
+async fn status(agent: &AgentClient, output: JsonArgs) -> Result<(), CommandError> {
+    let hosts = agent
+        .on_each_host(async |host| host.client.host(&host.context).await)
+        .await?;
+    if output.json {
+        let items = (hosts.into_iter()).map(|(host, info)| {
+            OnHost::new(
+                &host,
+                HostHa {
+                    failover: info.failover,
+                },
+            )
+        });
+        return print_json(&items.collect::<Vec<_>>());
+    }
+    if hosts.iter().all(|(_, info)| info.failover.is_none()) {
+        return Ok(print("HA is disabled; enable it with `host-runner ha enable`")?);
+    }
+    let mut table = Table::new(0, &[Align::Left; 5]);
+    table.row(["HOST", "STATE", "ROLE", "CANNOT REACH", "PROBLEM"]);
+    for (host, info) in &hosts {
+        let Some(ha) = &info.failover else {
+            table.row([host.host_name(), "disabled"]);
+            continue;
+        };
+        let is_voter = ha.machines.contains(&info.id);
+        let votes =
+            ha.state != HaState::Ready || ha.voting.as_ref().is_none_or(|voting| voting.contains(&info.id));
+        let roles = [
+            ("leader", ha.decides == Some(info.id)),
+            ("voter", is_voter && votes),
+            ("voter without a vote", is_voter && !votes),
+        ];
+        let roles: Vec<&str> = roles
+            .into_iter()
+            .filter_map(|(role, has)| has.then_some(role))
+            .collect();
+        let silent: Vec<String> = ha.silent.iter().map(|silent| agent.name_of(*silent)).collect();
+        table.row([
+            host.host_name(),
+            describe_state(ha.state),
+            roles.join(", ").as_str(),
+            silent.join(", ").as_str(),
+            ha.trouble.as_deref().unwrap_or_default(),
+        ]);
+    }
+    Ok(print(&table.to_string())?)
+}
+
+pub(super) fn describe_state(state: HaState) -> &'static str {
+    match state {
+        HaState::Preparing => "preparing",
+        HaState::Ready => "ready",
+        HaState::CutOff => "no quorum",
+        HaState::Unknown => "unknown",
+    }
+}

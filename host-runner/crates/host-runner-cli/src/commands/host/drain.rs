@@ -1,0 +1,204 @@
+//! `host drain` and `host undrain`: maintenance mode.
+
+use std::collections::BTreeSet;
+
+use api::plan_execution::execution_request;
+use api::{ApiError, ErrorCode, ExecutePlan, HostSnapshot, MigrationReason, PlanExecution, RunState};
+use planner::plans::StrandedInstance;
+use planner::plans::request::{PlanRequest, create_plan};
+use uuid::Uuid;
+
+use crate::args::HostDrainArgs;
+use crate::cluster::view::inventory;
+use crate::commands::client::{AgentClient, RequestError};
+use crate::commands::lookup::find_by_name_or_id;
+use crate::commands::table::{Align, Table};
+use crate::commands::wait::Waiter;
+use crate::commands::{CommandError, error_chain, executions, print, print_notice};
+
+/// Closes the host to new instances and executes its drain plan. The host is closed first, so that nothing is
+/// placed on it while it empties, and is opened again if the plan cannot start.
+pub(super) async fn drain(host: &AgentClient, args: &HostDrainArgs) -> Result<(), CommandError> {
+    if args.dry_run {
+        let (request, _) = plan(host, args).await?;
+        return Ok(print(&format_migrations(host, &request))?);
+    }
+    let was_draining = host.fetch_info().await?.draining == Some(true);
+    set_draining(host, true).await?;
+    let started = Box::pin(resume_or_start(host, args)).await;
+    if started.is_err()
+        && !was_draining
+        && let Err(error) = set_draining(host, false).await
+    {
+        print_notice(&format!("cannot exit maintenance again: {}", error_chain(&error)));
+    }
+    let execution = started?;
+    let name = host.host_name();
+    match (execution, Waiter::if_requested(args.wait)) {
+        (Some((_, id)), None) => {
+            print_notice(&format!("draining host {name} with plan {id}"));
+            return Ok(());
+        }
+        (Some((executor, id)), Some(waiter)) => executions::follow(waiter, &executor, id).await?,
+        (None, _) => {}
+    }
+    check_drained(host, &args.excluded).await?;
+    print_notice(&format!("host {name} is drained and in maintenance"));
+    Ok(())
+}
+
+/// Returns the drain that is being executed and its executor, or `None` if there is nothing to migrate.
+async fn resume_or_start(
+    host: &AgentClient,
+    args: &HostDrainArgs,
+) -> Result<Option<(AgentClient, Uuid)>, RequestError> {
+    if let Some((executor, running)) = find_drain(host).await? {
+        return Ok(Some((executor, running.id)));
+    }
+    let (request, executor) = plan(host, args).await?;
+    start(executor, &request).await
+}
+
+/// Fails if an instance that is not excluded still runs on the host, because a reboot usually follows.
+async fn check_drained(host: &AgentClient, excluded: &[String]) -> Result<(), RequestError> {
+    let instances = host.client.instances(&host.context).await;
+    let instances = instances.map_err(|err| host.wrap_error(err))?;
+    let candidates =
+        (instances.iter()).map(|instance| (instance.id, instance.spec.name.as_str(), instance.id));
+    let excluded: BTreeSet<Uuid> = (excluded.iter())
+        .filter_map(|name| find_by_name_or_id("instance", "on this host", candidates.clone(), name).ok())
+        .collect();
+    let remaining = (instances.iter()).find(|instance| {
+        instance.state == RunState::Running && instance.moving.is_none() && !excluded.contains(&instance.id)
+    });
+    let Some(remaining) = remaining else {
+        return Ok(());
+    };
+    let message = format!(
+        "instance {} still runs on host {}; repeat the command",
+        remaining.spec.name,
+        host.host_name()
+    );
+    Err(RequestError::Failed(ApiError::new(
+        ErrorCode::WrongState,
+        message,
+    )))
+}
+
+pub(super) async fn undrain(host: &AgentClient) -> Result<(), RequestError> {
+    if let Some((executor, plan)) = find_drain(host).await? {
+        let cancelled = executor.client.cancel_plan(&executor.context, plan.id).await;
+        cancelled.map_err(|err| executor.wrap_error(err))?;
+    }
+    set_draining(host, false).await?;
+    print_notice(&format!("host {} accepts instances again", host.host_name()));
+    Ok(())
+}
+
+/// Plans the drain, and chooses the host that executes it. That is preferably not the drained one, which is about
+/// to go down.
+async fn plan(host: &AgentClient, args: &HostDrainArgs) -> Result<(ExecutePlan, AgentClient), RequestError> {
+    let hosts = host.on_each_host(async |host| host.client.snapshot(&host.context).await);
+    let (agents, snapshots): (Vec<AgentClient>, Vec<HostSnapshot>) = hosts.await?.into_iter().unzip();
+    let own = snapshots
+        .iter()
+        .filter(|snapshot| snapshot.host.id == host.host_id());
+    let candidates = own.flat_map(|snapshot| &snapshot.instances);
+    let candidates = candidates.map(|instance| (instance.id, instance.spec.name.as_str(), instance.id));
+    let excluded = (args.excluded.iter())
+        .map(|name| find_by_name_or_id("instance", "on this host", candidates.clone(), name));
+    let request = PlanRequest::Drain {
+        host: host.host_id(),
+        overcommit_cpu: args.overcommit_cpu,
+        excluded: excluded.collect::<Result<_, _>>()?,
+    };
+    let refuse = |code, cause: &str| {
+        RequestError::Failed(ApiError::new(
+            code,
+            format!("cannot drain host {}: {cause}", host.host_name()),
+        ))
+    };
+    let planned = create_plan(inventory(&snapshots, |_| true), &request, &BTreeSet::new());
+    let plan = planned
+        .map_err(|error| refuse(ErrorCode::WrongState, &error_chain(&error)))?
+        .plan;
+    if !plan.stranded.is_empty() {
+        let causes: Vec<String> = plan
+            .stranded
+            .iter()
+            .map(|stranded| describe_stranded(host, stranded))
+            .collect();
+        let cause = format!(
+            "{}; make room, or leave instances in place with --exclude",
+            causes.join("; ")
+        );
+        return Err(refuse(ErrorCode::PlacementRule, &cause));
+    }
+    let request = execution_request(&plan, Some);
+    let request = request.ok_or_else(|| refuse(ErrorCode::Internal, "the plan is not executable"))?;
+    let executor = agents.into_iter().find(|agent| agent.host_id() != host.host_id());
+    Ok((request, executor.unwrap_or_else(|| host.clone())))
+}
+
+fn describe_stranded(agent: &AgentClient, stranded: &StrandedInstance) -> String {
+    match (stranded.nearest, stranded.refusals.first()) {
+        (Some(host), Some(refusal)) => format!(
+            "{} cannot migrate to {}: {refusal}",
+            stranded.name,
+            agent.name_of(host)
+        ),
+        _ => format!("no other host can take {}", stranded.name),
+    }
+}
+
+/// Submits a plan, unless it is empty.
+async fn start(
+    executor: AgentClient,
+    request: &ExecutePlan,
+) -> Result<Option<(AgentClient, Uuid)>, RequestError> {
+    if request.steps.is_empty() {
+        return Ok(None);
+    }
+    let started = executor
+        .client
+        .execute_plan(&executor.context, Uuid::now_v7(), request)
+        .await;
+    let id = started.map_err(|err| executor.wrap_error(err))?.id;
+    Ok(Some((executor, id)))
+}
+
+/// Returns the unfinished drain of a host, with the host that executes it.
+async fn find_drain(host: &AgentClient) -> Result<Option<(AgentClient, PlanExecution)>, RequestError> {
+    let drains_host = |plan: &PlanExecution| {
+        plan.purpose == "drain"
+            && executions::is_unfinished(plan)
+            && executions::migrations(plan).any(|migration| {
+                migration.from == host.host_id() && migration.why == Some(MigrationReason::Emptied)
+            })
+    };
+    Ok(executions::all(host)
+        .await?
+        .into_iter()
+        .find(|(_, plan)| drains_host(plan)))
+}
+
+async fn set_draining(host: &AgentClient, draining: bool) -> Result<(), RequestError> {
+    let changed = host.client.set_draining(&host.context, draining).await;
+    changed.map(drop).map_err(|err| host.wrap_error(err))
+}
+
+fn format_migrations(agent: &AgentClient, request: &ExecutePlan) -> String {
+    if request.steps.is_empty() {
+        return "no migrations are needed".to_owned();
+    }
+    let mut table = Table::new(0, &[Align::Left; 3]);
+    table.row(["INSTANCE", "FROM", "TO"]);
+    for migration in request.steps.iter().flat_map(|step| &step.moves) {
+        table.row([
+            migration.name.clone(),
+            agent.name_of(migration.from),
+            agent.name_of(migration.to),
+        ]);
+    }
+    table.to_string()
+}

@@ -1,0 +1,110 @@
+//! `host reboot`, `shutdown`, `suspend` and `wake`.
+
+use std::time::Duration;
+
+use api::{ApiError, ErrorCode, PowerAction, magic_packet};
+use tokio::time::Instant;
+
+use crate::args::{CommonArgs, ConfirmArgs, HostPowerArgs, WaitArgs};
+use crate::commands::client::{AgentClient, RequestError};
+use crate::commands::output::confirm;
+use crate::commands::wait::Waiter;
+use crate::commands::{CommandError, print_notice};
+
+/// Pause between attempts to reach a rebooting host. Each may be an SSH login, which servers rate-limit.
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(3);
+
+pub(super) async fn request(
+    host: &AgentClient,
+    action: PowerAction,
+    confirmation: ConfirmArgs,
+) -> Result<(), RequestError> {
+    let (verb, done) = match action {
+        PowerAction::Off => ("shut down", "shutting down"),
+        PowerAction::Restart => ("reboot", "rebooting"),
+        PowerAction::Sleep => ("suspend", "suspending"),
+    };
+    confirm(confirmation, &format!("{verb} host {}", host.host_name()))?;
+    // The connection may close before the response arrives. That means success only if the host was reachable.
+    host.fetch_info().await?;
+    let requested = host.client.set_host_power(&host.context, action).await;
+    match requested.map_err(|err| host.wrap_error(err)) {
+        Ok(()) => print_notice(&format!("{done} host {}", host.host_name())),
+        Err(error) if error.is_outage() => {
+            print_notice(&format!(
+                "host {} stopped responding, and is probably {done}",
+                host.host_name()
+            ));
+        }
+        Err(error) => return Err(error),
+    }
+    Ok(())
+}
+
+pub(super) async fn reboot(
+    common: &CommonArgs,
+    args: &HostPowerArgs,
+    wait: WaitArgs,
+) -> Result<(), CommandError> {
+    let host = super::connect(common, &args.host).await?;
+    let requested_at = Instant::now();
+    request(&host, PowerAction::Restart, args.confirm).await?;
+    let Some(waiter) = Waiter::if_requested(wait) else {
+        return Ok(());
+    };
+    // The command's own connection may have gone down with the host.
+    let uptime = async || {
+        let host = super::connect(common, &args.host).await.ok()?;
+        let usage = host.client.usage(&host.context).await.ok()?;
+        Some(Duration::from_secs(usage.uptime_s.into()))
+    };
+    let poll = async || {
+        tokio::time::sleep(RECONNECT_INTERVAL).await;
+        Ok(Box::pin(uptime())
+            .await
+            .filter(|uptime| *uptime <= requested_at.elapsed()))
+    };
+    waiter
+        .until(&format!("host {} to boot", host.host_name()), poll)
+        .await?;
+    print_notice(&format!("host {} has rebooted", host.host_name()));
+    Ok(())
+}
+
+pub(super) async fn wake(host: &AgentClient, macs: &[String], wait: WaitArgs) -> Result<(), RequestError> {
+    let (entry, name) = (host.entry_host(), host.host_name());
+    let pool = entry.fetch_pool().await?;
+    if !macs.is_empty() {
+        magic_packet::wake(macs).await.map_err(|error| {
+            let message = format!("cannot send the Wake-on-LAN packet: {error}");
+            RequestError::Failed(ApiError::new(ErrorCode::PowerFailed, message))
+        })?;
+    } else if pool
+        .member(host.host_id())
+        .is_some_and(|member| member.asleep.is_some())
+    {
+        // The hosts send the packet until the suspended one responds.
+        let call = |member: &mut api::PoolMember| {
+            if let Some(suspension) = &mut member.asleep {
+                suspension.called = true;
+            }
+        };
+        entry.update_member(host.host_id(), call).await?;
+    } else if host.fetch_info().await.is_ok() {
+        print_notice(&format!("host {name} is already up"));
+        return Ok(());
+    } else {
+        let message =
+            format!("the pool has not suspended host {name}, so it does not know its MAC address; add --mac");
+        return Err(RequestError::Failed(ApiError::new(
+            ErrorCode::WrongState,
+            message,
+        )));
+    }
+    print_notice(&format!("waking host {name}"));
+    if let Some(waiter) = Waiter::if_requested(wait) {
+        let poll = async || Ok(host.fetch_info().await.ok());
+        waiter.until(&format!("host {name} to wake"), poll).await?;
+    }
+    Ok(())
+}

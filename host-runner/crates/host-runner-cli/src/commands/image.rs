@@ -1,0 +1,343 @@
+//! `image`: dispatches its subcommands, and implements those that go through an agent.
+
+use std::io;
+use std::path::Path;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use api::generalize::IdentityStash;
+use api::{
+    CatalogueImage, DownloadImage, DownloadStep, ErrorCode, Image, ImageDownload, RunState, TakeSnapshot,
+    Task, TaskKind, TaskState, UploadChunk,
+};
+use tokio::io::AsyncReadExt as _;
+use uuid::Uuid;
+
+use super::client::{AgentClient, RequestError};
+use super::instance::GuestRoute;
+use super::instances::Located;
+use super::output::{OnHost, confirm, print_json};
+use super::progress::Progress;
+use super::table::{Align, Table};
+use super::wait::{KnownTasks, Waiter};
+use super::{CommandError, error_chain, image_store, print, print_notice, refusal, snapshot};
+use crate::args::{CommonArgs, ImageCommand, ImageListArgs, ImageSaveArgs, NewImageArgs};
+use crate::sys::fs::file_error;
+
+/// Large enough for throughput on a fast connection, and small enough not to time out on a slow one.
+const CHUNK_BYTES: u64 = 2 << 20;
+/// Time that a host gets to stop a cancelled job.
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Runs an `image` subcommand.
+pub async fn run(common: &CommonArgs, command: ImageCommand) -> Result<ExitCode, CommandError> {
+    match command {
+        ImageCommand::BuildTiny => return image_store::build_tiny(common).await,
+        ImageCommand::Import(options) => return image_store::import(common, options).await,
+        ImageCommand::List(args) => return Box::pin(list(common, args)).await,
+        ImageCommand::Catalogue { target, output } => {
+            let agent = AgentClient::connect(common, &target).await?;
+            let snapshot = agent.client.snapshot(&agent.context).await;
+            let catalogue = snapshot.map_err(|err| agent.wrap_error(err))?.catalogue;
+            if output.json {
+                print_json(&catalogue)?;
+            } else {
+                print(&format_catalogue(catalogue))?;
+            }
+        }
+        ImageCommand::Download { image, url, digest } => {
+            let agent = AgentClient::connect(common, &image.image.target).await?;
+            // The host would continue the other download, and the image would not be the file at the URL.
+            if url.is_some() {
+                check_not_in_progress(&agent, &image.image.name, |_| true).await?;
+            }
+            let request = DownloadImage {
+                address: url,
+                digest: digest.as_ref().map(ToString::to_string),
+                ..DownloadImage::default()
+            };
+            Box::pin(download(
+                &agent,
+                &image,
+                request,
+                Waiter::if_requested(image.wait),
+            ))
+            .await?;
+        }
+        ImageCommand::Save(args) => Box::pin(save(common, &args)).await?,
+        ImageCommand::Upload { image, file, digest } => {
+            let agent = AgentClient::connect(common, &image.image.target).await?;
+            // An upload takes over from a download or an interrupted upload, but only until that has its file.
+            let has_file = |step| matches!(step, DownloadStep::Checking | DownloadStep::Importing);
+            check_not_in_progress(&agent, &image.image.name, has_file).await?;
+            let before = KnownTasks::fetch(&agent).await?;
+            let digest = digest.as_ref().map(ToString::to_string);
+            let state = Box::pin(upload(&agent, &image, &file, digest)).await?;
+            let (kind, waiter) = (TaskKind::ImageUpload, Waiter::if_requested(image.wait));
+            Box::pin(finish(&agent, &image, kind, &before, state, waiter)).await?;
+        }
+        ImageCommand::Cancel(image) => {
+            let agent = AgentClient::connect(common, &image.target).await?;
+            let cancelled = agent.client.cancel_download(&agent.context, &image.name).await;
+            cancelled.map_err(|err| agent.wrap_error(err))?;
+            // Until the job has ended, a new request for the image would join it and be cancelled too.
+            let poll = async || Ok(active_step(&agent, &image.name).await?.is_none().then_some(()));
+            let waiter = Waiter::new(Some(CANCEL_TIMEOUT));
+            Box::pin(waiter.until("the cancellation", poll)).await?;
+            print_notice(&format!(
+                "{} is not receiving image {}",
+                agent.host_name(),
+                image.name
+            ));
+        }
+        ImageCommand::Delete { image, confirmation } => {
+            let agent = AgentClient::connect(common, &image.target).await?;
+            find(&agent, &image.name).await?;
+            let what = format!("image {} from {}", image.name, agent.host_name());
+            confirm(confirmation, &format!("delete {what}"))?;
+            let removed = agent.client.remove_image(&agent.context, &image.name).await;
+            removed.map_err(|err| agent.wrap_error(err))?;
+            print_notice(&format!("deleted {what}"));
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn list(common: &CommonArgs, args: ImageListArgs) -> Result<ExitCode, CommandError> {
+    if !args.all && args.target.host.is_none() && args.target.on.is_none() {
+        return image_store::list(common, args.output.json).await;
+    }
+    let agent = AgentClient::connect(common, &args.target).await?;
+    let mut images = agent
+        .list_on_each_host(async |host| host.client.images(&host.context).await)
+        .await?;
+    images.sort_by(|(_, left), (_, right)| left.name.cmp(&right.name));
+    if args.output.json {
+        let rows = images.iter().map(|(host, image)| OnHost::new(host, image));
+        print_json(&rows.collect::<Vec<_>>())?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let mut table = Table::new(0, &[Align::Left, Align::Left, Align::Right, Align::Left]);
+    table.row(["NAME", "HOST", "SIZE", "STATE"]);
+    for (host, image) in &images {
+        table.row([
+            image.name.clone(),
+            host.host_name().to_owned(),
+            image.size_mib.to_string(),
+            image_store::describe_state(image),
+        ]);
+    }
+    print(&table.to_string())?;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn find(agent: &AgentClient, name: &str) -> Result<Image, CommandError> {
+    let images = agent.client.images(&agent.context).await;
+    let mut images = images.map_err(|err| agent.wrap_error(err))?.into_iter();
+    images.find(|image| image.name == name).ok_or_else(|| {
+        let host = agent.host_name();
+        let message = format!("{host} has no image {name}; see `host-runner image list --all`");
+        refusal(ErrorCode::ImageNotFound, message).into()
+    })
+}
+
+/// Returns the step at which the host is in creating the image, or `None` if it is not creating it.
+async fn active_step(agent: &AgentClient, name: &str) -> Result<Option<DownloadStep>, RequestError> {
+    let snapshot = agent.client.snapshot(&agent.context).await;
+    let downloads = snapshot.map_err(|err| agent.wrap_error(err))?.downloads;
+    let download = downloads.iter().find(|download| download.image == name);
+    Ok(download
+        .map(|download| download.step)
+        .filter(|step| *step != DownloadStep::Failed))
+}
+
+/// Refuses if the host is already creating the image, and is at a step for which `conflicts` holds.
+async fn check_not_in_progress(
+    agent: &AgentClient,
+    name: &str,
+    conflicts: fn(DownloadStep) -> bool,
+) -> Result<(), RequestError> {
+    if !active_step(agent, name).await?.is_some_and(conflicts) {
+        return Ok(());
+    }
+    let message = format!(
+        "{} is already creating image {name}; wait for it, or run `host-runner image cancel {name}`",
+        agent.host_name()
+    );
+    Err(refusal(ErrorCode::NameTaken, message))
+}
+
+async fn save(common: &CommonArgs, args: &ImageSaveArgs) -> Result<(), CommandError> {
+    let agent = AgentClient::connect(common, &args.image.image.target).await?;
+    let located = agent.find_instance(&args.instance).await?;
+    let (agent, image) = (&located.agent, &args.image);
+    let request = |snapshot| DownloadImage {
+        instance: Some(located.instance.id),
+        snapshot,
+        ..DownloadImage::default()
+    };
+    let is_running = located.instance.state == RunState::Running;
+    if args.snapshot.is_some() || !(is_running || args.remove_identity) {
+        let snapshot = (args.snapshot.as_ref()).map(|name| snapshot::find(&located.instance, name));
+        let request = request(snapshot.transpose()?.map(|snapshot| snapshot.id));
+        return Box::pin(download(agent, image, request, Waiter::if_requested(image.wait))).await;
+    }
+    let name = &image.image.name;
+    check_not_in_progress(agent, name, |_| true).await?;
+    let (id, waiter) = (Uuid::now_v7(), Waiter::new(image.wait.timeout));
+    let temporary = TakeSnapshot {
+        name: format!("for-image-{name}"),
+        without_identity: args.remove_identity,
+        memory: false,
+    };
+    let saved = match Box::pin(take_snapshot(&located, id, &temporary, args, &waiter)).await {
+        Ok(()) => {
+            let saved = Box::pin(download(agent, image, request(Some(id)), Some(waiter))).await;
+            // After a timeout, the host still reads the snapshot.
+            if saved.is_err() && !matches!(active_step(agent, name).await, Ok(None)) {
+                print_notice(&format!(
+                    "delete snapshot {} when the image is ready",
+                    temporary.name
+                ));
+                return saved;
+            }
+            saved
+        }
+        // The snapshot must not stay: one that completes after the guest has its identity back contains it.
+        Err(error) => Err(error.into()),
+    };
+    if let Err(error) = snapshot::delete(&located, id).await {
+        print_notice(&format!(
+            "cannot delete snapshot {}: {}",
+            temporary.name,
+            error_chain(&error)
+        ));
+    }
+    saved
+}
+
+/// Takes a snapshot, with the guest's identity stashed meanwhile if the request says so.
+async fn take_snapshot(
+    located: &Located,
+    id: Uuid,
+    request: &TakeSnapshot,
+    args: &ImageSaveArgs,
+    waiter: &Waiter,
+) -> Result<(), RequestError> {
+    if !request.without_identity {
+        return snapshot::take_with_id(located, id, request, waiter)
+            .await
+            .map(drop);
+    }
+    let route = GuestRoute::new(located, args.user.as_deref(), &args.options)?;
+    let stash = IdentityStash::create(route.unattended_ssh()).await?;
+    let taken = snapshot::take_with_id(located, id, request, waiter).await;
+    stash.restore().await?;
+    taken.map(drop)
+}
+
+async fn download(
+    agent: &AgentClient,
+    args: &NewImageArgs,
+    mut request: DownloadImage,
+    waiter: Option<Waiter>,
+) -> Result<(), CommandError> {
+    request.title.clone_from(&args.title);
+    let kind = if request.instance.is_some() {
+        TaskKind::ImageSave
+    } else {
+        TaskKind::ImageDownload
+    };
+    let before = KnownTasks::fetch(agent).await?;
+    let started = (agent.client).download_image(&agent.context, &args.image.name, &request);
+    let state = started.await.map_err(|err| agent.wrap_error(err))?;
+    finish(agent, args, kind, &before, state, waiter).await
+}
+
+/// Sends a file in chunks, and returns the state of the import after the last one.
+async fn upload(
+    agent: &AgentClient,
+    args: &NewImageArgs,
+    path: &Path,
+    digest: Option<String>,
+) -> Result<ImageDownload, CommandError> {
+    let unusable = |reason: &str| file_error("upload", path)(io::Error::other(reason));
+    // Checked before opening, which would block on a FIFO.
+    let metadata = tokio::fs::metadata(path)
+        .await
+        .map_err(file_error("read", path))?;
+    if !metadata.is_file() || metadata.len() == 0 {
+        return Err(unusable("it is empty or not a regular file").into());
+    }
+    let mut file = tokio::fs::File::open(path)
+        .await
+        .map_err(file_error("read", path))?;
+    let mut chunk = UploadChunk {
+        at: 0,
+        total: metadata.len(),
+        digest,
+        title: args.title.clone(),
+    };
+    let (mut progress, label) = (Progress::new(), format!("uploading {}", path.display()));
+    loop {
+        let (length, mut bytes) = (CHUNK_BYTES.min(chunk.total - chunk.at), Vec::new());
+        let read = (&mut file).take(length).read_to_end(&mut bytes).await;
+        if (read.map_err(file_error("read", path))? as u64) < length {
+            return Err(unusable("it was truncated meanwhile").into());
+        }
+        let sent = (agent.client).upload_image_chunk(&agent.context, &args.image.name, &chunk, bytes.into());
+        let state = sent.await.map_err(|err| agent.wrap_error(err))?;
+        chunk.at += length;
+        progress.show(&label, u8::try_from(chunk.at * 100 / chunk.total).ok());
+        if chunk.at == chunk.total {
+            return Ok(state);
+        }
+    }
+}
+
+/// Reports an image that the host has begun to create, and waits for it on request.
+async fn finish(
+    agent: &AgentClient,
+    args: &NewImageArgs,
+    kind: TaskKind,
+    before: &KnownTasks,
+    state: ImageDownload,
+    waiter: Option<Waiter>,
+) -> Result<(), CommandError> {
+    let (name, host) = (&args.image.name, agent.host_name());
+    let Some(waiter) = waiter else {
+        print_notice(&format!(
+            "creating image {name} on {host}; `host-runner task list` shows the progress"
+        ));
+        return if args.output.json {
+            print_json(&OnHost::new(agent, state))
+        } else {
+            Ok(())
+        };
+    };
+    let kinds = [
+        TaskKind::ImageDownload,
+        TaskKind::ImageUpload,
+        TaskKind::ImageSave,
+    ];
+    // The request may have joined a task of another kind. But if such a task had failed, the host has now
+    // cancelled it, which makes it look new.
+    let is_joined = |task: &Task| kinds.contains(&task.kind) && task.state != TaskState::Cancelled;
+    let creates_image = |task: &Task| task.target.name == *name && (task.kind == kind || is_joined(task));
+    waiter.new_task(agent, before, creates_image).await?;
+    print_notice(&format!("image {name} is ready on {host}"));
+    if args.output.json {
+        print_json(&OnHost::new(agent, find(agent, name).await?))?;
+    }
+    Ok(())
+}
+
+fn format_catalogue(catalogue: Vec<CatalogueImage>) -> String {
+    let mut table = Table::new(0, &[Align::Left, Align::Left, Align::Right, Align::Right]);
+    table.row(["NAME", "TITLE", "MEMORY", "DISK"]);
+    for image in catalogue {
+        let (memory, disk) = (image.memory_mib.to_string(), image.disk_mib.to_string());
+        table.row([image.name, image.title, memory, disk]);
+    }
+    table.to_string()
+}

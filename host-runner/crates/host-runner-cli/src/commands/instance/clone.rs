@@ -1,0 +1,81 @@
+//! `instance clone`.
+
+use api::{CloneInstance, Instance, RunState};
+use uuid::Uuid;
+
+use crate::args::{CommonArgs, InstanceCloneArgs};
+use crate::commands::client::{AgentClient, RequestError};
+use crate::commands::instances::Located;
+use crate::commands::output::{OnHost, print_json};
+use crate::commands::wait::Waiter;
+use crate::commands::{CommandError, error_chain, print_notice, snapshot};
+
+pub(super) async fn run(common: &CommonArgs, args: InstanceCloneArgs) -> Result<(), CommandError> {
+    let agent = AgentClient::connect(common, &args.instance.target).await?;
+    let source = agent.find_instance(&args.instance.name).await?;
+    super::check_name_is_free(&agent, &args.new_name).await?;
+    let waiter = Waiter::new(args.limit.timeout);
+    let request = CloneInstance {
+        id: Uuid::now_v7(),
+        name: args.new_name,
+        start: !args.stopped,
+    };
+    let mut clone = if let Some(name) = &args.snapshot {
+        let snapshot = snapshot::find(&source.instance, name)?.id;
+        Box::pin(create(&source, snapshot, &request, &waiter)).await?
+    } else {
+        Box::pin(create_from_current_state(&source, &request, &waiter)).await?
+    };
+    print_notice(&format!("cloned {} to {}", source.name(), clone.name()));
+    if request.start {
+        clone.instance = clone.wait_until_running(&waiter).await?;
+    }
+    if args.output.json {
+        print_json(&OnHost::new(&clone.agent, &clone.instance))?;
+    }
+    Ok(())
+}
+
+/// Hosts clone only snapshots, so this takes one for the time of the cloning.
+async fn create_from_current_state(
+    source: &Located,
+    request: &CloneInstance,
+    waiter: &Waiter,
+) -> Result<Located, RequestError> {
+    let name = format!("for-{}", request.name);
+    let temporary = snapshot::take(source, &name, false, waiter).await?;
+    let clone = create(source, temporary.id, request, waiter).await;
+    // A clone that is still being created after a timeout needs the snapshot.
+    let is_in_use = clone.is_err()
+        && source
+            .agent
+            .client
+            .instance(&source.agent.context, request.id)
+            .await
+            .is_ok();
+    if is_in_use {
+        print_notice(&format!(
+            "delete snapshot {name} when the clone no longer needs it"
+        ));
+    } else if let Err(error) = snapshot::delete(source, temporary.id).await {
+        print_notice(&format!("cannot delete snapshot {name}: {}", error_chain(&error)));
+    }
+    clone
+}
+
+/// Creates the clone and waits until it has its disks.
+async fn create(
+    Located { agent, instance }: &Located,
+    snapshot: Uuid,
+    request: &CloneInstance,
+    waiter: &Waiter,
+) -> Result<Located, RequestError> {
+    let created = (agent.client).clone_instance(&agent.context, instance.id, snapshot, request);
+    let mut clone = Located {
+        instance: created.await.map_err(|err| agent.wrap_error(err))?,
+        agent: agent.clone(),
+    };
+    let has_disks = |current: &Instance| !matches!(current.state, RunState::Creating | RunState::Failed);
+    clone.instance = clone.wait_until(waiter, "get its disks", has_disks).await?;
+    Ok(clone)
+}

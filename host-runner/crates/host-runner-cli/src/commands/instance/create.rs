@@ -1,0 +1,218 @@
+//! `instance create`: builds the spec, chooses a host and creates the instance there.
+
+use api::client::ClientError;
+use api::client::ssh::{SshOptions, default_login};
+use api::{
+    Affinity, AffinityKind, AffinityTarget, CatalogueImage, CloudInitSettings, CreateInstance, DiskSpec,
+    DownloadImage, ErrorCode, HostSnapshot, Image, Instance, InstanceSpec, Mib, VIRTIO_WIN_IMAGE,
+    WindowsSetup,
+};
+use planner::placement::{Policy, PolicyName};
+use uuid::Uuid;
+
+use super::placement::rank_hosts;
+use crate::args::{CommonArgs, InstanceCreateArgs};
+use crate::commands::client::{AgentClient, RequestError};
+use crate::commands::instances::Located;
+use crate::commands::output::{OnHost, print_json};
+use crate::commands::wait::Waiter;
+use crate::commands::{CommandError, print, print_notice, refusal, text_file};
+
+/// Limit for reading a user-data file. The agent enforces a lower one.
+const USER_DATA_BYTES_MAX: u64 = 1 << 20;
+/// Smallest size of a default disk.
+const DEFAULT_DISK_MIN: Mib = Mib(256);
+/// Smallest default memory size for an image that is not in the catalogue.
+const DEFAULT_MEMORY_MIN: Mib = Mib(128);
+
+pub(super) async fn run(common: &CommonArgs, args: InstanceCreateArgs) -> Result<(), CommandError> {
+    let agent = AgentClient::connect(common, &args.target).await?;
+    let (waiter, is_json) = (Waiter::new(args.limit.timeout), args.output.json);
+    let mut created = Box::pin(place_and_create(&agent, args)).await?;
+    if created.agent.host_id() != agent.host_id() {
+        print_notice(&format!(
+            "placed {} on {}",
+            created.name(),
+            created.agent.host_name()
+        ));
+    }
+    if created.instance.wanted_running {
+        created.instance = created.wait_until_running(&waiter).await?;
+    } else {
+        print_notice(&format!("created instance {} (stopped)", created.name()));
+    }
+    let Located { agent, instance } = created;
+    if is_json {
+        return print_json(&OnHost::new(&agent, instance));
+    }
+    if instance.wanted_running && instance.spec.hardware().windows_setup.is_some() {
+        let login = agent.client.console_login(&agent.context, instance.id).await;
+        if let Some(login) = login.map_err(|err| agent.wrap_error(err))? {
+            print(&super::format_login(&login))?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the hosts that new instances may go to: all if the planner chooses, and otherwise only `agent`.
+pub(super) async fn candidate_hosts(
+    agent: &AgentClient,
+    is_planned: bool,
+) -> Result<Vec<(AgentClient, HostSnapshot)>, RequestError> {
+    let fetch = async |host: &AgentClient| host.client.snapshot(&host.context).await;
+    if is_planned {
+        let remedy = "it may have an instance of this name, so choose a host with --on";
+        return agent.on_all_hosts(fetch, remedy).await;
+    }
+    let snapshot = agent.client.snapshot(&agent.context).await;
+    Ok(vec![(
+        agent.clone(),
+        snapshot.map_err(|err| agent.wrap_error(err))?,
+    )])
+}
+
+/// Refuses a name that one of `hosts` uses. Otherwise a repeated command would create a second instance on
+/// another host.
+pub(super) fn check_name_is_unused(
+    hosts: &[(AgentClient, HostSnapshot)],
+    name: &str,
+) -> Result<(), RequestError> {
+    let has_name = |snapshot: &HostSnapshot| snapshot.instances.iter().any(|other| other.spec.name == name);
+    match hosts.iter().find(|(_, snapshot)| has_name(snapshot)) {
+        Some((host, _)) => Err(super::name_taken(name, host)),
+        None => Ok(()),
+    }
+}
+
+async fn place_and_create(agent: &AgentClient, args: InstanceCreateArgs) -> Result<Located, RequestError> {
+    let policy = args.place.map(|choice| Policy::from(PolicyName::from(choice)));
+    let mut hosts = candidate_hosts(agent, policy.is_some()).await?;
+    // A single host has nothing to compete with, and explains a refusal best itself.
+    let policy = policy.filter(|_| hosts.len() > 1 || args.anti_affinity);
+    let request = CreateInstance {
+        generation: 1,
+        start: !args.stopped,
+        spec: Box::pin(build_spec(args, &hosts)).await?,
+    };
+    let id = Uuid::now_v7();
+    if let Some(policy) = policy {
+        check_name_is_unused(&hosts, &request.spec.name)?;
+        let ranking = rank_hosts(&hosts, id, &request.spec, &policy).map_err(RequestError::Failed)?;
+        let rank = |host: &AgentClient| ranking.iter().position(|id| *id == host.host_id());
+        hosts.retain(|(host, _)| rank(host).is_some());
+        hosts.sort_by_key(|(host, _)| rank(host));
+    }
+    let mut error = refusal(ErrorCode::Unreachable, "no host of the pool answers");
+    for (agent, snapshot) in hosts {
+        match Box::pin(create_on(&agent, &snapshot, id, &request)).await {
+            Ok(instance) => return Ok(Located { agent, instance }),
+            // Another client took the capacity. After any other error the instance may exist.
+            Err(err) if is_out_of_room(&err) => error = agent.wrap_error(err),
+            Err(err) => return Err(agent.wrap_error(err)),
+        }
+    }
+    Err(error)
+}
+
+fn is_out_of_room(err: &ClientError) -> bool {
+    matches!(err, ClientError::Refused { error, .. }
+        if matches!(error.code, ErrorCode::InsufficientMemory | ErrorCode::InsufficientDisk))
+}
+
+pub(super) async fn create_on(
+    agent: &AgentClient,
+    snapshot: &HostSnapshot,
+    id: Uuid,
+    request: &CreateInstance,
+) -> Result<Instance, ClientError> {
+    let AgentClient { client, context, .. } = agent;
+    let has_drivers = snapshot.images.iter().any(|image| image.name == VIRTIO_WIN_IMAGE);
+    let needs_drivers = (request.spec.hardware().cd_images()).any(|image| image == VIRTIO_WIN_IMAGE);
+    if needs_drivers && !has_drivers {
+        let download = DownloadImage::default();
+        client
+            .download_image(context, VIRTIO_WIN_IMAGE, &download)
+            .await?;
+        print_notice("downloading the VirtIO driver CD; it is inserted when it has arrived");
+    }
+    client.create(context, id, request).await
+}
+
+/// Builds the first instance's spec from the arguments, with the image's defaults for omitted options.
+pub(super) async fn build_spec(
+    args: InstanceCreateArgs,
+    hosts: &[(AgentClient, HostSnapshot)],
+) -> Result<InstanceSpec, RequestError> {
+    let mut images = hosts.iter().flat_map(|(_, snapshot)| &snapshot.images);
+    let image = images.find(|image| image.name == args.image);
+    let mut catalogue = hosts.iter().flat_map(|(_, snapshot)| &snapshot.catalogue);
+    let catalogue_image = catalogue.find(|image| image.name == args.image);
+    let name = args.names.into_iter().next().unwrap_or_default();
+    let mut spec = if args.windows.is_enabled {
+        let options = args.windows;
+        let setup = options.unattended.map(|user| WindowsSetup {
+            user,
+            locale: options.locale.unwrap_or_else(|| "en-US".to_owned()),
+            edition: options.edition,
+        });
+        let drivers = (!options.no_drivers).then_some(VIRTIO_WIN_IMAGE);
+        api::windows_spec(&name, &args.image, drivers, setup)
+    } else {
+        let mut spec = InstanceSpec::new(name, args.image, 1, default_memory(image, catalogue_image));
+        spec.disks = vec![DiskSpec::new(default_disk_size(image, catalogue_image))];
+        spec
+    };
+    spec.vcpus = spec.vcpus.max(args.vcpus);
+    spec.memory_mib = args.memory.unwrap_or(spec.memory_mib);
+    if !args.disks.is_empty() {
+        let disks = args.disks.into_iter().filter(|size| *size > Mib::ZERO);
+        spec.disks = disks.map(DiskSpec::new).collect();
+    }
+    for disk in &mut spec.disks {
+        disk.storage.clone_from(&args.storage);
+    }
+    spec.ports.clear();
+    for port in &args.ports {
+        port.forwards_in(&mut spec).push(port.to_spec(args.open));
+    }
+    spec.engine = args.hypervisor.into();
+    if let Some(name) = args.group.clone().filter(|_| args.anti_affinity) {
+        spec.placement.affinities.push(Affinity {
+            kind: AffinityKind::Apart,
+            target: AffinityTarget::Group { name },
+            hard: true,
+        });
+    }
+    spec.placement.group = args.group;
+    let user_data = match &args.user_data {
+        Some(path) => Some(text_file::read(path, USER_DATA_BYTES_MAX)?),
+        None => None,
+    };
+    // Catalogue images have cloud-init. Others get a login only if the options imply that they have it too.
+    if catalogue_image.is_some() || args.user.is_some() || user_data.is_some() {
+        let options = SshOptions::from_environment();
+        let home = options.home.clone().unwrap_or_default();
+        let login = default_login(&home, &options).await?;
+        spec.first_boot = Some(CloudInitSettings {
+            user: args.user.unwrap_or(login.user),
+            user_data,
+            ..login
+        });
+    }
+    Ok(spec)
+}
+
+fn default_memory(image: Option<&Image>, catalogue_image: Option<&CatalogueImage>) -> Mib {
+    match (catalogue_image, image) {
+        (Some(catalogue_image), _) => catalogue_image.memory_mib,
+        (None, Some(image)) => image.memory_min_mib.max(DEFAULT_MEMORY_MIN),
+        (None, None) => DEFAULT_MEMORY_MIN,
+    }
+}
+
+fn default_disk_size(image: Option<&Image>, catalogue_image: Option<&CatalogueImage>) -> Mib {
+    let minimum = image.map_or(Mib::ZERO, |image| image.disk_min_mib);
+    let size = catalogue_image.map_or(minimum, |catalogue_image| catalogue_image.disk_mib.max(minimum));
+    // Always create a disk: without one, data does not persist and cannot be backed up.
+    size.max(DEFAULT_DISK_MIN)
+}

@@ -1,0 +1,54 @@
+//! `instance migrate` and `instance cancel-migration`.
+
+use api::{Instance, MigrateInstance, RunState, Task, TaskKind};
+
+use crate::args::{CommonArgs, InstanceArgs, InstanceMigrateArgs};
+use crate::commands::instances::Located;
+use crate::commands::wait::{KnownTasks, Waiter};
+use crate::commands::{CommandError, print_notice};
+
+pub(super) async fn start(common: &CommonArgs, args: InstanceMigrateArgs) -> Result<(), CommandError> {
+    let Located { agent, instance } = super::locate(common, &args.instance).await?;
+    let destination = agent.find_host(&args.to)?;
+    let (name, host) = (instance.spec.name.clone(), destination.host_name().to_owned());
+    if destination.host_id() == agent.host_id() {
+        print_notice(&format!("instance {name} is already on {host}"));
+        return Ok(());
+    }
+    let before = KnownTasks::fetch(&agent).await?;
+    let request = MigrateInstance {
+        machine: destination.host_id(),
+    };
+    let started = (agent.client).migrate_instance(&agent.context, instance.id, &request);
+    started.await.map_err(|err| agent.wrap_error(err))?;
+    let Some(waiter) = Waiter::if_requested(args.wait) else {
+        print_notice(&format!(
+            "migrating {name} to {host}; `host-runner task list` shows the progress"
+        ));
+        return Ok(());
+    };
+    let is_migration =
+        |task: &Task| task.kind == TaskKind::Migration && task.target.instance == Some(instance.id);
+    waiter.new_task(&agent, &before, is_migration).await?;
+    // The next command must find the instance on its new host only.
+    let departed = Located { agent, instance };
+    departed.wait_until_gone(&waiter).await?;
+    let (agent, instance) = (destination, departed.instance);
+    let is_settled = |current: &Instance| !current.wanted_running || current.state == RunState::Running;
+    let arrived = Located { agent, instance };
+    arrived.wait_until(&waiter, "start", is_settled).await?;
+    print_notice(&format!("migrated {name} to {host}"));
+    Ok(())
+}
+
+pub(super) async fn cancel(common: &CommonArgs, args: &InstanceArgs) -> Result<(), CommandError> {
+    let Located { agent, instance } = super::locate(common, args).await?;
+    let cancelled = agent.client.cancel_migration(&agent.context, instance.id).await;
+    cancelled.map_err(|err| agent.wrap_error(err))?;
+    print_notice(&format!(
+        "instance {} stays on {}",
+        instance.spec.name,
+        agent.host_name()
+    ));
+    Ok(())
+}

@@ -1,0 +1,329 @@
+//! `instance`: dispatches its subcommands, and implements listing and the lifecycle verbs.
+
+mod batch;
+mod clone;
+mod console;
+mod create;
+mod history;
+mod migrate;
+mod placement;
+mod ports;
+mod settings;
+mod show;
+mod ssh;
+mod state;
+
+use std::io::IsTerminal as _;
+use std::process::ExitCode;
+
+use api::{BootProgress, ConsoleLogin, ErrorCode, Instance, RunState, StopInstance};
+use uuid::Uuid;
+
+pub(super) use self::ssh::GuestRoute;
+use super::client::{AgentClient, RequestError};
+use super::formatting::{sanitize, wire_name};
+use super::instances::Located;
+use super::lookup::find_by_name_or_id;
+use super::output::{OnHost, confirm, print_json};
+use super::table::{Align, Table};
+use super::wait::Waiter;
+use super::{CommandError, print, print_notice, refusal};
+use crate::args::{
+    AwaitedState, CommonArgs, ConfirmArgs, InstanceArgs, InstanceCommand, InstanceListArgs,
+    InstanceNamesArgs, InstanceStopArgs, TargetArgs,
+};
+
+/// Runs an `instance` subcommand.
+pub async fn run(common: &CommonArgs, command: InstanceCommand) -> Result<ExitCode, CommandError> {
+    match command {
+        InstanceCommand::Export(args) => return Box::pin(super::export::run(common, args)).await,
+        InstanceCommand::List(args) => Box::pin(list(common, args)).await?,
+        InstanceCommand::Show { instance, output } => {
+            let located = locate(common, &instance).await?;
+            if output.json {
+                print_json(&OnHost::new(&located.agent, &located.instance))?;
+            } else {
+                print(&show::format_details(&located))?;
+            }
+        }
+        InstanceCommand::History { instance, output } => {
+            Box::pin(history::run(&locate(common, &instance).await?, output.json)).await?;
+        }
+        InstanceCommand::Create(args) if args.count.is_some() || args.names.len() > 1 => {
+            Box::pin(batch::run(common, *args)).await?;
+        }
+        InstanceCommand::Create(args) => Box::pin(create::run(common, *args)).await?,
+        InstanceCommand::Start { instances, limit } => {
+            Box::pin(start(common, &instances, &Waiter::new(limit.timeout))).await?;
+        }
+        InstanceCommand::Stop(args) => Box::pin(stop(common, &args)).await?,
+        InstanceCommand::Restart(args) => Box::pin(restart(common, &args)).await?,
+        InstanceCommand::Wait {
+            instance,
+            until,
+            limit,
+        } => {
+            let located = locate(common, &instance).await?;
+            Box::pin(wait(&located, until, &Waiter::new(limit.timeout))).await?;
+        }
+        InstanceCommand::Console(args) => Box::pin(console::run(common, args)).await?,
+        InstanceCommand::ConsoleLogin { instance, output } => {
+            Box::pin(print_login(&locate(common, &instance).await?, output.json)).await?;
+        }
+        InstanceCommand::Ssh(args) => Box::pin(ssh::run(common, args)).await?,
+        InstanceCommand::Scp(args) => Box::pin(ssh::copy(common, args)).await?,
+        InstanceCommand::Edit(args) => Box::pin(settings::edit(common, *args)).await?,
+        InstanceCommand::Rename(args) => Box::pin(settings::rename(common, args)).await?,
+        InstanceCommand::Port { command } => Box::pin(ports::run(common, command)).await?,
+        InstanceCommand::Migrate(args) => Box::pin(migrate::start(common, args)).await?,
+        InstanceCommand::CancelMigration(args) => Box::pin(migrate::cancel(common, &args)).await?,
+        InstanceCommand::Clone(args) => Box::pin(clone::run(common, args)).await?,
+        InstanceCommand::Reinstall {
+            instance,
+            confirmation,
+            limit,
+        } => {
+            let located = locate_strict(common, &instance.target, &instance.name).await?;
+            Box::pin(reinstall(located, confirmation, &Waiter::new(limit.timeout))).await?;
+        }
+        InstanceCommand::Delete { instances, wait } => {
+            Box::pin(delete(common, &instances, Waiter::if_requested(wait))).await?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Connects, and finds the instance on whichever host has it.
+pub(super) async fn locate(common: &CommonArgs, args: &InstanceArgs) -> Result<Located, CommandError> {
+    let agent = Box::pin(AgentClient::connect(common, &args.target)).await?;
+    Ok(Box::pin(agent.find_instance(&args.name)).await?)
+}
+
+/// Like [`locate`], for a command that destroys data.
+pub(super) async fn locate_strict(
+    common: &CommonArgs,
+    target: &TargetArgs,
+    name: &str,
+) -> Result<Located, CommandError> {
+    let agent = Box::pin(AgentClient::connect(common, target)).await?;
+    Ok(Box::pin(agent.find_instance_strict(name)).await?)
+}
+
+/// Refuses a name that another host uses. A host keeps names unique only among its own instances.
+async fn check_name_is_free(agent: &AgentClient, name: &str) -> Result<(), RequestError> {
+    let fetch = async |host: &AgentClient| host.client.instances(&host.context).await;
+    let remedy = "it may have an instance of that name, so limit the command to one host with --on";
+    for (host, instances) in agent.on_all_hosts(fetch, remedy).await? {
+        if instances.iter().any(|other| other.spec.name == name) {
+            return Err(name_taken(name, &host));
+        }
+    }
+    Ok(())
+}
+
+/// Lists the instances of one host, ordered by name.
+async fn own_instances(agent: &AgentClient) -> Result<Vec<Located>, RequestError> {
+    let instances = agent.client.instances(&agent.context).await;
+    let mut instances = instances.map_err(|err| agent.wrap_error(err))?;
+    instances.sort_by(|left, right| left.spec.name.cmp(&right.spec.name));
+    let located = instances.into_iter().map(|instance| Located {
+        agent: agent.clone(),
+        instance,
+    });
+    Ok(located.collect())
+}
+
+/// Resolves names for the lifecycle verbs, which were released for a single host. A name that the connected
+/// host has therefore means its instance, whatever the peers have and whether or not they respond.
+async fn find_nearest(
+    agent: &AgentClient,
+    names: &[String],
+    is_destructive: bool,
+) -> Result<Vec<Located>, RequestError> {
+    let own = own_instances(agent).await?;
+    let mut found = Vec::new();
+    for name in names {
+        let candidates = own
+            .iter()
+            .map(|located| (located.instance.id, located.name(), located));
+        found.push(
+            match find_by_name_or_id("instance", "on this host", candidates, name) {
+                Ok(located) => located.clone(),
+                Err(_) if is_destructive => Box::pin(agent.find_instance_strict(name)).await?,
+                Err(_) => Box::pin(agent.find_instance(name)).await?,
+            },
+        );
+    }
+    Ok(found)
+}
+
+fn name_taken(name: &str, host: &AgentClient) -> RequestError {
+    let message = format!("an instance named {name} already exists on {}", host.host_name());
+    refusal(ErrorCode::NameTaken, message)
+}
+
+async fn list(common: &CommonArgs, args: InstanceListArgs) -> Result<(), CommandError> {
+    let agent = AgentClient::connect(common, &args.target).await?;
+    let instances = if args.all_hosts {
+        agent.all_instances().await?
+    } else {
+        own_instances(&agent).await?
+    };
+    let has_peers = !args.all_hosts && !agent.is_pinned() && agent.hosts().len() > 1;
+    if has_peers && std::io::stdout().is_terminal() {
+        let host = agent.host_name();
+        print_notice(&format!("showing only {host}; --all-hosts lists the whole pool"));
+    }
+    if args.json {
+        let items = (instances.iter()).map(|found| OnHost::new(&found.agent, &found.instance));
+        return print_json(&items.collect::<Vec<_>>());
+    }
+    if instances.is_empty() {
+        return Ok(print(
+            "no instances; create one with `host-runner instance create`",
+        )?);
+    }
+    let mut columns = [Align::Left; 7];
+    columns[3..5].fill(Align::Right);
+    let mut table = Table::new(0, &columns);
+    table.row(["NAME", "STATE", "IMAGE", "VCPUS", "MEMORY", "HOST", "ADDRESSES"]);
+    for Located { agent, instance } in &instances {
+        let spec = &instance.spec;
+        table.row([
+            spec.name.clone(),
+            wire_name(instance.state),
+            spec.image.clone(),
+            spec.vcpus.to_string(),
+            spec.memory_mib.to_string(),
+            agent.host_name().to_owned(),
+            show::format_addresses(instance),
+        ]);
+    }
+    Ok(print(&table.to_string())?)
+}
+
+async fn start(common: &CommonArgs, args: &InstanceNamesArgs, waiter: &Waiter) -> Result<(), CommandError> {
+    let agent = AgentClient::connect(common, &args.target).await?;
+    for located in find_nearest(&agent, &args.names, false).await? {
+        let Located { agent, instance } = &located;
+        let started = agent.client.start(&agent.context, instance.id).await;
+        started.map_err(|err| agent.wrap_error(err))?;
+        located.wait_until_running(waiter).await?;
+    }
+    Ok(())
+}
+
+/// Returns the instances to stop and the request for it. Forcing an instance off loses its unsaved data, so it
+/// counts as destructive.
+async fn prepare_stop(
+    common: &CommonArgs,
+    args: &InstanceStopArgs,
+) -> Result<(Vec<Located>, StopInstance), CommandError> {
+    let agent = AgentClient::connect(common, &args.target).await?;
+    let request = if args.force {
+        StopInstance::force()
+    } else {
+        StopInstance::graceful()
+    };
+    Ok((find_nearest(&agent, &args.names, args.force).await?, request))
+}
+
+async fn stop(common: &CommonArgs, args: &InstanceStopArgs) -> Result<(), CommandError> {
+    let (instances, request) = prepare_stop(common, args).await?;
+    let waiter = Waiter::new(args.limit.timeout);
+    for located in instances {
+        let Located { agent, instance } = &located;
+        let stopped = agent.client.stop(&agent.context, instance.id, &request).await;
+        stopped.map_err(|err| agent.wrap_error(err))?;
+        match located.wait_until_stopped(&waiter).await {
+            Ok(_) => {}
+            // A service deletes a member as soon as it has stopped.
+            Err(RequestError::Agent { err, .. }) if err.to_api().code == ErrorCode::InstanceNotFound => {}
+            Err(error) => return Err(error.into()),
+        }
+        print_notice(&format!("stopped instance {}", located.name()));
+    }
+    Ok(())
+}
+
+async fn restart(common: &CommonArgs, args: &InstanceStopArgs) -> Result<(), CommandError> {
+    let (instances, request) = prepare_stop(common, args).await?;
+    let waiter = Waiter::new(args.limit.timeout);
+    for located in instances {
+        let Located { agent, instance } = &located;
+        let restarted = agent.client.restart(&agent.context, instance.id, &request).await;
+        restarted.map_err(|err| agent.wrap_error(err))?;
+        let has_restarted =
+            |current: &Instance| current.started_at.is_some() && current.started_at != instance.started_at;
+        located.wait_until(&waiter, "restart", has_restarted).await?;
+        located.wait_until_running(&waiter).await?;
+    }
+    Ok(())
+}
+
+async fn wait(located: &Located, until: AwaitedState, waiter: &Waiter) -> Result<Instance, RequestError> {
+    match until {
+        AwaitedState::Ready => {
+            let is_ready = |current: &Instance| {
+                current.state == RunState::Running && current.progress == Some(BootProgress::Ready)
+            };
+            located.wait_until(waiter, "boot", is_ready).await
+        }
+        AwaitedState::Running => located.wait_until_running(waiter).await,
+        AwaitedState::Stopped => located.wait_until_stopped(waiter).await,
+    }
+}
+
+async fn print_login(Located { agent, instance }: &Located, is_json: bool) -> Result<(), CommandError> {
+    let login = agent.client.console_login(&agent.context, instance.id).await;
+    let Some(login) = login.map_err(|err| agent.wrap_error(err))? else {
+        let name = &instance.spec.name;
+        let message =
+            format!("{name} has no console password: its image has its own users, or it has not started yet");
+        return Err(refusal(ErrorCode::WrongState, message).into());
+    };
+    if is_json {
+        return print_json(&login);
+    }
+    Ok(print(&format_login(&login))?)
+}
+
+fn format_login(login: &ConsoleLogin) -> String {
+    sanitize(&format!("user: {}\npassword: {}", login.user, login.password))
+}
+
+async fn reinstall(
+    mut located: Located,
+    confirmation: ConfirmArgs,
+    waiter: &Waiter,
+) -> Result<(), RequestError> {
+    confirm(
+        confirmation,
+        &format!("replace {} with a fresh instance", located.name()),
+    )?;
+    let agent = &located.agent;
+    let replaced = (agent.client).reinstall(&agent.context, located.instance.id, Uuid::now_v7());
+    let replacement = replaced.await.map_err(|err| agent.wrap_error(err))?;
+    // Until the old instance is gone, its name is ambiguous.
+    located.wait_until_gone(waiter).await?;
+    located.instance = replacement;
+    located.wait_until_running(waiter).await.map(drop)
+}
+
+async fn delete(
+    common: &CommonArgs,
+    args: &InstanceNamesArgs,
+    waiter: Option<Waiter>,
+) -> Result<(), CommandError> {
+    let agent = AgentClient::connect(common, &args.target).await?;
+    for located in find_nearest(&agent, &args.names, true).await? {
+        let Located { agent, instance } = &located;
+        let deleted = agent.client.delete(&agent.context, instance.id).await;
+        deleted.map_err(|err| agent.wrap_error(err))?;
+        if let Some(waiter) = &waiter {
+            located.wait_until_gone(waiter).await?;
+        }
+        print_notice(&format!("deleted instance {}", located.name()));
+    }
+    Ok(())
+}

@@ -1,0 +1,103 @@
+//! `instance port`: lists, adds and removes an instance's port forwards.
+
+use api::{ErrorCode, Instance, InstanceSpec};
+
+use super::settings::update;
+use crate::args::{CommonArgs, PortCommand};
+use crate::commands::output::print_json;
+use crate::commands::table::{Align, Table};
+use crate::commands::{CommandError, print, print_notice, refusal};
+
+pub(super) async fn run(common: &CommonArgs, command: PortCommand) -> Result<(), CommandError> {
+    match command {
+        PortCommand::List { instance, output } => {
+            let ports = port_rows(&super::locate(common, &instance).await?.instance);
+            if output.json {
+                return print_json(&ports);
+            }
+            print(&format_ports(&ports))?;
+        }
+        PortCommand::Add { instance, port, open } => {
+            let located = super::locate(common, &instance).await?;
+            let change = |spec: &mut InstanceSpec| {
+                let forwards = port.forwards_in(spec);
+                match forwards.iter_mut().find(|other| other.guest == port.guest) {
+                    Some(existing) => *existing = port.to_spec(open),
+                    None => forwards.push(port.to_spec(open)),
+                }
+                Ok(())
+            };
+            Box::pin(update(&located, None, change)).await?;
+            print_notice(&format!("forwarded port {} of {}", port.guest, located.name()));
+        }
+        PortCommand::Remove { instance, port } => {
+            let located = super::locate(common, &instance).await?;
+            let change = |spec: &mut InstanceSpec| {
+                let forwards = port.forwards_in(spec);
+                let Some(index) = forwards.iter().position(|other| other.guest == port.guest) else {
+                    let message = format!("guest port {} of {} is not forwarded", port.guest, located.name());
+                    return Err(refusal(ErrorCode::OutOfRange, message));
+                };
+                forwards.remove(index);
+                Ok(())
+            };
+            Box::pin(update(&located, None, change)).await?;
+            print_notice(&format!(
+                "removed the forward of port {} of {}",
+                port.guest,
+                located.name()
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// A configured port forward, with the ports that it has while the instance runs.
+#[derive(Debug, serde::Serialize)]
+struct PortRow {
+    protocol: &'static str,
+    guest: u16,
+    host: Option<u16>,
+    open: bool,
+    pool: Option<u16>,
+}
+
+fn port_rows(instance: &Instance) -> Vec<PortRow> {
+    let protocols = [
+        ("tcp", instance.spec.ports.as_slice(), &instance.ports),
+        ("udp", instance.spec.udp_ports(), &instance.udp_ports),
+    ];
+    let mut rows = Vec::new();
+    for (protocol, configured, active) in protocols {
+        for port in configured {
+            let active = active.iter().find(|active| active.guest == port.guest);
+            rows.push(PortRow {
+                protocol,
+                guest: port.guest,
+                host: active.map(|active| active.host).or(port.host),
+                open: port.open,
+                pool: active.and_then(|active| active.pool),
+            });
+        }
+    }
+    rows
+}
+
+fn format_ports(ports: &[PortRow]) -> String {
+    if ports.is_empty() {
+        return "no port forwards; create one with `host-runner instance port add`".to_owned();
+    }
+    let number = |port: Option<u16>| port.map_or_else(|| "-".to_owned(), |port| port.to_string());
+    let mut table = Table::new(0, &[Align::Left; 4]);
+    table.row(["GUEST", "HOST", "VIRTUAL IP", "ACCESS"]);
+    for port in ports {
+        let access = if port.open { "network" } else { "127.0.0.1" };
+        table.row([
+            format!("{}/{}", port.guest, port.protocol),
+            number(port.host),
+            number(port.pool),
+            access.to_owned(),
+        ]);
+    }
+    table.to_string()
+}

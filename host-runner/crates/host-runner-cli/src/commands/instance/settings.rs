@@ -1,0 +1,173 @@
+//! `instance edit` and `instance rename`: change the spec of an existing instance.
+
+use api::client::ClientError;
+use api::{CreateInstance, DiskSpec, ErrorCode, Instance, InstanceSpec, RunState, StopInstance};
+
+use crate::args::{CommonArgs, InstanceEditArgs, InstanceRenameArgs, InstanceSettings, RestartArgs};
+use crate::commands::client::{AgentClient, RequestError};
+use crate::commands::instances::Located;
+use crate::commands::output::{OnHost, print_json};
+use crate::commands::wait::Waiter;
+use crate::commands::{CommandError, print_notice, refusal, text_file};
+
+/// Limit for reading a file of public keys. The agent enforces a lower one.
+const KEYS_BYTES_MAX: u64 = 1 << 20;
+
+pub(super) async fn edit(common: &CommonArgs, args: InstanceEditArgs) -> Result<(), CommandError> {
+    let keys = args.settings.ssh_keys.as_deref();
+    let keys = keys
+        .map(|path| text_file::read(path, KEYS_BYTES_MAX))
+        .transpose()?;
+    let located = super::locate(common, &args.instance).await?;
+    let change = |spec: &mut InstanceSpec| apply_settings(spec, &args.settings, keys.as_deref());
+    let updated = Box::pin(update(&located, Some(&args.restart), change)).await?;
+    print_notice(&format!("updated instance {}", located.name()));
+    if updated.state == RunState::Running && !updated.takes_disks && !args.settings.add_disk.is_empty() {
+        print_notice("the guest sees a new disk after its next start");
+    }
+    if args.output.json {
+        print_json(&OnHost::new(&located.agent, updated))?;
+    }
+    Ok(())
+}
+
+pub(super) async fn rename(common: &CommonArgs, args: InstanceRenameArgs) -> Result<(), CommandError> {
+    let located = super::locate(common, &args.instance).await?;
+    if located.name() != args.new_name {
+        super::check_name_is_free(&located.agent, &args.new_name).await?;
+    }
+    let change = |spec: &mut InstanceSpec| {
+        spec.name.clone_from(&args.new_name);
+        Ok(())
+    };
+    Box::pin(update(&located, Some(&args.restart), change)).await?;
+    print_notice(&format!(
+        "renamed instance {} to {}",
+        located.name(),
+        args.new_name
+    ));
+    Ok(())
+}
+
+/// Changes the instance's spec. The host decides whether a running guest can take the change; if it cannot,
+/// `restart` decides whether to shut the guest down for it.
+pub(super) async fn update(
+    located: &Located,
+    restart: Option<&RestartArgs>,
+    change: impl Fn(&mut InstanceSpec) -> Result<(), RequestError>,
+) -> Result<Instance, RequestError> {
+    let Located { agent, instance } = located;
+    let AgentClient { client, context, .. } = agent;
+    let request_for = |current: &Instance, start| {
+        let (mut spec, generation) = (current.spec.clone(), current.generation.saturating_add(1));
+        change(&mut spec).map(|()| CreateInstance {
+            generation,
+            spec,
+            start,
+        })
+    };
+    let request = request_for(instance, false)?;
+    if request.spec == instance.spec {
+        return Ok(instance.clone());
+    }
+    let restart = match (client.create(context, instance.id, &request).await, restart) {
+        (Err(err), Some(restart)) if instance.wanted_running && needs_shutdown(&err) => restart,
+        (result, _) => return result.map_err(|err| agent.wrap_error(err)),
+    };
+    if !restart.restart {
+        let name = located.name();
+        let message =
+            format!("{name} cannot take this change while it runs; stop it first, or add --restart");
+        return Err(refusal(ErrorCode::WrongState, message));
+    }
+    let waiter = Waiter::new(restart.limit.timeout);
+    let stopping = client.stop(context, instance.id, &StopInstance::graceful()).await;
+    stopping.map_err(|err| agent.wrap_error(err))?;
+    let stop_and_update = async {
+        // Stopping applies pending hardware changes, which the update must not revert.
+        let request = request_for(&located.wait_until_stopped(&waiter).await?, true)?;
+        let updated = client.create(context, instance.id, &request).await;
+        updated.map_err(|err| agent.wrap_error(err))
+    };
+    if let Err(error) = Box::pin(stop_and_update).await {
+        // The instance was in use, so it runs again with its former settings.
+        if let Err(err) = client.start(context, instance.id).await {
+            print_notice(&format!("cannot start {} again: {err}", located.name()));
+        }
+        return Err(error);
+    }
+    located.wait_until_running(&waiter).await
+}
+
+fn needs_shutdown(err: &ClientError) -> bool {
+    matches!(err, ClientError::Refused { error, .. }
+        if error.code == ErrorCode::WrongState && error.details.get("action") == Some(&"change".into()))
+}
+
+/// Applies the options to a spec. `keys` is the content of the `--ssh-keys` file.
+fn apply_settings(
+    spec: &mut InstanceSpec,
+    settings: &InstanceSettings,
+    keys: Option<&str>,
+) -> Result<(), RequestError> {
+    let unless_empty = |text: &str| Some(text.trim().to_owned()).filter(|text| !text.is_empty());
+    spec.vcpus = settings.vcpus.unwrap_or(spec.vcpus);
+    spec.memory_mib = settings.memory.unwrap_or(spec.memory_mib);
+    spec.engine = settings.hypervisor.map_or(spec.engine, Into::into);
+    spec.autostart.priority = settings.start_priority.unwrap_or(spec.autostart.priority);
+    spec.autostart.delay_s = settings.start_delay.unwrap_or(spec.autostart.delay_s);
+    if let Some(group) = &settings.group {
+        spec.placement.group = unless_empty(group);
+    }
+    if let Some(note) = &settings.note {
+        spec.note = unless_empty(note);
+    }
+    for grown in &settings.grow_disk {
+        let Some(disk) = spec.disks.get_mut(grown.index) else {
+            let message = format!("{} has no disk {}; disks count from 0", spec.name, grown.index);
+            return Err(refusal(ErrorCode::OutOfRange, message));
+        };
+        disk.size_mib = grown.size;
+    }
+    spec.disks.extend(settings.add_disk.iter().map(|size| DiskSpec {
+        storage: settings.storage.clone(),
+        ..DiskSpec::new(*size)
+    }));
+    if let Some(keys) = keys {
+        let Some(cloud_init) = &mut spec.first_boot else {
+            let message = format!(
+                "{} has no cloud-init user whose keys could be replaced",
+                spec.name
+            );
+            return Err(refusal(ErrorCode::MalformedRequest, message));
+        };
+        let keys = keys.lines().filter_map(unless_empty);
+        cloud_init.ssh_keys = keys.filter(|line| !line.starts_with('#')).collect();
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use api::{CloudInitSettings, Mib};
+
+    use super::*;
+
+    #[test]
+    fn key_file_replaces_keys_without_comments_and_blank_lines() {
+        let mut spec = InstanceSpec::new("web-1", "debian-13", 1, Mib(512));
+        let (settings, file) = (
+            InstanceSettings::default(),
+            "# Ada\r\nssh-ed25519 AAAA ada\r\n\r\n",
+        );
+        assert!(apply_settings(&mut spec, &settings, Some(file)).is_err());
+        spec.first_boot = Some(CloudInitSettings {
+            user: "ada".to_owned(),
+            ssh_keys: vec!["ssh-rsa BBBB old".to_owned()],
+            time_zone: None,
+            user_data: None,
+        });
+        apply_settings(&mut spec, &settings, Some(file)).unwrap();
+        assert_eq!(spec.first_boot.unwrap().ssh_keys, ["ssh-ed25519 AAAA ada"]);
+    }
+}

@@ -1,0 +1,89 @@
+//! `instance show`, and the wording of an instance's addresses.
+
+use api::{Instance, PortForward};
+
+use crate::commands::formatting::wire_name;
+use crate::commands::instances::Located;
+use crate::commands::table::{Align, Table};
+
+/// Lists an instance's IPv4 addresses and active port forwards on one line.
+pub(super) fn format_addresses(instance: &Instance) -> String {
+    let addresses = instance.address.iter().chain(&instance.lan_address);
+    let addresses = addresses.map(ToString::to_string);
+    let tcp_ports = instance.ports.iter().map(format_port);
+    let udp_ports = instance.udp_ports.iter().map(|port| format_port(port) + "/udp");
+    addresses
+        .chain(tcp_ports)
+        .chain(udp_ports)
+        .collect::<Vec<_>>()
+        .join(", ")
+}
+
+fn format_port(port: &PortForward) -> String {
+    let bind_address = if port.open { "*" } else { "127.0.0.1" };
+    let pool = port
+        .pool
+        .map(|port| format!(" and pool:{port}"))
+        .unwrap_or_default();
+    format!("{bind_address}:{}{pool} → {}", port.host, port.guest)
+}
+
+/// Lists an instance's settings and state, leaving out what it does not have.
+pub(super) fn format_details(Located { agent, instance }: &Located) -> String {
+    let spec = &instance.spec;
+    let mut table = Table::new(0, &[Align::Left; 2]);
+    let mut row = |label: &str, value: String| {
+        if !value.is_empty() {
+            table.row([label.to_owned(), value]);
+        }
+    };
+    row("NAME", spec.name.clone());
+    row("ID", instance.id.to_string());
+    row("HOST", agent.host_name().to_owned());
+    row("STATE", wire_name(instance.state));
+    row("BOOT", instance.progress.map(wire_name).unwrap_or_default());
+    if let Some(failure) = &instance.failure {
+        row("ERROR", failure.message.clone());
+    }
+    row("IMAGE", spec.image.clone());
+    if let Some(hypervisor) = &instance.engine {
+        let mode = if hypervisor.accelerated { "KVM" } else { "emulated" };
+        row("HYPERVISOR", format!("{} ({mode})", wire_name(hypervisor.kind)));
+    }
+    row("VCPUS", spec.vcpus.to_string());
+    row("MEMORY", spec.memory_mib.to_string());
+    for (index, disk) in spec.disks.iter().enumerate() {
+        let storage = disk.storage.as_ref().map(|name| format!(" on {name}"));
+        let value = format!("{}{}", disk.size_mib, storage.unwrap_or_default());
+        row(&format!("DISK {index}"), value);
+    }
+    row("ADDRESSES", format_addresses(instance));
+    row("GROUP", spec.placement.group.clone().unwrap_or_default());
+    row("NOTE", spec.note.clone().unwrap_or_default());
+    for snapshot in &instance.snapshots {
+        row("SNAPSHOT", snapshot.name.clone());
+    }
+    if let Some(replication) = &instance.copy {
+        let protection = if replication.is_guarded {
+            ", HA-protected"
+        } else {
+            ""
+        };
+        let host = agent.name_of(replication.machine);
+        row("REPLICATION", format!("to {host}{protection}"));
+    }
+    if let Some(migration) = &instance.moving {
+        let problem = migration.problem.as_ref();
+        let problem = problem.map(|problem| format!(": {}", problem.message));
+        let host = agent.name_of(migration.machine);
+        row("MIGRATION", format!("to {host}{}", problem.unwrap_or_default()));
+    }
+    if let Some(failover) = &instance.recovered {
+        let (host, at, taken_at) = (agent.name_of(failover.from), failover.at.0, failover.copied_at.0);
+        let value = format!("from {host} at {at:.0}, with the replica of {taken_at:.0}");
+        row("LAST FAILOVER", value);
+    }
+    row("ORPHAN OF", instance.left_of.clone().unwrap_or_default());
+    row("CREATED", format!("{:.0}", instance.created_at.0));
+    table.to_string()
+}

@@ -1,0 +1,296 @@
+//! Implementations of the `host-runner` subcommands, with their shared logging setup and error reporting.
+
+mod backup;
+mod backup_files;
+mod backup_job;
+mod backup_restore;
+mod backup_retention;
+mod backup_target;
+mod client;
+mod connect;
+mod device;
+mod doctor;
+mod executions;
+mod exit;
+mod export;
+mod firewall;
+mod folder;
+mod formatting;
+mod guests;
+mod ha;
+mod hardware;
+mod host;
+mod hosts;
+mod image;
+mod image_store;
+mod import;
+mod incident;
+mod instance;
+mod instances;
+mod kubeconfig;
+mod lesson;
+mod lookup;
+mod manual;
+mod metrics;
+mod output;
+mod plan;
+mod pool;
+mod pool_config;
+mod pool_move;
+mod progress;
+mod prometheus;
+mod receive;
+mod recovery_key;
+mod recycle_bin;
+mod replica;
+mod replication;
+mod restore_test;
+mod save;
+mod service;
+mod service_change;
+mod simulate;
+mod snapshot;
+mod snapshot_schedule;
+mod stack;
+mod storage;
+mod table;
+mod task;
+mod text_file;
+mod token;
+mod update;
+mod ups;
+mod user;
+mod wait;
+
+use std::error::Error;
+use std::fmt::Write as _;
+use std::process::ExitCode;
+
+use futures::future::LocalBoxFuture;
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
+
+use crate::args::{Cli, Command, CommonArgs, GuestsCommand, LogFormat, ServeArgs};
+use crate::compute::fencing::guard::{self, GuardArgs};
+use crate::compute::fencing::watchdog::{self, WatchdogArgs};
+use crate::compute::startup::{AgentConfig, AgentError};
+use crate::hypervisor::passthrough::FolderError;
+use crate::images::ImageError;
+use crate::sys::fs::FileError;
+use crate::sys::log_buffer::LogBufferLayer;
+use crate::sys::paths::PathError;
+
+pub use self::plan::{PlanCommandError, PlanInputError};
+pub use self::pool::DumpError;
+pub use self::simulate::SimulateError;
+pub use client::RequestError;
+pub use connect::ConnectError;
+pub use guests::GuestsError;
+pub use import::ImportCommandError;
+pub use lookup::LookupError;
+pub use text_file::TextFileError;
+
+/// Errors that fail a command. They are printed to stderr with their chain of causes.
+#[derive(Debug, thiserror::Error)]
+pub enum CommandError {
+    #[error(transparent)]
+    Agent(#[from] AgentError),
+    #[error(transparent)]
+    Connect(#[from] ConnectError),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Guests(#[from] GuestsError),
+    #[error(transparent)]
+    Path(#[from] PathError),
+    #[error(transparent)]
+    Dump(#[from] DumpError),
+    #[error(transparent)]
+    Plan(#[from] PlanCommandError),
+    #[error(transparent)]
+    Simulate(#[from] SimulateError),
+    #[error(transparent)]
+    TextFile(#[from] TextFileError),
+    #[error("the host has no storage named {name}; see `host-runner storage list`")]
+    NoSuchStorage { name: String },
+    #[error(transparent)]
+    Image(#[from] ImageError),
+    #[error(transparent)]
+    Import(#[from] ImportCommandError),
+    #[error(transparent)]
+    Folder(#[from] FolderError),
+    #[error("only root can manage shared folders; run this command with sudo")]
+    FoldersNeedRoot,
+    #[error("cannot serialize the output as JSON")]
+    Json(#[from] serde_json::Error),
+    #[error(transparent)]
+    File(#[from] FileError),
+    #[error("cannot write to stdout")]
+    Output(#[from] std::io::Error),
+}
+
+/// The agent's entry points. The caller passes them in, so that a change to the agent does not rebuild this crate.
+#[derive(Debug, Clone, Copy)]
+pub struct Agent {
+    pub run: fn(AgentConfig) -> LocalBoxFuture<'static, Result<(), AgentError>>,
+    pub openapi_document: fn() -> serde_json::Result<String>,
+}
+
+/// Runs the selected command and reports any error on stderr.
+pub fn run_with(cli: Cli, agent: Agent) -> LocalBoxFuture<'static, ExitCode> {
+    // The code of an `async fn` is generated in the crate that polls it. Boxing keeps it in this one.
+    Box::pin(dispatch(cli, agent))
+}
+
+async fn dispatch(cli: Cli, agent: Agent) -> ExitCode {
+    let manages_guests = matches!(cli.command, Command::Serve(_) | Command::Guests { .. });
+    init_logging(cli.common.log_format, manages_guests);
+    let result = match cli.command {
+        Command::Serve(options) => serve(&cli.common, options, agent).await,
+        Command::Connect => connect::run(&cli.common).await,
+        Command::Receive(args) => Box::pin(receive::run(&cli.common, args)).await,
+        Command::PoolMove { command } => Box::pin(pool_move::run(&cli.common, command)).await,
+        Command::Guard(guard_args) => Ok(run_guard(&guard_args)),
+        Command::Watchdog(watchdog_args) => run_watchdog(&cli.common, &watchdog_args).await,
+        Command::Doctor(options) => doctor::run(&cli.common, &options).await,
+        Command::Instance { command } => Box::pin(instance::run(&cli.common, command)).await,
+        Command::Hardware { command } => Box::pin(hardware::run(&cli.common, command)).await,
+        Command::Snapshot { command } => Box::pin(snapshot::run(&cli.common, command)).await,
+        Command::Replication { command } => Box::pin(replication::run(&cli.common, command)).await,
+        Command::Replica { command } => Box::pin(replica::run(&cli.common, command)).await,
+        Command::RecycleBin { command } => Box::pin(recycle_bin::run(&cli.common, command)).await,
+        Command::Backup { command } => Box::pin(backup::run(&cli.common, command)).await,
+        Command::Import { command } => Box::pin(import::run(&cli.common, command)).await,
+        Command::Firewall { command } => Box::pin(firewall::run(&cli.common, command)).await,
+        Command::Metrics(args) => Box::pin(metrics::run(&cli.common, args)).await,
+        Command::Prometheus { command } => Box::pin(prometheus::run(&cli.common, command)).await,
+        Command::Service { command } => Box::pin(service::run(&cli.common, command)).await,
+        Command::SnapshotSchedule { command } => Box::pin(snapshot_schedule::run(&cli.common, command)).await,
+        Command::Stack { command } => Box::pin(stack::run(&cli.common, command)).await,
+        Command::Storage { command } => Box::pin(storage::run(&cli.common, command)).await,
+        Command::Incident { command } => Box::pin(incident::run(&cli.common, command)).await,
+        Command::Task { command } => Box::pin(task::run(&cli.common, command)).await,
+        Command::Device { command } => Box::pin(device::run(&cli.common, command)).await,
+        Command::Folder { command } => folder::run(&cli.common, command),
+        Command::Update { command } => Box::pin(update::run(&cli.common, command)).await,
+        Command::Ups { command } => Box::pin(ups::run(&cli.common, command)).await,
+        Command::User { command } => Box::pin(user::run(&cli.common, command)).await,
+        Command::Token { command } => token::run(&cli.common, command).await,
+        Command::Guests {
+            command: GuestsCommand::Stop(shutdown),
+        } => guests::stop(&cli.common, shutdown).await,
+        Command::Image { command } => Box::pin(image::run(&cli.common, command)).await,
+        Command::Openapi => openapi(agent),
+        Command::Completions { shell } => manual::completions(shell),
+        Command::Man { dir } => manual::man(&dir),
+        Command::Host { command } => Box::pin(host::run(&cli.common, command)).await,
+        Command::Ha { command } => Box::pin(ha::run(&cli.common, command)).await,
+        Command::Pool { command } => Box::pin(pool::run(&cli.common, command)).await,
+        Command::Plan { command } => plan::run(&cli.common, &command).await,
+        Command::Simulate(args) => simulate::run(&args),
+        Command::Lesson { command } => lesson::run(&command),
+    };
+    match result {
+        Ok(code) => code,
+        Err(error) => {
+            print_notice(&error_chain(&error));
+            // Opt-in, because existing scripts expect 1 for every failure.
+            if cli.common.detailed_exit_status {
+                exit::ExitStatus::from_error(&error).into()
+            } else {
+                ExitCode::FAILURE
+            }
+        }
+    }
+}
+
+/// Runs the fencing guard of one guest until that guest exits.
+pub fn run_guard(args: &GuardArgs) -> ExitCode {
+    guard::run(args)
+}
+
+async fn run_watchdog(common: &CommonArgs, args: &WatchdogArgs) -> Result<ExitCode, CommandError> {
+    Ok(watchdog::run(args, &common.paths()?).await?)
+}
+
+/// Prints a status message to stderr, leaving stdout for the command's output.
+fn print_notice(message: &str) {
+    eprintln!("host-runner: {}", formatting::sanitize(message));
+}
+
+/// Returns the error of a command that refuses a request itself. The code selects the exit status.
+fn refusal(code: api::ErrorCode, message: impl Into<String>) -> RequestError {
+    RequestError::Failed(api::ApiError::new(code, message))
+}
+
+/// Formats an error and all of its causes on one line.
+fn error_chain(error: &dyn Error) -> String {
+    let mut text = error.to_string();
+    let mut cause = error.source();
+    while let Some(next) = cause {
+        // Writing to a String cannot fail.
+        let _ = write!(text, ": {next}");
+        cause = next.source();
+    }
+    text
+}
+
+fn init_logging(format: LogFormat, manages_guests: bool) {
+    let default = if manages_guests { "info" } else { "warn" };
+    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(default));
+    let builder = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(std::io::stderr);
+    match format {
+        LogFormat::Human => builder
+            .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()))
+            .finish()
+            .with(LogBufferLayer)
+            .init(),
+        LogFormat::Json => builder
+            .json()
+            .flatten_event(true)
+            .finish()
+            .with(LogBufferLayer)
+            .init(),
+    }
+}
+
+async fn serve(common: &CommonArgs, options: ServeArgs, agent: Agent) -> Result<ExitCode, CommandError> {
+    let paths = common.paths()?;
+    (agent.run)(AgentConfig {
+        wants_pool_network: options.network.wants_pool_network(&paths),
+        allowed_interfaces: options.allowed_interfaces,
+        paths,
+        memory_cap: options.offer_memory_mib,
+        disk_cap: options.offer_disk_mib,
+        shutdown_deadline: options.shutdown.deadline(),
+        watchdog: options.watchdog,
+    })
+    .await?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn openapi(agent: Agent) -> Result<ExitCode, CommandError> {
+    print(&(agent.openapi_document)()?)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Writes `text` to stdout with a trailing newline. A broken pipe is not an error.
+fn print(text: &str) -> std::io::Result<()> {
+    match write_stdout(text) {
+        Err(err) if err.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
+        result => result,
+    }
+}
+
+fn write_stdout(text: &str) -> std::io::Result<()> {
+    use std::io::Write as _;
+    let mut out = std::io::stdout().lock();
+    out.write_all(text.as_bytes())?;
+    if !text.ends_with('\n') {
+        out.write_all(b"\n")?;
+    }
+    out.flush()
+}

@@ -1,0 +1,272 @@
+//! `pool gateway`: ingress gateways and their ports.
+//!
+//! The pool's hosts do not gossip gateways and never contact a gateway's agent, so these commands deliver each
+//! change to every host, and to the gateway over SSH.
+
+use std::num::NonZeroU16;
+
+use api::client::ClientError;
+use api::{ApiError, ClusterConfig, ErrorCode, IngressGateway, IngressPort, IngressStatus};
+use uuid::Uuid;
+
+use crate::args::{CommonArgs, ConfirmArgs, GatewayArgs, GatewayCommand, PoolQueryArgs, SshAddress};
+use crate::commands::client::{AgentClient, RequestError};
+use crate::commands::hosts::require_all;
+use crate::commands::lookup::find_by_name_or_id;
+use crate::commands::output::{confirm, print_json};
+use crate::commands::pool_config::WIREGUARD_RETRY;
+use crate::commands::table::{Align, Table};
+use crate::commands::{CommandError, print, print_notice};
+
+pub(super) async fn run(common: &CommonArgs, command: GatewayCommand) -> Result<(), CommandError> {
+    match command {
+        GatewayCommand::List(args) => list(common, &args).await?,
+        GatewayCommand::Enable {
+            gateway,
+            name,
+            endpoints,
+        } => {
+            let (agent, gateway) = connect(common, &gateway).await?;
+            enable(&agent, &gateway, name, endpoints).await?;
+        }
+        GatewayCommand::Disable {
+            target,
+            gateway,
+            confirm,
+        } => {
+            let agent = AgentClient::connect(common, &target).await?.entry_host();
+            disable(&agent, &gateway, confirm).await?;
+        }
+        GatewayCommand::Expose {
+            gateway,
+            port,
+            instance,
+            guest_port,
+            service,
+        } => {
+            let (agent, gateway) = connect(common, &gateway).await?;
+            let (leads_to, guest) = if let Some(name) = instance {
+                // The wrong instance must not be opened to the Internet.
+                let found = agent.find_instance_strict(&name).await?;
+                (found.instance.id, guest_port.unwrap_or(port).get())
+            } else {
+                find_service(&agent, &service.unwrap_or_default()).await?
+            };
+            let forward = IngressPort {
+                port: port.get(),
+                leads_to,
+                guest,
+            };
+            set_port(&agent.entry_host(), &gateway, port, Some(forward)).await?;
+            print_notice(&format!("exposed port {port}"));
+        }
+        GatewayCommand::Unexpose { gateway, port } => {
+            let (agent, gateway) = connect(common, &gateway).await?;
+            set_port(&agent.entry_host(), &gateway, port, None).await?;
+            print_notice(&format!("port {port} is closed"));
+        }
+    }
+    Ok(())
+}
+
+/// Returns clients for the pool and for the gateway.
+async fn connect(
+    common: &CommonArgs,
+    args: &GatewayArgs,
+) -> Result<(AgentClient, AgentClient), CommandError> {
+    let agent = AgentClient::connect(common, &args.target).await?;
+    Ok((agent, AgentClient::over_ssh(&args.address).await?))
+}
+
+async fn enable(
+    agent: &AgentClient,
+    gateway: &AgentClient,
+    name: Option<String>,
+    endpoints: Vec<String>,
+) -> Result<(), RequestError> {
+    let (agent, info) = (agent.entry_host(), gateway.entry_info());
+    let mut pool = agent.fetch_pool().await?;
+    if pool
+        .member(agent.host_id())
+        .is_none_or(|member| member.link.is_none())
+    {
+        return Err(refusal(
+            "the gateway's traffic needs the cluster network; run `host-runner pool network join`",
+        ));
+    }
+    let previous = pool.doors.iter().find(|entry| entry.machine == info.id).cloned();
+    let enabled = previous.as_ref().filter(|entry| !entry.closed);
+    let hosts = match enabled {
+        _ if !endpoints.is_empty() => endpoints,
+        Some(enabled) => enabled.hosts.clone(),
+        None => {
+            let address = gateway.entry_address();
+            info.gateway_endpoints(address.and_then(|address| SshAddress::shareable_endpoint(&address.host)))
+        }
+    };
+    if hosts.is_empty() {
+        return Err(refusal("the gateway has no known public address; add --endpoint"));
+    }
+    let status = configure(gateway, &pool).await?;
+    // Members trust each other, so a gateway must not be one.
+    if let Some(mut member) = pool.member(info.id).cloned() {
+        (member.generation, member.left) = (member.generation.saturating_add(1), true);
+        pool = pool.with_member(member);
+    }
+    let name = name
+        .or_else(|| Some(enabled?.name.clone()))
+        .unwrap_or_else(|| info.hostname.clone());
+    let entry = IngressGateway {
+        machine: info.id,
+        generation: previous
+            .as_ref()
+            .map_or(1, |entry| entry.generation.saturating_add(1)),
+        closed: false,
+        number: pool.gateway_number(info.id).unwrap_or_default(),
+        name: name.clone(),
+        key: status.key,
+        port: status.port,
+        hosts,
+        ports: enabled.map(|entry| entry.ports.clone()).unwrap_or_default(),
+    };
+    distribute(&agent, &pool.with_gateway(entry)).await?;
+    print_notice(&format!("enabled ingress gateway {name}"));
+    Ok(())
+}
+
+async fn disable(
+    agent: &AgentClient,
+    address: &SshAddress,
+    confirmation: ConfirmArgs,
+) -> Result<(), RequestError> {
+    let (id, gateway) = if let Ok(id) = address.host.parse::<Uuid>() {
+        (id, None)
+    } else {
+        let gateway = AgentClient::over_ssh(address).await?;
+        (gateway.host_id(), Some(gateway))
+    };
+    let pool = agent.fetch_pool().await?;
+    // A disabled entry is accepted, so that an interrupted command can be repeated.
+    let mut entry = next_entry(pool.doors.iter(), id)?;
+    let name = entry.name.clone();
+    confirm(
+        confirmation,
+        &format!("disable ingress gateway {name} and close its ports"),
+    )?;
+    (entry.closed, entry.ports) = (true, Vec::new());
+    let distributed = distribute(agent, &pool.with_gateway(entry)).await;
+    if let Some(gateway) = gateway {
+        let disabled = gateway.client.disable_ingress_gateway(&gateway.context).await;
+        disabled.map_err(|err| gateway.wrap_error(err))?;
+    }
+    distributed?;
+    print_notice(&format!("disabled ingress gateway {name}"));
+    Ok(())
+}
+
+/// Replaces or removes the forward of one port.
+async fn set_port(
+    agent: &AgentClient,
+    gateway: &AgentClient,
+    port: NonZeroU16,
+    forward: Option<IngressPort>,
+) -> Result<(), RequestError> {
+    let pool = agent.fetch_pool().await?;
+    let mut entry = next_entry(pool.enabled_gateways(), gateway.host_id())?;
+    entry.ports.retain(|other| other.port != port.get());
+    entry.ports.extend(forward);
+    let pool = agent.push_pool(pool.with_gateway(entry)).await?;
+    let distributed = distribute(agent, &pool).await;
+    configure(gateway, &pool).await?;
+    distributed
+}
+
+/// Returns the next generation of a gateway's entry.
+fn next_entry<'a>(
+    mut entries: impl Iterator<Item = &'a IngressGateway>,
+    id: Uuid,
+) -> Result<IngressGateway, RequestError> {
+    let Some(entry) = entries.find(|entry| entry.machine == id) else {
+        let message = "that host is not an ingress gateway of this pool; see `host-runner pool gateway list`";
+        return Err(RequestError::Failed(ApiError::new(
+            ErrorCode::MachineNotFound,
+            message,
+        )));
+    };
+    Ok(IngressGateway {
+        generation: entry.generation.saturating_add(1),
+        ..entry.clone()
+    })
+}
+
+async fn distribute(agent: &AgentClient, pool: &ClusterConfig) -> Result<(), RequestError> {
+    let pushed = agent.try_each_host(async |host| host.client.join_pool(&host.context, pool.clone()).await);
+    require_all(pushed.await?)
+}
+
+/// Sends the gateway the little that it needs to know of the pool.
+async fn configure(gateway: &AgentClient, pool: &ClusterConfig) -> Result<IngressStatus, RequestError> {
+    let config = pool.ingress_config(gateway.host_id());
+    let config = config.ok_or_else(|| refusal("the pool has no address left for a gateway"))?;
+    let send = || gateway.client.enable_ingress_gateway(&gateway.context, &config);
+    let status = WIREGUARD_RETRY.run(send, ClientError::is_timeout).await;
+    status.map_err(|err| gateway.wrap_error(err))
+}
+
+/// Returns the ID and the port of a service.
+async fn find_service(agent: &AgentClient, name: &str) -> Result<(Uuid, u16), RequestError> {
+    let services = agent.client.services(&agent.context).await;
+    let services = services.map_err(|err| agent.wrap_error(err))?;
+    let candidates = services.iter().filter(|service| !service.ended);
+    let candidates = candidates.map(|service| (service.id, service.spec.name.as_str(), service));
+    let service = find_by_name_or_id("service", "in this pool", candidates, name)?;
+    let port = service
+        .spec
+        .port
+        .ok_or_else(|| refusal("the service has no port"))?;
+    Ok((service.id, port))
+}
+
+async fn list(common: &CommonArgs, args: &PoolQueryArgs) -> Result<(), CommandError> {
+    let agent = AgentClient::connect(common, &args.target).await?;
+    let pool = agent.fetch_pool().await?;
+    let gateways: Vec<&IngressGateway> = pool.enabled_gateways().collect();
+    if args.output.json {
+        return print_json(&gateways);
+    }
+    if gateways.is_empty() {
+        return Ok(print(
+            "no ingress gateways; add one with `host-runner pool gateway enable`",
+        )?);
+    }
+    let services = agent.client.services(&agent.context).await;
+    let services = services.map_err(|err| agent.wrap_error(err))?.into_iter();
+    let instances = agent.entry_host().all_instances().await?.into_iter();
+    let names: std::collections::BTreeMap<Uuid, String> = (services
+        .map(|service| (service.id, service.spec.name)))
+    .chain(instances.map(|found| (found.instance.id, found.instance.spec.name)))
+    .collect();
+    let mut table = Table::new(0, &[Align::Left; 4]);
+    table.row(["NAME", "ID", "ENDPOINTS", "PORTS"]);
+    for gateway in gateways {
+        let ports = gateway.ports.iter().map(|port| {
+            let target = names
+                .get(&port.leads_to)
+                .cloned()
+                .unwrap_or_else(|| port.leads_to.to_string());
+            format!("{} → {target}:{}", port.port, port.guest)
+        });
+        let ports = ports.collect::<Vec<_>>().join(", ");
+        table.row([
+            gateway.name.clone(),
+            gateway.machine.to_string(),
+            gateway.hosts.join(", "),
+            ports,
+        ]);
+    }
+    Ok(print(&table.to_string())?)
+}
+
+fn refusal(message: &str) -> RequestError {
+    RequestError::Failed(ApiError::new(ErrorCode::WrongState, message))
+}

@@ -1,0 +1,30 @@
+//! `pool`: the settings and the inventory of the pool.
+
+mod agents;
+mod dump;
+mod gateway;
+mod history;
+mod notifications;
+mod schema;
+mod settings;
+
+use std::process::ExitCode;
+
+pub use self::dump::DumpError;
+use super::{CommandError, executions};
+use crate::args::{CommonArgs, PoolCommand};
+
+/// Runs a `pool` subcommand.
+pub async fn run(common: &CommonArgs, command: PoolCommand) -> Result<ExitCode, CommandError> {
+    match command {
+        PoolCommand::Status(args) => Box::pin(settings::status(common, &args)).await?,
+        PoolCommand::Set(args) => Box::pin(settings::set(common, args)).await?,
+        PoolCommand::Network { command } => Box::pin(settings::network(common, command)).await?,
+        PoolCommand::Gateway { command } => Box::pin(gateway::run(common, command)).await?,
+        PoolCommand::Notifications { command } => Box::pin(notifications::run(common, command)).await?,
+        PoolCommand::Plans { command } => Box::pin(executions::run(common, command)).await?,
+        PoolCommand::Dump(options) => return dump::dump(common, &options).await,
+        PoolCommand::Schema => return dump::print_schema(),
+    }
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,174 @@
+//! `replication`: enables, disables and shows the replication of instances.
+
+use std::process::ExitCode;
+
+use api::{ErrorCode, Instance, InstanceReplication, ReplicationConfig, SyncState, TaskKind, TaskState};
+
+use super::client::{AgentClient, RequestError};
+use super::formatting::wire_name;
+use super::instances::Located;
+use super::output::{OnHost, confirm, print_json};
+use super::table::{Align, Table};
+use super::wait::Waiter;
+use super::{CommandError, instance, print, print_notice, refusal};
+use crate::args::{CommonArgs, ReplicationCommand, ReplicationEnableArgs};
+
+/// Runs a `replication` subcommand.
+pub async fn run(common: &CommonArgs, command: ReplicationCommand) -> Result<ExitCode, CommandError> {
+    match command {
+        ReplicationCommand::Enable(args) => Box::pin(enable(common, args)).await?,
+        ReplicationCommand::Disable {
+            instance: args,
+            confirmation,
+        } => {
+            let located = instance::locate_strict(common, &args.target, &args.name).await?;
+            let (agent, name) = (&located.agent, located.name());
+            if located.instance.copy.is_some() {
+                confirm(
+                    confirmation,
+                    &format!("stop replicating {name} and delete its replica"),
+                )?;
+                let disabled = (agent.client).disable_replication(&agent.context, located.instance.id);
+                disabled.await.map_err(|err| agent.wrap_error(err))?;
+            }
+            print_notice(&format!("replication of {name} is disabled"));
+        }
+        ReplicationCommand::Status { target, output } => {
+            let mut instances = AgentClient::connect(common, &target)
+                .await?
+                .all_instances()
+                .await?;
+            instances.retain(|located| located.instance.copy.is_some());
+            if output.json {
+                let rows = instances.iter().map(|row| OnHost::new(&row.agent, &row.instance));
+                print_json(&rows.collect::<Vec<_>>())?;
+            } else {
+                print(&format_table(&instances))?;
+            }
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn enable(common: &CommonArgs, args: ReplicationEnableArgs) -> Result<(), CommandError> {
+    let located = instance::locate(common, &args.instance).await?;
+    let agent = &located.agent;
+    let destination = agent.find_host(&args.to)?;
+    let config = ReplicationConfig {
+        machine: destination.host_id(),
+        every_minutes: if args.sync { 0 } else { args.every_minutes },
+        failover: args.failover,
+    };
+    let enabled = (agent.client).enable_replication(&agent.context, located.instance.id, &config);
+    let mut current = enabled.await.map_err(|err| agent.wrap_error(err))?;
+    let (name, host) = (located.name(), destination.host_name());
+    print_notice(&format!("replicating {name} to {host}"));
+    if let Some(previous) = &located.instance.copy {
+        if previous.failover && !args.failover {
+            print_notice(&format!(
+                "warning: HA no longer protects {name}; add --failover to keep it"
+            ));
+        }
+        if previous.is_synchronous() && !args.sync {
+            print_notice("warning: replication is no longer synchronous; add --sync to keep it");
+        }
+    }
+    if let Some(waiter) = Waiter::if_requested(args.wait) {
+        current = Box::pin(wait_until_protected(&located, &waiter)).await?;
+        let protection = if args.failover { ", and HA protects it" } else { "" };
+        print_notice(&format!("{host} has a complete replica of {name}{protection}"));
+    }
+    if args.output.json {
+        print_json(&OnHost::new(agent, current))?;
+    }
+    Ok(())
+}
+
+/// What a wait for the first replica has found.
+enum ReplicaState {
+    Transferring(uuid::Uuid),
+    Protected(Box<Instance>),
+}
+
+/// Follows the transfer, if there is one: a request that changes nothing starts no task.
+async fn wait_until_protected(located: &Located, waiter: &Waiter) -> Result<Instance, RequestError> {
+    let (agent, name) = (&located.agent, located.name());
+    let poll = async || {
+        let tasks = agent.client.tasks(&agent.context).await;
+        let transfer = (tasks.map_err(|err| agent.wrap_error(err))?.into_iter()).find(|task| {
+            (task.kind, task.state) == (TaskKind::Replication, TaskState::Running)
+                && task.target.instance == Some(located.instance.id)
+        });
+        if let Some(task) = transfer {
+            return Ok(Some(ReplicaState::Transferring(task.id)));
+        }
+        let current = located.fetch().await?;
+        let Some(replication) = &current.copy else {
+            let message = format!("replication of {name} was disabled meanwhile");
+            return Err(refusal(ErrorCode::Cancelled, message));
+        };
+        if let Some(problem) = &replication.problem {
+            return Err(RequestError::Failed(problem.clone()));
+        }
+        let is_done = is_protected(replication, current.wanted_running);
+        Ok(is_done.then(|| ReplicaState::Protected(Box::new(current))))
+    };
+    loop {
+        match waiter.until(&format!("the replica of {name}"), &poll).await? {
+            ReplicaState::Transferring(task) => drop(waiter.task(agent, task).await?),
+            ReplicaState::Protected(instance) => return Ok(*instance),
+        }
+    }
+}
+
+/// Returns whether the replica gives all the protection that was requested. HA and synchronous replication
+/// apply only to a running instance.
+fn is_protected(replication: &InstanceReplication, is_running: bool) -> bool {
+    let is_guarded = replication.is_guarded || !replication.failover;
+    let is_in_sync = replication.sync == Some(SyncState::InSync) || !replication.is_synchronous();
+    replication.taken_at.is_some() && (!is_running || (is_guarded && is_in_sync))
+}
+
+fn format_table(instances: &[Located]) -> String {
+    if instances.is_empty() {
+        return "no replicated instances; add one with `host-runner replication enable`".to_owned();
+    }
+    let mut table = Table::new(0, &[Align::Left; 7]);
+    table.row([
+        "INSTANCE",
+        "HOST",
+        "REPLICA ON",
+        "SCHEDULE",
+        "TAKEN",
+        "HA",
+        "STATE",
+    ]);
+    for Located { agent, instance } in instances {
+        let Some(replication) = &instance.copy else {
+            continue;
+        };
+        let protection = match (replication.failover, replication.is_guarded) {
+            (false, _) => "off",
+            (true, false) => "pending",
+            (true, true) => "protected",
+        };
+        table.row([
+            instance.spec.name.clone(),
+            agent.host_name().to_owned(),
+            agent.name_of(replication.machine),
+            match replication.every_minutes {
+                0 => "synchronous".to_owned(),
+                minutes => format!("every {minutes} min"),
+            },
+            (replication.taken_at).map_or_else(|| "-".to_owned(), |at| format!("{:.0}", at.0)),
+            protection.to_owned(),
+            match (&replication.problem, replication.percent, replication.sync) {
+                (Some(problem), ..) => problem.message.clone(),
+                (None, Some(percent), _) => format!("transferring {percent} %"),
+                (None, None, Some(sync)) => wire_name(sync),
+                (None, None, None) => "idle".to_owned(),
+            },
+        ]);
+    }
+    table.to_string()
+}

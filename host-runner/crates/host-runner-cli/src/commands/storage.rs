@@ -1,0 +1,174 @@
+//! `storage`: lists, adds and removes the storages of a host.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use api::{
+    AddStorage, AttachCeph, CephHealthStatus, MountShare, ReplaceCephKey, ShareProtocol, Storage, StorageKind,
+};
+
+use super::client::AgentClient;
+use super::table::{Align, Table};
+use super::{CommandError, TextFileError, print_notice, text_file};
+use crate::args::{CommonArgs, ShareArgs, StorageAddCommand, StorageCommand};
+
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// Runs a `storage` subcommand.
+pub async fn run(common: &CommonArgs, command: StorageCommand) -> Result<ExitCode, CommandError> {
+    match command {
+        StorageCommand::List(args) => {
+            let agent = AgentClient::connect(common, &args.target).await?;
+            let storages = agent.client.storages(&agent.context).await;
+            let storages = storages.map_err(|err| agent.wrap_error(err))?;
+            if args.output.json {
+                super::output::print_json(&storages)?;
+            } else {
+                super::print(&format_table(&storages))?;
+            }
+        }
+        StorageCommand::Add { command } => {
+            print_notice(&format!("added storage {}", add(common, command).await?.name));
+        }
+        StorageCommand::ReplaceKey { storage, keyring } => {
+            let body = ReplaceCephKey { key: read(&keyring)? };
+            let agent = AgentClient::connect(common, &storage.target).await?;
+            let request = agent
+                .client
+                .replace_ceph_key(&agent.context, &storage.name, &body);
+            request.await.map_err(|err| agent.wrap_error(err))?;
+            print_notice(&format!("replaced the key of storage {}", storage.name));
+        }
+        StorageCommand::Remove(storage) => {
+            let agent = AgentClient::connect(common, &storage.target).await?;
+            // The agent accepts the removal of an unknown storage, which would hide a typing error.
+            let known = agent.client.storages(&agent.context).await;
+            let known = known.map_err(|err| agent.wrap_error(err))?;
+            if !known.iter().any(|candidate| candidate.name == storage.name) {
+                return Err(CommandError::NoSuchStorage { name: storage.name });
+            }
+            let request = agent.client.remove_storage(&agent.context, &storage.name);
+            request.await.map_err(|err| agent.wrap_error(err))?;
+            print_notice(&format!(
+                "removed storage {}; its data is unchanged",
+                storage.name
+            ));
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn add(common: &CommonArgs, command: StorageAddCommand) -> Result<Storage, CommandError> {
+    match command {
+        StorageAddCommand::Folder { storage, path } => {
+            let agent = AgentClient::connect(common, &storage.target).await?;
+            let body = AddStorage {
+                path,
+                name: storage.name,
+            };
+            let added = agent.client.add_storage(&agent.context, &body).await;
+            Ok(added.map_err(|err| agent.wrap_error(err))?)
+        }
+        StorageAddCommand::Nfs(share) => mount(common, ShareProtocol::Nfs, share, None, None).await,
+        StorageAddCommand::Smb {
+            share,
+            user,
+            password_file,
+        } => {
+            let password = password_file.as_deref().map(read).transpose()?;
+            let password = password.map(|text| text.trim_end_matches(['\r', '\n']).to_owned());
+            mount(common, ShareProtocol::Smb, share, user, password).await
+        }
+        StorageAddCommand::Ceph(args) => {
+            let body = AttachCeph {
+                name: args.storage.name,
+                monitors: args.monitors,
+                pool: args.pool,
+                user: args.user,
+                // This field takes a keyring as well as a bare key.
+                key: Some(read(&args.keyring)?),
+                config: args.conf.as_deref().map(read).transpose()?,
+                keyring: None,
+            };
+            let agent = AgentClient::connect(common, &args.storage.target).await?;
+            let added = agent.client.attach_ceph(&agent.context, &body).await;
+            Ok(added.map_err(|err| agent.wrap_error(err))?)
+        }
+    }
+}
+
+async fn mount(
+    common: &CommonArgs,
+    protocol: ShareProtocol,
+    args: ShareArgs,
+    user: Option<String>,
+    password: Option<String>,
+) -> Result<Storage, CommandError> {
+    let agent = AgentClient::connect(common, &args.storage.target).await?;
+    let body = MountShare {
+        name: args.storage.name,
+        protocol,
+        server: args.server,
+        share: args.share,
+        version: args.protocol_version,
+        user,
+        password,
+    };
+    let added = agent.client.mount_share(&agent.context, &body).await;
+    Ok(added.map_err(|err| agent.wrap_error(err))?)
+}
+
+fn read(path: &Path) -> Result<String, TextFileError> {
+    text_file::read(path, FILE_BYTES_MAX)
+}
+
+fn format_table(storages: &[Storage]) -> String {
+    if storages.is_empty() {
+        return "no storages besides the local disk; add one with `host-runner storage add`".to_owned();
+    }
+    let alignments = [
+        Align::Left,
+        Align::Left,
+        Align::Left,
+        Align::Right,
+        Align::Right,
+        Align::Left,
+    ];
+    let mut table = Table::new(0, &alignments);
+    table.row(["NAME", "TYPE", "LOCATION", "SIZE", "FREE", "STATUS"]);
+    for storage in storages {
+        let kind = match storage.kind {
+            StorageKind::Directory => "folder",
+            StorageKind::Nfs => "nfs",
+            StorageKind::Smb => "smb",
+            StorageKind::Ceph => "ceph",
+            StorageKind::Unknown => "unknown",
+        };
+        table.row([
+            storage.name.clone(),
+            kind.to_owned(),
+            storage.source.clone().unwrap_or_else(|| storage.path.clone()),
+            storage.total_mib.to_string(),
+            storage.available_mib.to_string(),
+            format_status(storage),
+        ]);
+    }
+    table.to_string()
+}
+
+fn format_status(storage: &Storage) -> String {
+    if let Some(problem) = &storage.problem {
+        return format!("unavailable: {problem}");
+    }
+    let health = storage.ceph.as_ref().and_then(|ceph| ceph.health.as_ref());
+    let Some(health) = health.filter(|health| health.status != CephHealthStatus::Ok) else {
+        return "online".to_owned();
+    };
+    let severity = if health.status == CephHealthStatus::Error {
+        "error"
+    } else {
+        "warning"
+    };
+    let checks: Vec<&str> = health.checks.iter().map(|check| check.summary.as_str()).collect();
+    format!("{severity}: {}", checks.join("; "))
+}

@@ -1,0 +1,163 @@
+//! `user`: lists, adds, changes and removes the pool's users, and replaces their secrets.
+
+use std::fmt::Display;
+use std::process::ExitCode;
+
+use api::{SavedUser, SetUsers, User, UserRole, UserSpec, UserStatus};
+
+use super::client::{AgentClient, RequestError};
+use super::lookup::find_by_name_or_id;
+use super::table::{Align, Table};
+use super::{CommandError, print_notice};
+use crate::args::{CommonArgs, RoleChoice, UserCommand, UserSettingsArgs};
+
+/// Runs a `user` subcommand.
+pub async fn run(common: &CommonArgs, command: UserCommand) -> Result<ExitCode, CommandError> {
+    let target = match &command {
+        UserCommand::List(args) => &args.target,
+        UserCommand::Add(args) | UserCommand::Set(args) => &args.target,
+        UserCommand::Remove(args) | UserCommand::Secret(args) => &args.target,
+    };
+    let agent = AgentClient::connect(common, target).await?;
+    match command {
+        UserCommand::List(args) => {
+            let users = agent.users().await?;
+            if args.json {
+                super::print(&serde_json::to_string_pretty(&users)?)?;
+            } else if users.is_empty() {
+                super::print("no users; add one with `host-runner user add NAME`")?;
+            } else {
+                super::print(&format_table(&users))?;
+            }
+        }
+        UserCommand::Add(args) => {
+            let spec = with_settings(UserSpec::new(&args.name, UserRole::Owner), args);
+            for saved in agent.save_user(spec, false).await? {
+                let User { spec, group, .. } = &saved.user;
+                print_notice(&format!(
+                    "added user {}, who owns the instances of group {group}",
+                    spec.name
+                ));
+                print_secret(&saved)?;
+            }
+        }
+        UserCommand::Set(args) => {
+            let spec = with_settings(agent.find_user(&args.name).await?.spec, args);
+            for saved in agent.save_user(spec, true).await? {
+                print_notice(&format!("changed user {}", saved.user.spec.name));
+            }
+        }
+        UserCommand::Remove(args) => {
+            let user = agent.find_user(&args.name).await?;
+            let removed = agent.client.remove_user(&agent.context, user.id).await;
+            removed.map_err(|err| agent.wrap_error(err))?;
+            print_notice(&format!(
+                "removed user {}; the instances of group {} stay",
+                user.spec.name, user.group
+            ));
+        }
+        UserCommand::Secret(args) => {
+            let user = agent.find_user(&args.name).await?;
+            let issued = agent.client.issue_user_secret(&agent.context, user.id).await;
+            print_secret(&issued.map_err(|err| agent.wrap_error(err))?)?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn print_secret(saved: &SavedUser) -> Result<(), CommandError> {
+    if let Some(secret) = &saved.secret {
+        print_notice("pass this secret on now; it cannot be shown again");
+        super::print(secret)?;
+    }
+    Ok(())
+}
+
+/// Applies the options that were given.
+fn with_settings(mut spec: UserSpec, args: UserSettingsArgs) -> UserSpec {
+    spec.role = args.role.map_or(spec.role, to_api_role);
+    spec.display_name = args.display_name.unwrap_or(spec.display_name);
+    if let Some(class) = args.class {
+        spec.class = Some(class).filter(|class| class != "none");
+    }
+    spec.ends_at = args.until.map_or(spec.ends_at, |end| end.0);
+    let quota = &mut spec.quota;
+    quota.instances = args.instances.map_or(quota.instances, |limit| limit.0);
+    quota.vcpus = args.vcpus.map_or(quota.vcpus, |limit| limit.0);
+    quota.memory_mib = args.memory.map_or(quota.memory_mib, |limit| limit.0);
+    quota.disk_mib = args.disk.map_or(quota.disk_mib, |limit| limit.0);
+    quota.snapshots = args.snapshots.map_or(quota.snapshots, |limit| limit.0);
+    spec
+}
+
+fn format_table(users: &[UserStatus]) -> String {
+    let mut table = Table::new(0, &[Align::Left; 11]);
+    table.row([
+        "NAME",
+        "DISPLAY NAME",
+        "ROLE",
+        "CLASS",
+        "GROUP",
+        "INSTANCES",
+        "VCPUS",
+        "MEMORY",
+        "DISK",
+        "SNAPSHOTS",
+        "ENDS",
+    ]);
+    for UserStatus { user, usage } in users {
+        let UserSpec { quota, ends_at, .. } = user.spec;
+        table.row([
+            user.spec.name.clone(),
+            user.spec.display_name.clone(),
+            format!("{:?}", user.spec.role).to_lowercase(),
+            user.spec.class.clone().unwrap_or_default(),
+            user.group.clone(),
+            format_usage(usage.instances, quota.instances),
+            format_usage(usage.vcpus, quota.vcpus),
+            format_usage(usage.memory_mib, quota.memory_mib),
+            format_usage(usage.disk_mib, quota.disk_mib),
+            format_usage(usage.snapshots, quota.snapshots),
+            ends_at.map_or_else(|| "never".to_owned(), |end| end.to_string()),
+        ]);
+    }
+    table.to_string()
+}
+
+fn format_usage<T: Display>(used: T, limit: Option<T>) -> String {
+    limit.map_or_else(|| used.to_string(), |limit| format!("{used} of {limit}"))
+}
+
+fn to_api_role(role: RoleChoice) -> UserRole {
+    match role {
+        RoleChoice::Viewer => UserRole::Viewer,
+        RoleChoice::Operator => UserRole::Operator,
+        RoleChoice::Owner => UserRole::Owner,
+        RoleChoice::Admin => UserRole::Admin,
+    }
+}
+
+impl AgentClient {
+    async fn users(&self) -> Result<Vec<UserStatus>, RequestError> {
+        let users = self.client.users(&self.context).await;
+        users.map_err(|err| self.wrap_error(err))
+    }
+
+    async fn find_user(&self, name_or_id: &str) -> Result<User, RequestError> {
+        let users = self.users().await?;
+        let candidates = users
+            .iter()
+            .map(|UserStatus { user, .. }| (user.id, user.spec.name.as_str(), user));
+        let found = find_by_name_or_id("user", "in this pool", candidates, name_or_id);
+        found.cloned().map_err(RequestError::Name)
+    }
+
+    async fn save_user(&self, spec: UserSpec, update_existing: bool) -> Result<Vec<SavedUser>, RequestError> {
+        let request = SetUsers {
+            users: vec![spec],
+            update_existing,
+        };
+        let saved = self.client.set_users(&self.context, &request).await;
+        saved.map_err(|err| self.wrap_error(err))
+    }
+}

@@ -1,0 +1,194 @@
+//! Waits for tasks and other conditions, with a time limit and a progress display.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use api::{ApiError, ErrorCode, Task, TaskState};
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::client::{AgentClient, RequestError};
+use super::formatting::wire_name;
+use super::progress::Progress;
+use crate::args::WaitArgs;
+
+/// Polling starts at this interval, because many operations end at once, and slows down to the next one.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
+/// How long a host may stay unreachable. Its agent may be restarting, after which it resumes its work.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The tasks of a host that had already finished at some time.
+#[derive(Debug)]
+pub(super) struct KnownTasks(BTreeSet<(Uuid, api::Timestamp)>);
+
+impl KnownTasks {
+    /// Records the finished tasks. Call it before a request that starts a task without returning it.
+    pub(super) async fn fetch(agent: &AgentClient) -> Result<Self, RequestError> {
+        let tasks = agent.client.tasks(&agent.context).await;
+        let tasks = tasks.map_err(|err| agent.wrap_error(err))?.into_iter();
+        Ok(Self(
+            tasks
+                .filter_map(|task| Some((task.id, task.finished_at?)))
+                .collect(),
+        ))
+    }
+
+    /// A retried task may keep its ID, so the time is compared too.
+    fn contains(&self, task: &Task) -> bool {
+        (task.finished_at).is_some_and(|finished_at| self.0.contains(&(task.id, finished_at)))
+    }
+}
+
+/// Waits on behalf of one command. All waits share its time limit. Giving up does not affect the operation.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Waiter {
+    started_at: Instant,
+    timeout: Option<Duration>,
+}
+
+impl Waiter {
+    pub(super) fn new(timeout: Option<Duration>) -> Self {
+        Self {
+            started_at: Instant::now(),
+            timeout,
+        }
+    }
+
+    /// Returns a waiter if `--wait` or `--timeout` was given.
+    pub(super) fn if_requested(args: WaitArgs) -> Option<Self> {
+        (args.wait || args.timeout.is_some()).then(|| Self::new(args.timeout))
+    }
+
+    /// Polls until `poll` returns a value. `what` completes "waiting for", as in "instance web to stop".
+    pub(super) async fn until<T>(
+        &self,
+        what: &str,
+        mut poll: impl AsyncFnMut() -> Result<Option<T>, RequestError>,
+    ) -> Result<T, RequestError> {
+        let (mut interval, mut reached_at) = (POLL_INTERVAL_MIN, Instant::now());
+        loop {
+            match poll().await {
+                Ok(Some(value)) => return Ok(value),
+                Ok(None) => reached_at = Instant::now(),
+                Err(error) if error.is_outage() && reached_at.elapsed() < RECONNECT_TIMEOUT => {}
+                Err(error) => return Err(error),
+            }
+            if let Some(timeout) = self
+                .timeout
+                .filter(|timeout| self.started_at.elapsed() >= *timeout)
+            {
+                let message = format!(
+                    "timed out after {} s while waiting for {what}; the operation continues",
+                    timeout.as_secs()
+                );
+                return Err(RequestError::Failed(ApiError::new(ErrorCode::TimedOut, message)));
+            }
+            tokio::time::sleep(interval).await;
+            interval = POLL_INTERVAL_MAX.min(interval * 2);
+        }
+    }
+
+    /// Shows the progress of a task until it ends. Fails unless it succeeds.
+    pub(super) async fn task(&self, agent: &AgentClient, id: Uuid) -> Result<Task, RequestError> {
+        let (mut progress, mut reported) = (Progress::new(), None);
+        let poll = async || {
+            let task = agent.client.task(&agent.context, id).await;
+            let task = task.map_err(|err| agent.wrap_error(err))?;
+            if !matches!(task.state, TaskState::Running | TaskState::Pending) {
+                return Ok(Some(task));
+            }
+            if task.error != reported {
+                if let Some(reason) = &task.error {
+                    progress.notice(&format!("waiting: {reason}"));
+                }
+                reported.clone_from(&task.error);
+            }
+            progress.show(&describe_activity(&task), task.percent);
+            Ok(None)
+        };
+        let task = self.until(&format!("task {id}"), poll).await?;
+        if task.state == TaskState::Succeeded {
+            return Ok(task);
+        }
+        let outcome = format!("{}: {}", describe(&task), wire_name(task.state));
+        Err(RequestError::TaskFailed {
+            outcome,
+            cause: task.error,
+        })
+    }
+
+    /// Waits for a matching task that had not finished at the time of `before`, and follows it like
+    /// [`task`](Self::task).
+    pub(super) async fn new_task(
+        &self,
+        agent: &AgentClient,
+        before: &KnownTasks,
+        matches: impl Fn(&Task) -> bool,
+    ) -> Result<Task, RequestError> {
+        let poll = async || {
+            let tasks = agent.client.tasks(&agent.context).await;
+            let tasks = tasks.map_err(|err| agent.wrap_error(err))?.into_iter();
+            let new_tasks = tasks.filter(|task| !before.contains(task) && matches(task));
+            Ok(new_tasks.min_by_key(|task| task.started_at).map(|task| task.id))
+        };
+        let id = self.until("the task to start", poll).await?;
+        self.task(agent, id).await
+    }
+}
+
+fn describe(task: &Task) -> String {
+    format!("{} {}", wire_name(task.kind).replace('_', " "), task.target.name)
+}
+
+fn describe_activity(task: &Task) -> String {
+    let Some(step) = task.steps.iter().find(|step| step.state == TaskState::Running) else {
+        return describe(task);
+    };
+    let action = wire_name(step.kind).replace('_', " ");
+    let subject = step.subject.as_deref().unwrap_or_default();
+    format!("{}, {action} {subject}", describe(task))
+        .trim_end()
+        .to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use api::client::{BrokenConnection, ClientError};
+
+    use super::*;
+
+    fn outage() -> RequestError {
+        RequestError::Agent {
+            host: "atlas".to_owned(),
+            hint: "",
+            err: Box::new(ClientError::Broken {
+                operation: "get a task",
+                err: BrokenConnection::Ended,
+            }),
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn wait_ends_at_the_timeout() {
+        let waiter = Waiter::new(Some(Duration::from_secs(5)));
+        let error = waiter
+            .until("nothing", async || Ok(None::<()>))
+            .await
+            .unwrap_err();
+        assert!(matches!(error, RequestError::Failed(error) if error.code == ErrorCode::TimedOut));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn wait_survives_a_short_outage_but_not_a_long_one() {
+        for (length, survives) in [(RECONNECT_TIMEOUT / 2, true), (RECONNECT_TIMEOUT * 2, false)] {
+            let started_at = Instant::now();
+            let poll = async || {
+                (started_at.elapsed() > length)
+                    .then_some(Some(()))
+                    .ok_or_else(outage)
+            };
+            assert_eq!(Waiter::new(None).until("the host", poll).await.is_ok(), survives);
+        }
+    }
+}

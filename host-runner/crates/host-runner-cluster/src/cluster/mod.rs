@@ -1,0 +1,10 @@
+//! Cluster plumbing: the WireGuard mesh between hosts, the etcd cluster store, and state shared by gossip.
+
+pub mod etcd;
+pub mod group_firewalls;
+pub mod mesh;
+pub mod pool_scope;
+pub mod removal;
+pub mod service_registry;
+pub mod view;
+pub mod wake_on_lan;

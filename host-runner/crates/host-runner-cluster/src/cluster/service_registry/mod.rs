@@ -1,0 +1,344 @@
+//! Service registry: the definitions of all services in the pool.
+//!
+//! Every host stores the complete set and gossips it to its peers. There is no leader; conflicting versions
+//! are merged deterministically.
+
+mod error;
+mod validation;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use api::{SERVICES_MAX, Service};
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use uuid::Uuid;
+
+pub use self::error::ServiceError;
+pub use self::validation::validate_service;
+use crate::state::tombstones::{Deletable as _, Tombstones};
+use crate::sys::fs::FileError;
+use crate::sys::state_file::{OnCorruption, StateFile};
+
+const STATE_FILE_NAME: &str = "services.json";
+const FORMAT_VERSION: u32 = 1;
+/// Number of entries above which deleted services are dropped. An older agent reads no more of a peer's list.
+const LISTED_SERVICES_MAX: usize = 2 * SERVICES_MAX;
+/// Bounds what a peer can add. Hosts that created services while they were apart must still converge.
+const GOSSIPED_SERVICES_MAX: usize = 4 * SERVICES_MAX;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct StoredServices {
+    version: u32,
+    services: Vec<Service>,
+}
+
+/// This host's persistent copy of all service definitions.
+#[derive(Debug)]
+pub struct ServiceRegistry {
+    file: StateFile<StoredServices>,
+    services: Mutex<BTreeMap<Uuid, Service>>,
+    tombstones: Arc<Tombstones>,
+    changed: watch::Sender<()>,
+}
+
+impl ServiceRegistry {
+    /// Loads the services stored in `state_dir`.
+    pub fn open(state_dir: &Path, tombstones: &Arc<Tombstones>) -> Self {
+        // A corrupt file can be set aside, because the peers gossip the services again.
+        let file = StateFile::<StoredServices>::new(
+            state_dir.join(STATE_FILE_NAME),
+            FORMAT_VERSION,
+            OnCorruption::SetAside,
+        );
+        let services = file.load_or_log().unwrap_or_default().services.into_iter();
+        Self {
+            file,
+            services: Mutex::new(services.map(|service| (service.id, service)).collect()),
+            tombstones: Arc::clone(tombstones),
+            changed: watch::Sender::new(()),
+        }
+    }
+
+    fn services(&self) -> MutexGuard<'_, BTreeMap<Uuid, Service>> {
+        self.services.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns all services, including deleted ones.
+    pub fn list(&self) -> Vec<Service> {
+        self.services().values().cloned().collect()
+    }
+
+    /// Returns a service, even if it is deleted.
+    pub fn get(&self, id: Uuid) -> Option<Service> {
+        self.services().get(&id).cloned()
+    }
+
+    /// Returns the generation at which a service was deleted, if it has been dropped from the list since.
+    pub fn dropped_generation(&self, id: Uuid) -> Option<u32> {
+        let version = self.tombstones.version(id)?;
+        Some(u32::try_from(version).unwrap_or(u32::MAX))
+    }
+
+    /// Merges service definitions; of two versions, the one with the higher [`merge_rank`] wins. Returns
+    /// whether the registry changed.
+    pub fn merge(&self, incoming: Vec<Service>) -> Result<bool, FileError> {
+        let mut services = self.services();
+        let mut merged = services.clone();
+        for mut service in incoming {
+            if let Some(existing) = merged.get_mut(&service.id) {
+                // `members_made` never decreases, whichever version wins.
+                existing.members_made = existing.members_made.max(service.members_made);
+                service.members_made = existing.members_made;
+            }
+            let is_newer = merged
+                .get(&service.id)
+                .is_none_or(|existing| merge_rank(existing) < merge_rank(&service));
+            if is_newer {
+                merged.insert(service.id, service);
+            }
+        }
+        let mut listed: Vec<Service> = merged.into_values().collect();
+        (self.tombstones).settle(&mut listed, services.values(), LISTED_SERVICES_MAX, |service| {
+            service.id
+        })?;
+        let merged: BTreeMap<Uuid, Service> =
+            listed.into_iter().map(|service| (service.id, service)).collect();
+        if merged == *services {
+            return Ok(false);
+        }
+        let stored = StoredServices {
+            version: FORMAT_VERSION,
+            services: merged.values().cloned().collect(),
+        };
+        // Persist first: a change takes effect only once it is on disk.
+        self.file.save(&stored)?;
+        *services = merged;
+        drop(services);
+        self.changed.send_replace(());
+        Ok(true)
+    }
+
+    /// Merges the services gossiped by a peer, ignoring invalid ones. Returns whether the registry changed.
+    pub fn merge_gossip(&self, mut incoming: Vec<Service>) -> Result<bool, FileError> {
+        incoming.truncate(GOSSIPED_SERVICES_MAX);
+        incoming.retain(|service| {
+            let result = validate_service(service);
+            if let Err(error) = &result {
+                tracing::warn!(service = %service.id, %error, "ignoring an invalid service gossiped by a peer");
+            }
+            result.is_ok()
+        });
+        self.merge(incoming)
+    }
+
+    /// Removes all services without leaving tombstones. Used when this host leaves its peers, which continue
+    /// to manage the services.
+    pub fn clear(&self) -> Result<(), FileError> {
+        let mut services = self.services();
+        if services.is_empty() {
+            return Ok(());
+        }
+        self.file.save(&StoredServices {
+            version: FORMAT_VERSION,
+            services: Vec::new(),
+        })?;
+        services.clear();
+        drop(services);
+        self.changed.send_replace(());
+        Ok(())
+    }
+
+    /// Returns a receiver that is notified of every change.
+    pub fn subscribe(&self) -> watch::Receiver<()> {
+        self.changed.subscribe()
+    }
+}
+
+/// Returns the entry that deletes a service.
+pub fn tombstone(mut current: Service) -> Service {
+    current.mark_deleted(current.version() + 1);
+    current
+}
+
+/// Orders the versions of a service. The order is total, so that hosts converge even if two clients change a
+/// service concurrently.
+fn merge_rank(service: &Service) -> (u32, bool, String) {
+    let json = serde_json::to_string(service).unwrap_or_default();
+    (service.generation, service.ended, json)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn open(dir: &Path) -> ServiceRegistry {
+        ServiceRegistry::open(dir, &Arc::new(Tombstones::open(dir)))
+    }
+
+    fn service(generation: u32, port: u16, ended: bool) -> Service {
+        let scale = ServiceScale::of(2, 2);
+        let member = InstanceSpec::new("web", "tiny-linux", 1, Mib(128));
+        let spec = ServiceSpec {
+            port: Some(port),
+            ..ServiceSpec::new("web", member, 80, scale)
+        };
+        Service {
+            ended,
+            ..Service::new(Uuid::from_u128(1), generation, spec)
+        }
+    }
+
+    #[test]
+    fn merge_converges_in_any_order() {
+        let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+        let [first, second] = [0, 1].map(|index| open(dirs[index].path()));
+        let incoming = [
+            service(1, 80, false),
+            service(2, 81, false),
+            service(2, 82, false),
+            service(1, 83, true),
+        ];
+        assert!(first.merge(incoming.to_vec()).unwrap());
+        assert!(second.merge(incoming.iter().rev().cloned().collect()).unwrap());
+        assert_eq!(first.list(), second.list());
+        assert!(
+            !first.merge(second.list()).unwrap(),
+            "the registries are already equal"
+        );
+        assert_eq!(open(dirs[0].path()).list(), first.list());
+        assert!(first.merge(vec![service(3, 80, true)]).unwrap());
+        assert!(first.get(Uuid::from_u128(1)).unwrap().ended);
+    }
+
+    #[test]
+    fn newer_generation_keeps_highest_member_number() {
+        let with_members = Service {
+            members_made: 2,
+            ..service(1, 80, false)
+        };
+        for incoming in [
+            [with_members.clone(), service(2, 81, false)],
+            [service(2, 81, false), with_members],
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            let registry = open(dir.path());
+            registry.merge(incoming.to_vec()).unwrap();
+            let merged = registry.list().remove(0);
+            assert_eq!((merged.generation, merged.members_made), (2, 2));
+        }
+    }
+
+    #[test]
+    fn gossiped_role_with_script_injection_is_rejected() {
+        let dir = tempfile::tempdir().unwrap();
+        let registry = open(dir.path());
+        let with_role = |name: &str, secret: &str, password: &str| {
+            let mut service = service(1, 80, false);
+            service.spec.role = Some(api::Role {
+                stack: "shop".to_owned(),
+                name: name.to_owned(),
+                after: Vec::new(),
+                secrets: [(secret.to_owned(), password.to_owned())].into(),
+                template_digest: String::new(),
+            });
+            vec![service]
+        };
+        for invalid in [
+            with_role("a;b", "key", "x"),
+            with_role("db", "a=b", "x"),
+            with_role("db", "key", "it's"),
+            with_role("db", "port", "x"),
+        ] {
+            assert!(!registry.merge_gossip(invalid).unwrap());
+        }
+        assert!(registry.merge_gossip(with_role("db", "key", "x")).unwrap());
+    }
+
+    #[test]
+    fn gossiped_service_is_validated_like_a_request() {
+        let dir = tempfile::tempdir().unwrap();
+        let registry = open(dir.path());
+        let mut invalid = service(1, 80, false);
+        invalid.spec.check_path = Some("/\nprogram x\n  command id".to_owned());
+        assert!(!registry.merge_gossip(vec![invalid]).unwrap());
+        assert!(registry.merge_gossip(vec![service(1, 80, false)]).unwrap());
+    }
+
+    #[test]
+    fn damaged_file_is_set_aside_instead_of_overwritten() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join(STATE_FILE_NAME), "{").unwrap();
+        open(dir.path()).merge(vec![service(1, 80, false)]).unwrap();
+        assert_eq!(
+            std::fs::read(dir.path().join("services.json.damaged")).unwrap(),
+            b"{"
+        );
+    }
+
+    #[test]
+    fn gossiped_service_with_unusable_certificate_is_accepted() {
+        let dir = tempfile::tempdir().unwrap();
+        let registry = open(dir.path());
+        let mut gossiped = service(1, 443, false);
+        gossiped.spec.certificate = Some("not a certificate".to_owned());
+        registry.merge_gossip(vec![gossiped.clone()]).unwrap();
+        assert_eq!(registry.list(), [gossiped]);
+    }
+
+    #[test]
+    fn clear_removes_services_from_memory_and_disk() {
+        let dir = tempfile::tempdir().unwrap();
+        let registry = open(dir.path());
+        registry.merge(vec![service(1, 80, false)]).unwrap();
+        registry.clear().unwrap();
+        assert_eq!(registry.list(), []);
+        assert_eq!(open(dir.path()).list(), []);
+    }
+
+    /// Returns a service with the lowest ID, and a registry that has deleted it and then dropped its entry.
+    fn deleted_long_ago(dir: &Path) -> (Service, ServiceRegistry) {
+        let (old, registry) = (service(1, 80, false), open(dir));
+        let trial = |number| Service {
+            id: Uuid::from_u128(number),
+            ..service(2, 81, true)
+        };
+        registry.merge(vec![old.clone()]).unwrap();
+        registry.merge((2..500).map(trial).collect()).unwrap();
+        registry.merge(vec![tombstone(old.clone())]).unwrap();
+        assert!(registry.get(old.id).unwrap().ended, "peers must see the deletion");
+        registry.merge(vec![trial(500)]).unwrap();
+        assert_eq!(
+            (registry.get(old.id), registry.list().len()),
+            (None, LISTED_SERVICES_MAX)
+        );
+        (old, open(dir))
+    }
+
+    #[test]
+    fn stale_copy_of_a_dropped_service_is_deleted_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let (old, registry) = deleted_long_ago(dir.path());
+        registry.merge_gossip(vec![old.clone()]).unwrap();
+        assert_eq!(registry.get(old.id), Some(tombstone(old.clone())));
+        registry.merge(vec![service(3, 80, false)]).unwrap();
+        assert!(
+            !registry.get(old.id).unwrap().ended,
+            "a later generation creates it anew"
+        );
+    }
+
+    #[test]
+    fn returning_host_deletes_a_service_that_its_peers_have_dropped() {
+        let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let ((old, peer), returning) = (deleted_long_ago(dirs[0].path()), open(dirs[1].path()));
+        returning.merge(vec![old]).unwrap();
+        returning
+            .tombstones
+            .record(peer.tombstones.for_peer(None).deleted)
+            .unwrap();
+        returning.merge(Vec::new()).unwrap();
+        assert!(returning.list().iter().all(|service| service.ended));
+    }
+}

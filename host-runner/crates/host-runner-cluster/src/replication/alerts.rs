@@ -1,0 +1,183 @@
+//! Health alerts for lost protection: failing or overdue replication, and unavailable HA (such as lost
+//! quorum).
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use api::{HaObstacle, Problem, Timestamp};
+use uuid::Uuid;
+
+use super::jobs::ReplicationStatus;
+use crate::state::db::{InstanceRecord, ReplicationJob};
+
+/// How long replication must fail before an alert, so that an agent restart on the replica host raises none.
+const FAILURE_GRACE: Duration = Duration::from_secs(15);
+/// How long a replication may be overdue before an alert, in milliseconds.
+const LATENESS_GRACE_MS: i64 = 45_000;
+/// How long a synchronous replica may make no progress without an error, as when a resize waits for a restart.
+const SYNC_STALL_GRACE: Duration = Duration::from_secs(45);
+/// How long a host may lack quorum before an alert. Longer than etcd's startup or a leader election.
+pub const QUORUM_GRACE: Duration = Duration::from_secs(30);
+
+/// Inputs to [`find_problems`] other than the instance records.
+pub struct AlertContext<'a> {
+    /// Replication status by instance.
+    pub statuses: &'a BTreeMap<Uuid, ReplicationStatus>,
+    /// The reason HA is unavailable for every instance on this host, if any.
+    pub pool_obstacle: Option<HaObstacle>,
+    /// Returns a host's name.
+    pub host_name: &'a dyn Fn(Uuid) -> String,
+    /// The current wall-clock and monotonic time.
+    pub now: (Timestamp, Instant),
+}
+
+/// Returns one problem per cause, so that losing a host with fifty replicas raises one alert. Pure.
+pub fn find_problems(records: &[InstanceRecord], context: &AlertContext<'_>) -> Vec<Problem> {
+    let (now, instant) = context.now;
+    let mut failing: BTreeMap<Uuid, (String, Vec<String>)> = BTreeMap::new();
+    let mut late: BTreeMap<Uuid, Vec<String>> = BTreeMap::new();
+    let mut without_ha: BTreeMap<HaObstacle, Vec<String>> = BTreeMap::new();
+    for record in records
+        .iter()
+        .filter(|record| !record.intent.deleting && !record.is_incoming())
+    {
+        let Some(job) = &record.intent.replication else {
+            continue;
+        };
+        let (host, name) = (job.settings.machine, || record.spec.name.clone());
+        let status = context.statuses.get(&record.id);
+        let failure = status.and_then(|status| status.failure.as_ref());
+        let keeps_failing = failure.is_some_and(|failure| instant - failure.since >= FAILURE_GRACE);
+        let stalled_since = status.and_then(|status| status.stalled_since);
+        let is_stalled = stalled_since.is_some_and(|since| instant.duration_since(since) >= SYNC_STALL_GRACE);
+        if let Some(problem) = job.problem.as_ref().filter(|_| keeps_failing) {
+            let entry = failing
+                .entry(host)
+                .or_insert((problem.message.clone(), Vec::new()));
+            entry.1.push(name());
+        } else if is_stalled || is_late(record, job, now) {
+            late.entry(host).or_default().push(name());
+        }
+        let cannot_start =
+            record.intent.wanted_running && status.is_some_and(|status| status.ha_obstacle.is_some());
+        let obstacle = context
+            .pool_obstacle
+            .or(cannot_start.then_some(HaObstacle::ReplicaCannotStart));
+        if let Some(obstacle) = obstacle.filter(|_| job.settings.failover) {
+            without_ha.entry(obstacle).or_default().push(name());
+        }
+    }
+    let failing = failing
+        .into_iter()
+        .map(|(host, (reason, instances))| Problem::ReplicationFailing {
+            host: (context.host_name)(host),
+            instances,
+            reason,
+        });
+    let late = late
+        .into_iter()
+        .map(|(host, instances)| Problem::ReplicationLate {
+            host: (context.host_name)(host),
+            instances,
+        });
+    let without_ha = without_ha.into_iter();
+    let without_ha = without_ha.map(|(cause, instances)| Problem::HaUnavailable { cause, instances });
+    failing.chain(late).chain(without_ha).collect()
+}
+
+fn is_late(record: &InstanceRecord, job: &ReplicationJob, now: Timestamp) -> bool {
+    let Some(replica) = record.failover_replica() else {
+        return false;
+    };
+    let interval_ms = job.interval_ms();
+    let overdue_ms = now.unix_ms() - replica.taken_at.unix_ms() - interval_ms;
+    // A large transfer takes time, so it is late only once the next replication is also due.
+    let is_sending = record.runtime.sent_percent.is_some();
+    overdue_ms
+        > if is_sending {
+            interval_ms
+        } else {
+            LATENESS_GRACE_MS
+        }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::ReplicationConfig;
+
+    use super::*;
+    use crate::state::testing::record;
+
+    fn second(second: i64) -> Timestamp {
+        Timestamp::from_unix_ms(second * 1000).unwrap()
+    }
+
+    /// Returns an instance last replicated at second 0, with a five-minute interval.
+    fn replicated(name: &str, failover: bool) -> InstanceRecord {
+        let mut record = record(512, 1_000);
+        name.clone_into(&mut record.spec.name);
+        record.intent.power_on();
+        let settings = ReplicationConfig {
+            machine: Uuid::from_u128(2),
+            every_minutes: 5,
+            failover,
+        };
+        record.intent.replication = Some(ReplicationJob {
+            taken_at: Some(second(0)),
+            ..ReplicationJob::new(settings)
+        });
+        record
+    }
+
+    fn problems_at(now: i64, records: &[InstanceRecord], pool_obstacle: Option<HaObstacle>) -> Vec<Problem> {
+        let context = AlertContext {
+            statuses: &BTreeMap::new(),
+            pool_obstacle,
+            host_name: &|_| "kvm-02".to_owned(),
+            now: (second(now), Instant::now()),
+        };
+        find_problems(records, &context)
+    }
+
+    #[test]
+    fn late_replicas_raise_one_alert_per_host() {
+        let mut records = [replicated("db", false), replicated("web", false)];
+        assert_eq!(problems_at(330, &records, None), []);
+        let late = |instances: &[&str]| Problem::ReplicationLate {
+            host: "kvm-02".to_owned(),
+            instances: instances.iter().map(|name| (*name).to_owned()).collect(),
+        };
+        assert_eq!(problems_at(350, &records, None), [late(&["db", "web"])]);
+        records[0].runtime.sent_percent = Some(40);
+        assert_eq!(problems_at(350, &records, None), [late(&["web"])]);
+        assert_eq!(problems_at(601, &records, None), [late(&["db", "web"])]);
+    }
+
+    #[test]
+    fn synchronous_replica_without_progress_is_late() {
+        let (records, since) = ([replicated("db", true)], Instant::now());
+        let mut status = ReplicationStatus::default();
+        status.stalled_since = Some(since);
+        let statuses = BTreeMap::from([(records[0].id, status)]);
+        let count_after = |seconds| {
+            let context = AlertContext {
+                statuses: &statuses,
+                pool_obstacle: None,
+                host_name: &|_| "kvm-02".to_owned(),
+                now: (second(0), since + Duration::from_secs(seconds)),
+            };
+            find_problems(&records, &context).len()
+        };
+        assert_eq!([44, 45].map(count_after), [0, 1]);
+    }
+
+    #[test]
+    fn lost_quorum_affects_only_ha_instances() {
+        let records = [replicated("db", true), replicated("web", false)];
+        let expected = Problem::HaUnavailable {
+            cause: HaObstacle::NoQuorum,
+            instances: vec!["db".to_owned()],
+        };
+        assert_eq!(problems_at(0, &records, Some(HaObstacle::NoQuorum)), [expected]);
+    }
+}

@@ -1,0 +1,89 @@
+//! How an update treats a spec's firewall rules and UDP port forwards. Performs no I/O.
+
+use api::{InstanceSpec, NetworkMode};
+
+use crate::compute::error::InstanceError;
+use crate::network::guest_tap_names;
+use crate::state::db::InstanceRecord;
+
+/// Fills in the firewall rules and UDP port forwards of an update that lacks them, and drops empty ones. A client
+/// that predates them sends specs without them, which must not open an instance's firewall.
+pub fn complete_firewall_and_udp_ports(spec: &mut InstanceSpec, current: Option<&InstanceSpec>) {
+    if let Some(current) = current {
+        spec.firewall = spec.firewall.take().or_else(|| current.firewall.clone());
+        spec.udp_ports = spec.udp_ports.take().or_else(|| current.udp_ports.clone());
+    }
+    spec.firewall.take_if(|firewall| firewall.is_default());
+    spec.udp_ports.take_if(|ports| ports.is_empty());
+}
+
+/// Checks that the rules of `spec` can take effect, if they differ from those of the `current` instance. `mode`
+/// is the host's.
+pub fn check_enforceable(
+    spec: &InstanceSpec,
+    current: Option<&InstanceRecord>,
+    mode: NetworkMode,
+) -> Result<(), InstanceError> {
+    if current.is_some_and(|current| current.spec.firewall() == spec.firewall()) {
+        return Ok(());
+    }
+    // The destination has the spec from before the change, and would start the guest with the old rules.
+    if current.is_some_and(|current| current.active_migration().is_some()) {
+        return Err(InstanceError::Migrating);
+    }
+    if !spec.firewall().is_active() {
+        return Ok(());
+    }
+    let remedy = match current.filter(|current| current.may_be_running()) {
+        Some(running) if guest_tap_names(running).is_some() => return Ok(()),
+        _ if mode != NetworkMode::Pool => {
+            "enable pool networking on this host (`host-runner doctor` checks it), or use another host"
+        }
+        Some(_) => "restart the instance, so that it gets pool networking",
+        None => return Ok(()),
+    };
+    Err(InstanceError::FirewallUnavailable { remedy })
+}
+
+#[cfg(test)]
+mod tests {
+    use api::{Firewall, FirewallAction};
+
+    use super::*;
+    use crate::state::testing::{launch, record};
+
+    fn filtered(spec: &InstanceSpec) -> InstanceSpec {
+        let mut spec = spec.clone();
+        spec.firewall = Some(Box::new(Firewall {
+            inbound_policy: FirewallAction::Drop,
+            ..Firewall::default()
+        }));
+        spec
+    }
+
+    #[test]
+    fn absent_firewall_is_kept_and_an_empty_one_is_removed() {
+        let plain = record(128, 0).spec;
+        let mut current = filtered(&plain);
+        current.udp_ports = Some(vec![api::PortForwardSpec::default()]);
+        let mut update = plain.clone();
+        complete_firewall_and_udp_ports(&mut update, Some(&current));
+        assert_eq!(update, current);
+        (update.firewall, update.udp_ports) = (Some(Box::default()), Some(Vec::new()));
+        complete_firewall_and_udp_ports(&mut update, Some(&current));
+        assert_eq!(update, plain);
+    }
+
+    #[test]
+    fn rules_are_refused_for_user_mode_networking() {
+        let mut current = record(128, 0);
+        let spec = filtered(&current.spec);
+        check_enforceable(&spec, None, NetworkMode::User).unwrap_err();
+        check_enforceable(&spec, Some(&current), NetworkMode::Pool).unwrap();
+        current.launch = Some(launch(1, false));
+        let error = check_enforceable(&spec, Some(&current), NetworkMode::Pool).unwrap_err();
+        assert!(error.to_string().contains("restart the instance"), "{error}");
+        let plain = std::mem::replace(&mut current.spec, spec);
+        check_enforceable(&plain, Some(&current), NetworkMode::User).unwrap();
+    }
+}

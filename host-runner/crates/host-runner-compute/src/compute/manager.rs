@@ -1,0 +1,832 @@
+//! Instance manager: handles requests to create, update, start, stop, delete and restore instances.
+//!
+//! A request only changes the desired state, atomically, and then wakes the reconciler, which does the work.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{
+    CloudInitSettings, ConsoleLogin, CreateInstance, DiskSpec, Instance, InstanceSpec, Mib, RunState,
+    StopInstance, StopMode,
+};
+use tokio::net::UnixStream;
+use tokio::sync::Semaphore;
+use uuid::Uuid;
+
+use crate::compute::disk_move_error::DiskMoveError;
+use crate::compute::firewall_rules::{check_enforceable, complete_firewall_and_udp_ports};
+use crate::compute::hardware_rules::{
+    check_disk_images_unchanged, check_macs_free, check_not_tied_to_host, check_pending_hardware,
+    complete_hardware, replace_spec,
+};
+use crate::compute::reconciler::{Reconciler, check_port_change};
+use crate::compute::recycle_bin::RecycleBin;
+use crate::compute::start_checks::{
+    AdmissionController, AdmissionInputs, check_can_start, check_disk_space, check_fits_host,
+    check_ports_free,
+};
+use crate::hypervisor::instance_dir::{CloneSource, InstanceFiles, NewDiskSource, NewDisks};
+use crate::images::ImageRef;
+use crate::state::db::{
+    InstanceIntent, InstanceRecord, InstanceStatus, RuntimeState, SnapshotRecord, UnixUser,
+};
+use crate::state::mac_address::MacAddress;
+use crate::state::mac_assignment::{generate_mac, requested_mac};
+use crate::state::registry::{InstanceRecords, InstanceRegistry, UpsertAction};
+use crate::state::tasks::TaskLog;
+use crate::state::validation;
+use crate::storage::volume::PinnedVolume;
+use crate::sys::blocking::spawn_blocking_thread;
+use crate::sys::clock;
+use crate::sys::fs::{FileError, StorageUnavailable, file_error};
+
+use crate::hypervisor::cloud_init;
+
+/// Time limit for staging a new instance's disks on a storage pool. Staging copies no data, but a drive can
+/// take ten seconds to spin up.
+const STAGING_TIMEOUT: Duration = Duration::from_secs(12);
+pub use crate::compute::error::InstanceError;
+pub use crate::compute::error::state_name;
+
+/// Maximum number of write requests in progress, including those whose clients have disconnected. Further
+/// requests wait.
+pub const CONCURRENT_WRITES_MAX: usize = 64;
+
+/// Outcome of a create request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CreateOutcome {
+    /// The instance is new.
+    Created,
+    /// The instance already existed. Its spec now matches the request.
+    Existing,
+}
+
+/// Precondition of a create-or-update request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Precondition {
+    /// Create or update.
+    Unconditional,
+    /// Create only (`If-None-Match: *`).
+    MustNotExist,
+    /// Update only (`If-Match: *`).
+    MustExist,
+}
+
+/// Entry point for all operations on this host's instances.
+#[derive(Debug)]
+pub struct InstanceManager {
+    pub registry: Arc<InstanceRegistry>,
+    pub reconciler: Arc<Reconciler>,
+    pub admission: Arc<AdmissionController>,
+    pub files: InstanceFiles,
+    pub recycle_bin: Arc<RecycleBin>,
+    pub task_log: Arc<TaskLog>,
+    /// One permit per write request in progress, up to [`CONCURRENT_WRITES_MAX`].
+    pub write_permits: Arc<Semaphore>,
+}
+
+impl InstanceManager {
+    /// Creates an instance for `caller`, or updates it to a newer spec. Idempotent.
+    ///
+    /// Not cancel-safe: run it in its own task, as the REST server does for every write.
+    pub async fn create(
+        &self,
+        id: Uuid,
+        body: CreateInstance,
+        precondition: Precondition,
+        caller: UnixUser,
+    ) -> Result<(CreateOutcome, Instance), InstanceError> {
+        self.create_with(id, body, precondition, caller, None).await
+    }
+
+    /// Like [`create`](Self::create), but can clone: `disk_sources` gives the source instance and the initial
+    /// contents of the disks.
+    pub(crate) async fn create_with(
+        &self,
+        id: Uuid,
+        mut body: CreateInstance,
+        precondition: Precondition,
+        caller: UnixUser,
+        disk_sources: Option<(CloneSource, Vec<NewDiskSource>)>,
+    ) -> Result<(CreateOutcome, Instance), InstanceError> {
+        check_id(id)?;
+        // The instance being updated, or else the one being cloned.
+        let origin = match (self.registry.get(id).await, &disk_sources) {
+            (None, Some((source, _))) => self.registry.get(source.instance).await,
+            (current, _) => current,
+        };
+        // A service member's settings were validated with its service, possibly by an earlier version.
+        if let Some(settings) = &mut body.spec.first_boot
+            && body.spec.placement.service.is_none()
+        {
+            let previous = origin.as_ref().and_then(|origin| origin.spec.first_boot.as_ref());
+            cloud_init::validate(settings, previous)?;
+        }
+        let origin_spec = origin.as_ref().map(|origin| &origin.spec);
+        complete_hardware(&mut body.spec, origin_spec);
+        complete_firewall_and_udp_ports(&mut body.spec, origin_spec);
+        validation::check_create(&body)?;
+        self.check_new_cds(&body.spec, origin_spec).await?;
+        let image = match &origin {
+            Some(origin) => self.admission.image_of(origin).await,
+            None => ImageRef::from(&body.spec.image),
+        };
+        let mut inputs = self.admission.inputs_with_image(&body.spec, image).await?;
+        if origin.is_none() {
+            inputs.disk_images = self.admission.disk_images(&body.spec).await?;
+        }
+        let upserted = self
+            .registry
+            .upsert(
+                |records| match records.get(&id) {
+                    Some(current) if precondition == Precondition::MustNotExist => {
+                        Err(InstanceError::AlreadyExists {
+                            name: current.spec.name.clone(),
+                            generation: current.generation,
+                        })
+                    }
+                    None if precondition == Precondition::MustExist => {
+                        Err(InstanceError::NothingToUpdate { id })
+                    }
+                    Some(current) => self.decide_update(current, &body, records, &inputs),
+                    None => self
+                        .admit_new(id, &body, caller, records, &inputs)
+                        .map(UpsertAction::Insert),
+                },
+                // The reconciler renames the staged files into place once the instance is in the database.
+                |record| {
+                    let disks = match disk_sources {
+                        Some((source, disk_sources)) => {
+                            NewDisks::with_sources(&record.spec.disks, disk_sources).cloned_from(source)
+                        }
+                        None => inputs.new_disks(&record.spec),
+                    };
+                    self.stage_files(record.id, disks)
+                },
+                |record| self.files.unstage(record.id),
+            )
+            .await;
+        let (record, is_new) = match upserted {
+            Ok(upserted) => upserted,
+            Err(error) => return Err(self.admission.with_image_details(error).await),
+        };
+        let outcome = if is_new {
+            CreateOutcome::Created
+        } else {
+            CreateOutcome::Existing
+        };
+        if is_new {
+            tracing::info!(instance = %id, name = record.spec.name, "created instance");
+        }
+        self.reconciler.wake(id);
+        Ok((outcome, record.to_api()))
+    }
+
+    /// Stages a new instance's files on a dedicated thread, with a timeout if a disk is on a storage pool.
+    pub(crate) fn stage_files(
+        &self,
+        id: Uuid,
+        disks: NewDisks,
+    ) -> impl Future<Output = Result<(), InstanceError>> + Send + use<> {
+        let files = self.files.clone();
+        async move {
+            let storage = disks.first_storage_pool().map(str::to_owned);
+            let staged = spawn_blocking_thread(move || files.stage(id, &disks));
+            let Some(storage) = storage else {
+                return Ok(staged.await??);
+            };
+            // The registry lock is held here, so every other request waits. Files that the pool creates after
+            // the timeout are cleaned up later.
+            let staged = tokio::time::timeout(STAGING_TIMEOUT, staged).await;
+            let timed_out = |_| {
+                let path = Path::new(&storage);
+                let unavailable = StorageUnavailable {
+                    storage: storage.clone(),
+                    problem: "it is not responding".to_owned(),
+                };
+                file_error("create a disk on", path)(std::io::Error::other(unavailable))
+            };
+            Ok(staged.map_err(timed_out)???)
+        }
+    }
+
+    pub(super) fn admit_new(
+        &self,
+        id: Uuid,
+        body: &CreateInstance,
+        caller: UnixUser,
+        records: &InstanceRecords,
+        inputs: &AdmissionInputs,
+    ) -> Result<InstanceRecord, InstanceError> {
+        self.check_id_unused(id, body.generation)?;
+        inputs.check_not_draining(&body.spec.name)?;
+        check_enforceable(&body.spec, None, self.admission.facts.current().network)?;
+        inputs.check_pools_available(&body.spec)?;
+        self.check_name_unused(id, &body.spec.name, records)?;
+        check_macs_free(id, &body.spec, records)?;
+        if body.start {
+            check_can_start(id, &body.spec, records, inputs)?;
+        } else {
+            check_fits_host(id, &body.spec, records, inputs)?;
+        }
+        let mut record = self.new_record(id, body, caller, records);
+        inputs.bind_image(&mut record);
+        Ok(record)
+    }
+
+    /// Checks that an id without a record has neither a quarantined row nor a stray directory.
+    pub(crate) fn check_id_unused(&self, id: Uuid, generation: u32) -> Result<(), InstanceError> {
+        if self
+            .registry
+            .quarantined_rows()
+            .iter()
+            .any(|row| row.uuid() == Some(id))
+        {
+            return Err(InstanceError::Quarantined { id, generation });
+        }
+        if let Some(path) = self.files.stray_dir(id) {
+            return Err(InstanceError::StrayDirectory { path, generation });
+        }
+        Ok(())
+    }
+
+    /// Builds the initial record of a new instance.
+    pub(crate) fn new_record(
+        &self,
+        id: Uuid,
+        body: &CreateInstance,
+        caller: UnixUser,
+        records: &InstanceRecords,
+    ) -> InstanceRecord {
+        let mut intent = InstanceIntent::stopped();
+        if body.start {
+            intent.power_on();
+        }
+        InstanceRecord {
+            id,
+            generation: body.generation,
+            spec: body.spec.clone(),
+            intent,
+            launch: None,
+            status: InstanceStatus {
+                state: RunState::Creating,
+                failure: None,
+            },
+            created_at: clock::now(),
+            created_by: Some(caller),
+            macs: (0..body.spec.networks.len())
+                .map(|index| {
+                    requested_mac(body.spec.hardware(), index).unwrap_or_else(|| self.new_mac(records))
+                })
+                .collect(),
+            hardware: BTreeMap::new(),
+            snapshots: Vec::new(),
+            runtime: RuntimeState::default(),
+        }
+    }
+
+    /// Generates a MAC address that no instance on this host uses.
+    pub fn new_mac(&self, records: &InstanceRecords) -> MacAddress {
+        let is_used = |mac: &MacAddress| {
+            let quarantined = self.registry.quarantined_rows().iter().flat_map(|row| &row.macs);
+            let mut all = records
+                .values()
+                .flat_map(|record| &record.macs)
+                .chain(quarantined);
+            all.any(|other| other == mac)
+        };
+        generate_mac(is_used)
+    }
+
+    /// Decides how a create request applies to an existing instance. An older generation is stale, the same
+    /// generation must have the same spec, and a newer one is applied.
+    fn decide_update(
+        &self,
+        current: &InstanceRecord,
+        body: &CreateInstance,
+        records: &InstanceRecords,
+        inputs: &AdmissionInputs,
+    ) -> Result<UpsertAction, InstanceError> {
+        let generation = body.generation;
+        if current.intent.deleting {
+            return Err(wrong_state(current, "change"));
+        }
+        if generation < current.generation {
+            return Err(InstanceError::StaleGeneration {
+                current: current.generation,
+                given: generation,
+            });
+        }
+        if generation == current.generation {
+            return if body.spec == current.spec {
+                Ok(UpsertAction::Unchanged(current.clone()))
+            } else {
+                Err(InstanceError::ConflictingSpec { generation })
+            };
+        }
+        if body.spec != current.spec {
+            if current.is_in_cutover() {
+                return Err(InstanceError::Migrating);
+            }
+            for (field, is_unchanged) in [
+                ("image", body.spec.image == current.spec.image),
+                // A service finds its stateful members by name, and would replace a renamed one.
+                (
+                    "name",
+                    !current.spec.placement.keeps_data || body.spec.name == current.spec.name,
+                ),
+                (
+                    "first_boot",
+                    first_boot_only_settings(&body.spec) == first_boot_only_settings(&current.spec),
+                ),
+            ] {
+                if !is_unchanged {
+                    return Err(InstanceError::ImmutableField { field, generation });
+                }
+            }
+            check_disk_images_unchanged(current, &body.spec)?;
+            check_enforceable(&body.spec, Some(current), self.admission.facts.current().network)?;
+            check_macs_free(current.id, &body.spec, records)?;
+            if current.intent.replication.is_some() || current.active_migration().is_some() {
+                check_not_tied_to_host(&body.spec)?;
+            }
+            if !preserves_disks(&current.spec, &body.spec) {
+                return Err(InstanceError::DiskShrink { generation });
+            }
+            if body.spec.disks != current.spec.disks {
+                check_not_moving_disk(current)?;
+                inputs.check_pools_available(&body.spec)?;
+            }
+            // Only these fields can change while the guest runs. Placement, autostart and the note do not
+            // affect the guest, and disks, port forwards and firewall rules are changed online.
+            let can_apply_online = InstanceSpec {
+                placement: current.spec.placement.clone(),
+                autostart: current.spec.autostart,
+                disks: current.spec.disks.clone(),
+                note: current.spec.note.clone(),
+                ports: current.spec.ports.clone(),
+                udp_ports: current.spec.udp_ports.clone(),
+                firewall: current.spec.firewall.clone(),
+                ..body.spec.clone()
+            } == current.spec;
+            if !can_apply_online && current.memory_allocated() > Mib::ZERO {
+                return Err(wrong_state(current, "change"));
+            }
+            let changes_ports =
+                body.spec.ports != current.spec.ports || body.spec.udp_ports != current.spec.udp_ports;
+            if changes_ports && current.memory_allocated() > Mib::ZERO {
+                check_ports_free(current.id, &body.spec, records)?;
+                check_port_change(current, &body.spec, records)?;
+            }
+            if !can_apply_online || body.spec.disks != current.spec.disks {
+                self.check_name_unused(current.id, &body.spec.name, records)?;
+                check_fits_host(current.id, &body.spec, records, inputs)?;
+            }
+        }
+        let mut record = current.clone();
+        record.generation = generation;
+        replace_spec(&mut record, body.spec.clone(), || self.new_mac(records));
+        if record.spec.hardware_config() != current.spec.hardware_config() {
+            // The newer request wins.
+            record.intent.pending_hardware = None;
+        }
+        check_pending_hardware(&record)?;
+        if record.spec.disks != current.spec.disks && record.intent.disks_before.is_none() {
+            record.intent.disks_before = Some(current.spec.disks.clone());
+        }
+        if body.start && !record.intent.wanted_running {
+            if current.active_migration().is_some() {
+                return Err(InstanceError::Migrating);
+            }
+            admit_start(&mut record, records, inputs)?;
+        }
+        Ok(UpsertAction::Update(record))
+    }
+
+    pub fn check_name_unused(
+        &self,
+        id: Uuid,
+        name: &str,
+        records: &InstanceRecords,
+    ) -> Result<(), InstanceError> {
+        let others = records.values().filter(|other| other.id != id);
+        let mut taken = others
+            .map(|other| &other.spec.name)
+            .chain(self.registry.quarantined_rows().iter().map(|row| &row.name));
+        if taken.any(|taken| taken == name) {
+            return Err(InstanceError::NameTaken {
+                name: name.to_owned(),
+            });
+        }
+        Ok(())
+    }
+
+    /// Requests a power-on. Succeeds if the instance is already meant to be running.
+    pub async fn start(&self, id: Uuid) -> Result<Instance, InstanceError> {
+        let current = self
+            .registry
+            .get(id)
+            .await
+            .ok_or(InstanceError::NotFound { id })?;
+        let inputs = self.admission.inputs_for_record(&current).await?;
+        self.update_intent(id, |current, records| {
+            if current.intent.deleting {
+                return Err(wrong_state(current, "start"));
+            }
+            if current.intent.wanted_running {
+                return Ok(None);
+            }
+            if current.active_migration().is_some() {
+                return Err(InstanceError::Migrating);
+            }
+            let mut record = current.clone();
+            admit_start(&mut record, records, &inputs)?;
+            Ok(Some(record))
+        })
+        .await
+    }
+
+    /// Requests a stop. Succeeds if the instance is already stopped. A second request can escalate a graceful
+    /// stop to a forced one.
+    pub async fn stop(&self, id: Uuid, options: StopInstance) -> Result<Instance, InstanceError> {
+        validation::check_stop(options)?;
+        self.update_intent(id, |current, _| {
+            if current.intent.deleting {
+                return Err(wrong_state(current, "stop"));
+            }
+            if current.is_in_handover() {
+                return Err(InstanceError::Migrating);
+            }
+            check_can_shut_down(current, options, "stop")?;
+            let mut record = current.clone();
+            record.intent.wanted_running = false;
+            record.intent.stop = options;
+            if let Some(migration) = &mut record.intent.migration {
+                // Do not start it on the migration's destination either.
+                migration.start = false;
+            }
+            if record.may_be_running() {
+                record.status.state = RunState::Stopping;
+            } else if record.status.failure.is_none() && current.intent.wanted_running {
+                record.status.state = RunState::Stopped;
+            }
+            Ok((record != *current).then_some(record))
+        })
+        .await
+    }
+
+    /// Requests a stop followed by a power-on.
+    pub async fn restart(&self, id: Uuid, options: StopInstance) -> Result<Instance, InstanceError> {
+        validation::check_stop(options)?;
+        let mut pending = None;
+        if let Some(record) = self.registry.get(id).await
+            && let Some(spec) = record.pending_spec()
+        {
+            let image = self.admission.image_of(&record).await;
+            pending = Some((self.admission.inputs_with_image(&spec, image).await?, spec));
+        }
+        self.update_intent(id, |current, records| {
+            let is_running = current.intent.wanted_running && current.may_be_running();
+            if current.intent.deleting || !is_running {
+                return Err(wrong_state(current, "restart"));
+            }
+            if current.is_in_cutover() {
+                return Err(InstanceError::Migrating);
+            }
+            check_can_shut_down(current, options, "restart")?;
+            // Do not shut down a guest that could not start again.
+            if let Some((inputs, spec)) = &pending {
+                check_can_start(id, spec, records, inputs)?;
+            }
+            let mut record = current.clone();
+            record.intent.power_on();
+            record.intent.stop = options;
+            record.status.state = RunState::Stopping;
+            Ok(Some(record))
+        })
+        .await
+    }
+
+    /// Requests deletion. A running guest is killed first.
+    pub async fn delete(&self, id: Uuid) -> Result<Instance, InstanceError> {
+        self.update_intent(id, |current, _| {
+            if current.is_in_handover() && !current.intent.deleting {
+                return Err(InstanceError::Migrating);
+            }
+            let record = marked_for_deletion(current);
+            Ok((record != *current).then_some(record))
+        })
+        .await
+    }
+
+    /// Restores an instance from the recycle bin, stopped, with its disks and MAC addresses. If `name` is
+    /// given, the instance is renamed.
+    ///
+    /// Not cancel-safe; see [`create`](Self::create).
+    pub async fn restore(&self, id: Uuid, name: Option<String>) -> Result<Instance, InstanceError> {
+        let manifest = self
+            .recycle_bin
+            .get(id)
+            .ok_or(InstanceError::NotInRecycleBin { id })?;
+        let mut spec = manifest.spec.clone();
+        // Its service has since been deleted or scaled in, or has replaced this member.
+        spec.placement.leave_service();
+        if let Some(name) = name {
+            spec.name = name;
+        }
+        let body = CreateInstance {
+            generation: manifest.generation,
+            spec,
+            start: false,
+        };
+        validation::check_create(&body)?;
+        let mut inputs = self.admission.inputs_for_new(&body.spec).await?;
+        let recycle_bin = Arc::clone(&self.recycle_bin);
+        inputs.count_pool_usage_as_free(
+            &spawn_blocking_thread(move || recycle_bin.occupied_on_pools(id)).await?,
+        );
+        let run_blocking = |work: fn(&RecycleBin, Uuid) -> Result<(), FileError>| {
+            let recycle_bin = Arc::clone(&self.recycle_bin);
+            async move {
+                Ok::<_, InstanceError>(tokio::task::spawn_blocking(move || work(&recycle_bin, id)).await??)
+            }
+        };
+        let (record, _) = self
+            .registry
+            .upsert(
+                |records| {
+                    if let Some(current) = records.get(&id) {
+                        return Err(wrong_state(current, "restore"));
+                    }
+                    self.check_name_unused(id, &body.spec.name, records)?;
+                    check_disk_space(id, &body.spec, records, &inputs)?;
+                    let is_used = |mac: &MacAddress| records.values().any(|other| other.macs.contains(mac));
+                    let macs = manifest
+                        .macs
+                        .iter()
+                        .map(|mac| if is_used(mac) { self.new_mac(records) } else { *mac });
+                    let mut record = InstanceRecord {
+                        id,
+                        generation: body.generation,
+                        spec: body.spec.clone(),
+                        intent: InstanceIntent {
+                            run: manifest.run(),
+                            epoch: manifest.epoch(),
+                            lineage: manifest.lineage(),
+                            replication: manifest.replication_job(),
+                            snapshot_job: manifest.snapshot_job(),
+                            ..InstanceIntent::stopped()
+                        },
+                        launch: manifest.last_launch(),
+                        status: InstanceStatus {
+                            state: RunState::Stopped,
+                            failure: None,
+                        },
+                        created_at: manifest.created_at,
+                        created_by: manifest.created_by.clone(),
+                        macs: macs.collect(),
+                        hardware: manifest.hardware.clone(),
+                        snapshots: discard_internal_snapshots(&manifest.snapshots),
+                        runtime: RuntimeState::default(),
+                    };
+                    record.forget_replaced_macs();
+                    Ok(UpsertAction::Insert(record))
+                },
+                |_| run_blocking(RecycleBin::restore),
+                |_| self.recycle_bin.undo_restore(id),
+            )
+            .await?;
+        tracing::info!(instance = %id, name = record.spec.name, "restored instance from the recycle bin");
+        self.reconciler.wake(id);
+        Ok(record.to_api())
+    }
+
+    /// Changes an instance's desired state and wakes the reconciler. `decide` returns the new record, or
+    /// `None` for no change.
+    pub async fn update_intent(
+        &self,
+        id: Uuid,
+        decide: impl FnOnce(&InstanceRecord, &InstanceRecords) -> Result<Option<InstanceRecord>, InstanceError>,
+    ) -> Result<Instance, InstanceError> {
+        let record = self
+            .registry
+            .transact(id, |records| {
+                let current = records.get(&id).filter(|current| !current.is_incoming());
+                decide(current.ok_or(InstanceError::NotFound { id })?, records)
+            })
+            .await;
+        let record = match record {
+            Ok(record) => record.ok_or(InstanceError::NotFound { id })?,
+            Err(error) => return Err(self.admission.with_image_details(error).await),
+        };
+        self.reconciler.wake(id);
+        Ok(record.to_api())
+    }
+
+    /// Returns the credentials for an instance's console, or `None` if its image has its own users or it has
+    /// never been started.
+    pub async fn console_login(&self, id: Uuid) -> Result<Option<ConsoleLogin>, InstanceError> {
+        let record = self
+            .registry
+            .get(id)
+            .await
+            .ok_or(InstanceError::NotFound { id })?;
+        let user = match (&record.spec.first_boot, &record.spec.hardware().windows_setup) {
+            (Some(first_boot), _) => first_boot.user.clone(),
+            (None, Some(setup)) => setup.user.clone(),
+            (None, None) => return Ok(None),
+        };
+        let password = cloud_init::console_password(&self.files.state_dir(id))?;
+        Ok(password.map(|password| ConsoleLogin { user, password }))
+    }
+
+    /// Returns a stable view of an instance's first disk for creating an image, and the image that the
+    /// instance is based on. Without a `snapshot`, the instance must be stopped.
+    pub async fn disk_for_image(
+        &self,
+        id: Uuid,
+        snapshot: Option<Uuid>,
+    ) -> Result<(PinnedVolume, ImageRef), InstanceError> {
+        let record = self.registry.get(id).await;
+        let record = record.ok_or(InstanceError::NotFound { id })?;
+        if let Some(snapshot) = snapshot {
+            let layer = snapshot_layers(&record, snapshot)?.first().cloned();
+            let layer = layer.ok_or(InstanceError::SnapshotNotFound { id: snapshot })?;
+            return self.pin_first_disk(record, Some(layer)).await;
+        }
+        let state = record.status.state;
+        if record.intent.wanted_running
+            || record.may_be_running()
+            || record.intent.rollback_to.is_some()
+            || !matches!(state, RunState::Stopped | RunState::Failed)
+        {
+            return Err(InstanceError::WrongState {
+                state,
+                action: "make an image of the disk of",
+            });
+        }
+        if record.spec.disks.is_empty() {
+            return Err(InstanceError::NoDisk {
+                name: record.spec.name,
+            });
+        }
+        self.pin_first_disk(record, None).await
+    }
+
+    async fn pin_first_disk(
+        &self,
+        record: InstanceRecord,
+        layer: Option<String>,
+    ) -> Result<(PinnedVolume, ImageRef), InstanceError> {
+        let image = self.admission.image_of(&record).await;
+        let files = self.files.clone();
+        let pin = move || {
+            let first = files.volumes(record.id, record.spec.disks.get(..1).unwrap_or_default())?;
+            let pinned = first.first().map(|disk| disk.pin(layer.as_deref())).transpose()?;
+            Ok((pinned, record.spec))
+        };
+        let (pinned, spec) = spawn_blocking_thread(pin)
+            .await?
+            .map_err(|error: FileError| error)?;
+        let pinned = pinned.ok_or(InstanceError::NoDisk { name: spec.name })?;
+        Ok((pinned, image))
+    }
+
+    /// Opens an RFB (VNC) connection to the guest's screen.
+    pub async fn connect_screen(&self, id: Uuid) -> Result<UnixStream, InstanceError> {
+        let record = self.registry.get(id).await;
+        let record = record.ok_or(InstanceError::NotFound { id })?;
+        let connected = self.reconciler.screen(&record).await?;
+        connected.ok_or(InstanceError::NoScreen {
+            state: record.status.state,
+        })
+    }
+
+    /// Returns the names of the instances that use an image.
+    pub async fn names_using_image(&self, image: &str) -> Vec<String> {
+        let names = |records: &InstanceRecords| {
+            let users = records.values().filter(|record| record.spec.image == image);
+            users.map(|record| record.spec.name.clone()).collect()
+        };
+        self.registry.read(names).await
+    }
+
+    /// Returns an instance. An incoming migration is not visible until it is committed.
+    pub async fn get(&self, id: Uuid) -> Result<Instance, InstanceError> {
+        let record = self.registry.get(id).await;
+        let visible = record.filter(|record| !record.is_incoming());
+        visible
+            .map(|record| record.to_api())
+            .ok_or(InstanceError::NotFound { id })
+    }
+}
+
+/// Accepts any UUID, of whatever version, except the nil and max UUIDs.
+pub fn check_id(id: Uuid) -> Result<(), InstanceError> {
+    if id.is_nil() || id.is_max() {
+        return Err(InstanceError::InvalidId { given: id });
+    }
+    Ok(())
+}
+
+/// Returns the snapshots with the internal ones marked for deletion.
+fn discard_internal_snapshots(snapshots: &[SnapshotRecord]) -> Vec<SnapshotRecord> {
+    let mark = |snapshot: &SnapshotRecord| SnapshotRecord {
+        deleting: snapshot.deleting || snapshot.is_internal,
+        ..snapshot.clone()
+    };
+    snapshots.iter().map(mark).collect()
+}
+
+/// Returns the cloud-init settings that apply only at first boot, which is all except the SSH keys.
+fn first_boot_only_settings(spec: &InstanceSpec) -> Option<CloudInitSettings> {
+    let mut settings = spec.first_boot.clone()?;
+    settings.ssh_keys.clear();
+    Some(settings)
+}
+
+/// Returns whether `spec` keeps every current disk on its storage pool and at least at its size. It may add
+/// disks.
+fn preserves_disks(current: &InstanceSpec, spec: &InstanceSpec) -> bool {
+    let mut pairs = current.disks.iter().zip(&spec.disks);
+    let is_preserved = |(current, requested): (&DiskSpec, &DiskSpec)| {
+        requested.size_mib >= current.size_mib && requested.storage == current.storage
+    };
+    current.disks.len() <= spec.disks.len() && pairs.all(is_preserved)
+}
+
+/// Checks that no disk move has the instance's disks to itself.
+pub fn check_not_moving_disk(record: &InstanceRecord) -> Result<(), InstanceError> {
+    if record.is_moving_disk() {
+        return Err(DiskMoveError::InProgress.into());
+    }
+    Ok(())
+}
+
+/// Returns a copy of the record that is marked for deletion.
+pub(crate) fn marked_for_deletion(current: &InstanceRecord) -> InstanceRecord {
+    let mut record = current.clone();
+    record.intent.deleting = true;
+    record.intent.was_running |= current.intent.wanted_running;
+    record.intent.wanted_running = false;
+    record.status = InstanceStatus {
+        state: RunState::Deleting,
+        failure: None,
+    };
+    record
+}
+
+/// Runs the start checks and, if they pass, requests a power-on.
+fn admit_start(
+    record: &mut InstanceRecord,
+    records: &InstanceRecords,
+    inputs: &AdmissionInputs,
+) -> Result<(), InstanceError> {
+    check_can_start(record.id, &record.spec, records, inputs)?;
+    record.intent.power_on();
+    record.runtime.awaits_admission = false;
+    if !record.may_be_running() {
+        record.status = InstanceStatus {
+            state: RunState::Starting,
+            failure: None,
+        };
+    }
+    Ok(())
+}
+
+/// Rejects a graceful stop if the shutdown request cannot reach the guest. The guest would appear to ignore
+/// it and be powered off at the deadline, which must take an explicit forced stop.
+fn check_can_shut_down(
+    current: &InstanceRecord,
+    options: StopInstance,
+    action: &'static str,
+) -> Result<(), InstanceError> {
+    if current.runtime.is_unreachable && options.mode == StopMode::Graceful {
+        return Err(InstanceError::GuestUnreachable {
+            state: current.status.state,
+            action,
+        });
+    }
+    Ok(())
+}
+
+pub fn wrong_state(current: &InstanceRecord, action: &'static str) -> InstanceError {
+    InstanceError::WrongState {
+        state: current.status.state,
+        action,
+    }
+}
+
+/// Returns the immutable layers of a completed snapshot, one for each disk that the instance had at the time.
+pub fn snapshot_layers(record: &InstanceRecord, id: Uuid) -> Result<&[String], InstanceError> {
+    let found = record
+        .snapshots
+        .iter()
+        .find(|snapshot| snapshot.info.id == id && !snapshot.deleting);
+    found
+        .map(|snapshot| snapshot.layers.as_slice())
+        .filter(|layers| !layers.is_empty())
+        .ok_or(InstanceError::SnapshotNotFound { id })
+}

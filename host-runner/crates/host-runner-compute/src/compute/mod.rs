@@ -1,0 +1,27 @@
+//! Instance lifecycle on one host. The [`manager`] admits requests and records the desired state; the
+//! [`reconciler`] makes the host match it.
+
+pub mod admission;
+pub mod disk_move;
+pub mod disk_move_error;
+pub mod error;
+pub mod export;
+pub mod fencing;
+mod firewall;
+pub mod firewall_rules;
+mod hardware;
+pub mod hardware_rules;
+mod imported;
+pub mod manager;
+pub mod metrics;
+pub mod rbd_upkeep;
+pub mod reconciler;
+pub mod recycle_bin;
+pub mod reinstall;
+pub mod shutdown;
+mod snapshot_schedule;
+pub mod snapshots;
+pub mod spec_copy;
+pub mod start_checks;
+pub mod startup;
+pub mod storage_pools;

@@ -1,0 +1,686 @@
+//! Start checks: decides whether an instance may start on this host now. The same checks apply to API
+//! requests, to autostart after a reboot and to every other start.
+//!
+//! [`check_can_start`] is pure and runs under the registry lock, so checking and allocating are one atomic
+//! step. Everything else that it depends on is gathered beforehand into [`AdmissionInputs`].
+
+mod devices;
+mod image_binding;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use api::{CatalogueImage, HostInfo, HypervisorKind, HypervisorRequest, Image, InstanceSpec, Mib, Storage};
+use planner::Refusal;
+use uuid::Uuid;
+
+use crate::compute::admission::{self, Capacity, MemoryLimits};
+use crate::compute::disk_move_error::DiskMoveError;
+use crate::compute::error::InstanceError;
+use crate::host::{HostInfoCache, with_current_passthrough};
+use crate::hypervisor::instance_dir::{DiskSpace, InstanceFiles, NewDiskSource, NewDisks};
+use crate::hypervisor::passthrough::HostDevices;
+use crate::hypervisor::{HypervisorError, Hypervisors};
+use crate::images::downloads::DownloadManager;
+use crate::images::{BootFiles, BootMethod, ImageError, ImageRef, ImageStore};
+use crate::state::db::InstanceRecord;
+use crate::state::port_forwards::Transport;
+use crate::state::registry::{InstanceRecords, InstanceRegistry};
+use crate::state::validation;
+use crate::storage::pools::StorageStatus;
+
+pub use self::image_binding::bind;
+
+/// Gathers the inputs for admission decisions and allocates resources to starting instances.
+#[derive(Debug)]
+pub struct AdmissionController {
+    pub registry: Arc<InstanceRegistry>,
+    pub hypervisors: Arc<Hypervisors>,
+    pub images: Arc<ImageStore>,
+    pub downloads: Arc<DownloadManager>,
+    pub facts: Arc<HostInfoCache>,
+    pub files: InstanceFiles,
+    /// Limit on the disk space allocated to instances, or `None` for no limit.
+    pub allocatable_disk: Option<Mib>,
+}
+
+/// Everything that an admission decision for one instance depends on, except the instance records.
+#[derive(Debug)]
+pub struct AdmissionInputs {
+    facts: Arc<HostInfo>,
+    images: Vec<Image>,
+    /// Names of the images that the host can download or build on demand.
+    downloadable_images: Vec<String>,
+    usage: ResourceUsage,
+    /// The image's boot files, or `None` if the image is unusable. Admission then gives the same refusal as
+    /// the planner.
+    pub boot: Option<BootFiles>,
+    /// The source images of individual disks, by disk index. Set only for disks that are about to be created.
+    pub disk_images: BTreeMap<usize, PathBuf>,
+    /// The catalogue entry, if the image still has to be downloaded.
+    pending_image: Option<CatalogueImage>,
+    unavailable_hypervisor: Option<UnavailableHypervisor>,
+    /// Whether the instance's disks are already written and need no further space.
+    disks_are_written: bool,
+}
+
+/// Measured disk space, and the resources reserved for quarantined database rows.
+#[derive(Debug, Clone)]
+struct ResourceUsage {
+    disk: DiskSpace,
+    /// The additional storage pools.
+    storage_pools: Vec<StorageStatus>,
+    quarantined_memory: Mib,
+    quarantined_disk: Mib,
+}
+
+/// A cloneable form of [`HypervisorError::Unavailable`]: why the required hypervisor cannot run the instance
+/// on this host.
+#[derive(Debug, Clone)]
+struct UnavailableHypervisor {
+    hypervisor: HypervisorKind,
+    reason: String,
+    remedy: String,
+}
+
+impl From<&UnavailableHypervisor> for InstanceError {
+    fn from(unavailable: &UnavailableHypervisor) -> Self {
+        let UnavailableHypervisor {
+            hypervisor,
+            reason,
+            remedy,
+        } = unavailable.clone();
+        HypervisorError::Unavailable {
+            hypervisor,
+            reason,
+            remedy,
+        }
+        .into()
+    }
+}
+
+impl AdmissionController {
+    /// Gathers the admission inputs for a new instance, which gets the current version of its image.
+    pub async fn inputs_for_new(&self, spec: &InstanceSpec) -> Result<AdmissionInputs, InstanceError> {
+        self.inputs_with_image(spec, ImageRef::from(&spec.image)).await
+    }
+
+    /// Gathers the admission inputs for an existing instance, with the image version that it is bound to.
+    pub async fn inputs_for_record(&self, record: &InstanceRecord) -> Result<AdmissionInputs, InstanceError> {
+        self.inputs_with_image(&record.spec, self.image_of(record).await)
+            .await
+    }
+
+    /// Gathers the admission inputs for a spec with a given image version.
+    pub async fn inputs_with_image(
+        &self,
+        spec: &InstanceSpec,
+        image: ImageRef,
+    ) -> Result<AdmissionInputs, InstanceError> {
+        let boot = self.images.describe(image.clone()).await.ok();
+        let boot = boot.map(|boot| boot.with_firmware(spec.hardware().firmware));
+        let mut images = self.images.list().await?;
+        if image.is_bound()
+            && let Ok(version) = self.images.entry(image).await
+        {
+            images.retain(|listed| listed.name != version.name);
+            images.push(version);
+        }
+        if images
+            .iter()
+            .any(|image| image.name == spec.image && image.is_data_cd)
+        {
+            return Err(validation::ValidationError::InvalidName {
+                field: "image",
+                given: spec.image.clone(),
+                rule: "this CD does not boot; put it in a CD drive of an instance instead",
+            }
+            .into());
+        }
+        let catalogue = self.downloads.catalogue().to_api();
+        let pending_image = catalogue.iter().find(|image| image.name == spec.image);
+        let pending_image = pending_image.filter(|_| boot.is_none()).cloned();
+        let on_microvm = spec.hypervisor_needed() == HypervisorRequest::Microvm;
+        let started_by = match (&boot, &pending_image) {
+            // Whether the disk contains a kernel is only known at launch.
+            (Some(boot), _) if on_microvm && boot.may_have_kernel_on_disk() => BootMethod::DirectKernel,
+            (None, Some(_)) if on_microvm => BootMethod::DirectKernel,
+            (Some(boot), _) => boot.boot_method(),
+            (None, Some(_)) => BootMethod::Bios,
+            (None, None) => BootMethod::DirectKernel,
+        };
+        let unavailable_hypervisor = match self.hypervisors.select(spec, started_by) {
+            Ok(_) => None,
+            Err(HypervisorError::Unavailable {
+                hypervisor,
+                reason,
+                remedy,
+            }) => Some(UnavailableHypervisor {
+                hypervisor,
+                reason,
+                remedy,
+            }),
+            Err(error) => return Err(error.into()),
+        };
+        Ok(AdmissionInputs {
+            facts: self.facts_for(spec).await?,
+            images,
+            usage: self.measure_usage().await?,
+            boot,
+            disk_images: BTreeMap::new(),
+            pending_image,
+            downloadable_images: catalogue
+                .into_iter()
+                .map(|image| image.name)
+                .chain(self.downloads.buildable_images())
+                .collect(),
+            unavailable_hypervisor,
+            disks_are_written: false,
+        })
+    }
+
+    /// Returns the host's facts. Cached ones would miss a device that was just plugged in or released.
+    async fn facts_for(&self, spec: &InstanceSpec) -> Result<Arc<HostInfo>, InstanceError> {
+        let facts = self.facts.current();
+        if !spec.hardware().has_passthrough() {
+            return Ok(facts);
+        }
+        let files = self.files.clone();
+        let refresh = move || with_current_passthrough(HostInfo::clone(&facts), files.agent_state_dir());
+        Ok(Arc::new(tokio::task::spawn_blocking(refresh).await?))
+    }
+
+    /// Returns the verified source images that the spec names for individual disks, by disk index.
+    pub async fn disk_images(&self, spec: &InstanceSpec) -> Result<BTreeMap<usize, PathBuf>, InstanceError> {
+        let mut files = BTreeMap::new();
+        for (index, disk) in spec.hardware().disks.iter().enumerate() {
+            let Some(image) = &disk.image else { continue };
+            let base = self.images.resolve(image).await?.disk;
+            let base = base.ok_or_else(|| InstanceError::NotADisk { image: image.clone() })?;
+            validation::check_disk_size(spec, index, base.size)?;
+            files.insert(index, base.path);
+        }
+        Ok(files)
+    }
+
+    /// Runs the start checks for an instance that should be running but is not, and allocates its resources
+    /// if they pass.
+    pub async fn admit(&self, record: &InstanceRecord) -> Result<(), InstanceError> {
+        let inputs = self.inputs_for_record(record).await?;
+        let (mut spec, requests) = (record.spec.clone(), &record.spec.hardware().devices);
+        if !requests.is_empty() {
+            let devices = HostDevices::new(self.files.agent_state_dir());
+            spec.hardware_mut().devices = devices.required_at_start(record.id, requests);
+        }
+        let decide = |records: &InstanceRecords| check_can_start(record.id, &spec, records, &inputs);
+        match self.registry.allocate(record.id, decide).await {
+            Ok(()) => Ok(()),
+            Err(error) => Err(self.with_image_details(error).await),
+        }
+    }
+
+    /// Replaces a refusal caused by a corrupt image with the image store's error, which names the file and
+    /// the remedy. Other errors are returned unchanged.
+    pub async fn with_image_details(&self, error: InstanceError) -> InstanceError {
+        if let InstanceError::Refused { refusals, .. } = &error
+            && let Some(Refusal::ImageCorrupt { image }) = refusals.first()
+            && let Err(corruption @ ImageError::Corrupt { .. }) = self.images.describe(image).await
+        {
+            return corruption.into();
+        }
+        error
+    }
+
+    /// Returns the host's current allocated and free capacity.
+    pub async fn capacity(&self) -> Result<Capacity, InstanceError> {
+        let usage = self.measure_usage().await?;
+        let facts = self.facts.current();
+        let compute = |records: &InstanceRecords| {
+            capacity_with_quarantined(records.values(), &facts, &usage, HypervisorRequest::Auto)
+        };
+        Ok(self.registry.read(compute).await)
+    }
+
+    /// Returns the current usage of the additional storage pools.
+    pub async fn storage_usage(&self) -> Vec<Storage> {
+        let pools = self.files.storage_statuses();
+        self.registry
+            .read(|records| admission::storage_usage(records, &pools))
+            .await
+    }
+
+    /// Measures the file system that holds the state directory.
+    pub async fn disk_space(&self) -> Result<DiskSpace, InstanceError> {
+        Ok(self.measure_usage().await?.disk)
+    }
+
+    async fn measure_usage(&self) -> Result<ResourceUsage, InstanceError> {
+        let with_disks: Vec<Uuid> = self
+            .registry
+            .read(|records| {
+                records
+                    .values()
+                    .filter(|record| record.disk_allocated_on(None) > Mib::ZERO)
+                    .map(|record| record.id)
+                    .collect()
+            })
+            .await;
+        let (files, allocatable) = (self.files.clone(), self.allocatable_disk);
+        let registry = Arc::clone(&self.registry);
+        let allocatable_memory = self.facts.current().memory_offered_mib;
+        let measure = move || {
+            let quarantined = registry.quarantined_rows();
+            let running = quarantined
+                .iter()
+                .filter(|row| row.uuid().is_some_and(|id| files.may_be_running(id)));
+            let memory: Mib = running
+                .map(|row| row.memory_while_running().min(allocatable_memory))
+                .sum();
+            Ok(ResourceUsage {
+                disk: files.disk_space(&with_disks, allocatable)?,
+                storage_pools: files.storage_statuses(),
+                quarantined_memory: memory,
+                quarantined_disk: quarantined.iter().map(|row| row.disk).sum(),
+            })
+        };
+        tokio::task::spawn_blocking(measure).await?
+    }
+}
+
+/// Checks that an instance can start now, given the allocations of all others. Pure.
+pub fn check_can_start(
+    id: Uuid,
+    spec: &InstanceSpec,
+    records: &InstanceRecords,
+    inputs: &AdmissionInputs,
+) -> Result<(), InstanceError> {
+    let hypervisor = inputs.hypervisor_for(spec);
+    let others = records.values().filter(|other| other.id != id);
+    let capacity = Capacity {
+        // The instance's own memory allocation does not count against it.
+        memory_free: capacity_with_quarantined(others, &inputs.facts, &inputs.usage, hypervisor).memory_free,
+        ..capacity_with_quarantined(records.values(), &inputs.facts, &inputs.usage, hypervisor)
+    };
+    inputs.check_pools_available(spec)?;
+    inputs.check_fits(id, spec, records, capacity)?;
+    if let Some(support) = &inputs.facts.hardware {
+        devices::check_devices_free(id, spec, records, &support.devices)?;
+    }
+    check_ports_free(id, spec, records)
+}
+
+/// Checks that an instance could ever run on this host. A stopped instance is allocated no memory, so this
+/// only requires that the host has enough in total; free memory is checked at start. Pure.
+pub fn check_fits_host(
+    id: Uuid,
+    spec: &InstanceSpec,
+    records: &InstanceRecords,
+    inputs: &AdmissionInputs,
+) -> Result<(), InstanceError> {
+    let capacity = Capacity {
+        memory_free: inputs.facts.memory_offered_mib,
+        ..capacity_with_quarantined(
+            records.values(),
+            &inputs.facts,
+            &inputs.usage,
+            inputs.hypervisor_for(spec),
+        )
+    };
+    inputs.check_fits(id, spec, records, capacity)
+}
+
+/// Checks only that there is space for the disks of an instance being restored. Other problems are reported
+/// when it starts, since the user may only want the data. Pure.
+pub fn check_disk_space(
+    id: Uuid,
+    spec: &InstanceSpec,
+    records: &InstanceRecords,
+    inputs: &AdmissionInputs,
+) -> Result<(), InstanceError> {
+    match check_fits_host(id, spec, records, inputs) {
+        Err(InstanceError::Refused { name, mut refusals }) => {
+            refusals.retain(|refusal| {
+                matches!(
+                    refusal,
+                    Refusal::InsufficientDisk { .. } | Refusal::StorageFull { .. }
+                )
+            });
+            if refusals.is_empty() {
+                return Ok(());
+            }
+            Err(InstanceError::Refused { name, refusals })
+        }
+        _ => Ok(()),
+    }
+}
+
+impl AdmissionInputs {
+    /// Fails if the host is draining.
+    pub fn check_not_draining(&self, name: &str) -> Result<(), InstanceError> {
+        if self.facts.draining == Some(true) {
+            return Err(InstanceError::Refused {
+                name: name.to_owned(),
+                refusals: vec![Refusal::Draining],
+            });
+        }
+        Ok(())
+    }
+
+    /// Counts the space that this instance already occupies on each storage pool as free.
+    pub fn count_pool_usage_as_free(&mut self, occupied: &BTreeMap<String, Mib>) {
+        for storage in &mut self.usage.storage_pools {
+            let occupied = occupied.get(&storage.name).copied().unwrap_or(Mib::ZERO);
+            storage.space.available = storage.space.available.saturating_add(occupied);
+        }
+    }
+
+    /// Treats an image as available because it is transferred with the instance.
+    pub fn count_image_as_available(&mut self, name: &str) {
+        // A local image of the same name may be a different version.
+        self.images.retain(|image| image.name != name);
+        self.boot = None;
+        self.downloadable_images.push(name.to_owned());
+    }
+
+    /// Counts the space of this instance's local replica as free, since the replica becomes its disks.
+    pub fn count_replica_as_free(&mut self, occupied: Mib) {
+        self.usage.disk.reclaimable = self.usage.disk.reclaimable.saturating_add(occupied);
+    }
+
+    /// Admits the instance based on the data that it already has here, even if its disks could not grow to
+    /// their full size.
+    pub fn count_disks_as_written(&mut self) {
+        self.disks_are_written = true;
+    }
+
+    /// Checks that the storage pools of the instance's disks are available. A pool that the host does not
+    /// have is reported later, with the other refusals.
+    pub fn check_pools_available(&self, spec: &InstanceSpec) -> Result<(), InstanceError> {
+        let mut pools = self.usage.storage_pools.iter();
+        pools.try_for_each(|storage| {
+            if spec.disk_mib_on(Some(&storage.name)) > Mib::ZERO {
+                storage.ensure_available()?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Checks that `needed` can be allocated for a disk move on a storage pool, or on the default one for `None`.
+    pub fn check_space_on(
+        &self,
+        storage: Option<&str>,
+        needed: Mib,
+        records: &InstanceRecords,
+    ) -> Result<(), InstanceError> {
+        let free = if let Some(storage) = storage {
+            let pools = &self.usage.storage_pools;
+            let pool = pools.iter().find(|pool| pool.name == storage);
+            let name = storage.to_owned();
+            let pool = pool.ok_or(DiskMoveError::NoSuchStorage { name })?;
+            pool.ensure_available()?;
+            let usage = admission::storage_usage(records, std::slice::from_ref(pool));
+            usage.iter().map(|usage| usage.free_mib).sum()
+        } else {
+            capacity_with_quarantined(
+                records.values(),
+                &self.facts,
+                &self.usage,
+                HypervisorRequest::Auto,
+            )
+            .disk_free
+        };
+        if needed <= free {
+            return Ok(());
+        }
+        Err(DiskMoveError::NoSpace { needed, free }.into())
+    }
+
+    /// Binds a new instance to the image version that it was admitted with. If the image is still
+    /// downloading, the instance is bound afterwards.
+    pub fn bind_image(&self, record: &mut InstanceRecord) {
+        if let Some(boot) = &self.boot {
+            bind(record, boot);
+        }
+    }
+
+    /// Returns the disks to create for a new instance.
+    pub fn new_disks(&self, spec: &InstanceSpec) -> NewDisks {
+        let disks = match &self.pending_image {
+            Some(_) => NewDisks::with_sources(&spec.disks, [NewDiskSource::PendingImage]),
+            None => NewDisks::from_image(&spec.disks, self.boot.as_ref()),
+        };
+        disks.with_images(&self.disk_images)
+    }
+
+    /// Returns the hypervisor whose overhead applies. Unless the spec chooses one, an image without a kernel
+    /// runs on QEMU.
+    fn hypervisor_for(&self, spec: &InstanceSpec) -> HypervisorRequest {
+        let has_kernel = self.boot.as_ref().map(|boot| boot.kernel.is_some());
+        match spec.hypervisor_needed() {
+            HypervisorRequest::Auto if self.pending_image.is_some() || has_kernel == Some(false) => {
+                HypervisorRequest::Qemu
+            }
+            needed => needed,
+        }
+    }
+
+    fn check_fits(
+        &self,
+        id: Uuid,
+        spec: &InstanceSpec,
+        records: &InstanceRecords,
+        capacity: Capacity,
+    ) -> Result<(), InstanceError> {
+        let allocated_disks = match records.get(&id) {
+            Some(record) => record.spec.disks.as_slice(),
+            None if self.disks_are_written => &spec.disks,
+            None => &[],
+        };
+        let needs = api::admission::resource_needs(spec, Mib::ZERO, allocated_disks);
+        let storage_pools = admission::storage_usage(records, &self.usage.storage_pools);
+        let (images, downloadable_images) = (&self.images, &self.downloadable_images);
+        let mut refusals = api::admission::refusals(
+            &needs,
+            &self.facts,
+            images,
+            downloadable_images,
+            capacity.free(),
+            &storage_pools,
+        )?;
+        let is_microvm_missing = |refusal: &Refusal| {
+            let needed = Some(HypervisorKind::Microvm);
+            matches!(refusal, Refusal::NoEngine { needed: missing } if *missing == needed)
+        };
+        if refusals.iter().any(is_microvm_missing) {
+            // The host facts date from agent startup. Prefer the hypervisor's current status, which includes
+            // a remedy.
+            self.check_hypervisor_available()?;
+            refusals.retain(|refusal| !matches!(refusal, Refusal::NoEngine { .. }));
+        }
+        if !refusals.is_empty() {
+            return Err(InstanceError::Refused {
+                name: spec.name.clone(),
+                refusals,
+            });
+        }
+        if let Some(pending_image) = &self.pending_image {
+            validation::check_memory_for_image(spec, pending_image.memory_min_mib)?;
+            // The image's disk size is unknown until it has been downloaded.
+            validation::check_disk_for_image(spec, Mib(1))?;
+        }
+        if let Some(boot) = &self.boot {
+            if spec.hypervisor_needed() == HypervisorRequest::Microvm {
+                self.check_hypervisor_available()?;
+            }
+            validation::check_memory_for_image(spec, boot.memory_min)?;
+            if let Some(disk) = &boot.disk {
+                validation::check_disk_for_image(spec, disk.size)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_hypervisor_available(&self) -> Result<(), InstanceError> {
+        self.unavailable_hypervisor
+            .as_ref()
+            .map_or(Ok(()), |unavailable| Err(unavailable.into()))
+    }
+}
+
+fn capacity_with_quarantined<'a>(
+    records: impl Iterator<Item = &'a InstanceRecord>,
+    facts: &HostInfo,
+    usage: &ResourceUsage,
+    hypervisor: HypervisorRequest,
+) -> Capacity {
+    let mut capacity =
+        admission::compute_capacity(records, MemoryLimits::from_facts(facts), usage.disk, hypervisor);
+    capacity.memory_allocated = capacity.memory_allocated.saturating_add(usage.quarantined_memory);
+    capacity.memory_free = capacity.memory_free.saturating_sub(usage.quarantined_memory);
+    capacity.disk_allocated = capacity.disk_allocated.saturating_add(usage.quarantined_disk);
+    capacity.disk_free = capacity.disk_free.saturating_sub(usage.quarantined_disk);
+    capacity
+}
+
+/// Checks that no other instance uses the spec's fixed host ports. Like memory, a port is allocated from the
+/// start request until the guest has exited.
+pub fn check_ports_free(
+    id: Uuid,
+    spec: &InstanceSpec,
+    records: &InstanceRecords,
+) -> Result<(), InstanceError> {
+    match find_port_conflict(id, spec, records) {
+        Some((_, port, holder)) => Err(InstanceError::PortTaken { port, holder }),
+        None => Ok(()),
+    }
+}
+
+/// Returns the first fixed host port that another instance uses, and that instance's name.
+fn find_port_conflict(
+    id: Uuid,
+    spec: &InstanceSpec,
+    records: &InstanceRecords,
+) -> Option<(Transport, u16, String)> {
+    for transport in Transport::ALL {
+        for port in transport.requests(spec).iter().filter_map(|request| request.host) {
+            let mut others = records.values().filter(|other| other.id != id);
+            if let Some(holder) = others.find(|other| uses_host_port(other, transport, port)) {
+                return Some((transport, port, holder.spec.name.clone()));
+            }
+        }
+    }
+    None
+}
+
+/// Releases the fixed host ports that are allocated to other instances, if the instance [may be given
+/// different ones](crate::state::db::InstanceIntent::may_reassign_ports). Pure.
+pub fn release_conflicting_ports(record: &mut InstanceRecord, records: &InstanceRecords) {
+    while record.intent.may_reassign_ports
+        && let Some((transport, port, _)) = find_port_conflict(record.id, &record.spec, records)
+    {
+        record.release_fixed_port(transport, port);
+    }
+}
+
+fn uses_host_port(record: &InstanceRecord, transport: Transport, port: u16) -> bool {
+    let fixed = transport
+        .requests(&record.spec)
+        .iter()
+        .any(|request| request.host == Some(port));
+    let assigned = record.launch.as_ref().is_some_and(|launch| {
+        launch
+            .forwards(transport)
+            .iter()
+            .any(|forward| forward.host == port)
+    });
+    (fixed && record.memory_allocated() > Mib::ZERO) || (assigned && record.may_be_running())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::testing::{facts, launch, record, tiny_linux};
+
+    /// Runs the start checks for `candidate` alongside `others`, on a host with 1,000 MiB of allocatable
+    /// memory.
+    fn check_start(candidate: &InstanceRecord, others: &[InstanceRecord]) -> Result<(), InstanceError> {
+        let facts = HostInfo {
+            memory_offered_mib: Mib(1_000),
+            ..facts()
+        };
+        let inputs = AdmissionInputs {
+            facts: Arc::new(facts),
+            images: vec![tiny_linux()],
+            disk_images: BTreeMap::new(),
+            usage: ResourceUsage {
+                disk: DiskSpace {
+                    total: Mib(10_000),
+                    available: Mib(10_000),
+                    reclaimable: Mib::ZERO,
+                    occupied: Mib::ZERO,
+                    allocatable: None,
+                },
+                storage_pools: Vec::new(),
+                quarantined_memory: Mib::ZERO,
+                quarantined_disk: Mib::ZERO,
+            },
+            boot: None,
+            pending_image: None,
+            downloadable_images: Vec::new(),
+            unavailable_hypervisor: None,
+            disks_are_written: false,
+        };
+        let all = others.iter().chain([candidate]).cloned();
+        let records: InstanceRecords = all.map(|record| (record.id, record)).collect();
+        check_can_start(candidate.id, &candidate.spec, &records, &inputs)
+    }
+
+    fn starting_instance() -> InstanceRecord {
+        let mut record = record(512, 0);
+        record.intent.power_on();
+        record
+    }
+
+    #[test]
+    fn only_admitted_or_running_instances_use_memory() {
+        let (candidate, mut other) = (starting_instance(), starting_instance());
+        assert!(
+            check_start(&candidate, &[]).is_ok(),
+            "its own allocation does not count against it"
+        );
+        let refused = check_start(&candidate, std::slice::from_ref(&other))
+            .unwrap_err()
+            .to_api();
+        assert!(
+            refused.message.contains("needs 512 MiB of memory, 488 MiB free"),
+            "{refused}"
+        );
+        other.runtime.awaits_admission = true;
+        assert!(check_start(&candidate, std::slice::from_ref(&other)).is_ok());
+        other.launch = Some(launch(1, false));
+        assert!(
+            check_start(&candidate, &[other]).is_err(),
+            "a running guest keeps its allocation"
+        );
+    }
+
+    #[test]
+    fn fixed_host_port_is_exclusive() {
+        let with_port = || {
+            let mut record = starting_instance();
+            record.spec.memory_mib = Mib(16);
+            record.spec.ports = vec![api::PortForwardSpec {
+                guest: 80,
+                host: Some(8080),
+                open: false,
+            }];
+            record
+        };
+        let mut holder = with_port();
+        let result = check_start(&with_port(), std::slice::from_ref(&holder));
+        assert!(matches!(result, Err(InstanceError::PortTaken { port: 8080, .. })));
+        holder.runtime.awaits_admission = true;
+        assert!(check_start(&with_port(), &[holder]).is_ok());
+    }
+}

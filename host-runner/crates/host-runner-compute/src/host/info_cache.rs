@@ -1,0 +1,312 @@
+//! Cached [`HostInfo`], refreshed in the background: the host name, installed packages and memory size can
+//! all change while the agent runs.
+//!
+//! Other components add their status to the facts here. Every change is published as an event.
+
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::time::Duration;
+
+use api::{
+    ApiError, ClusterConfig, ClusterNetworkStatus, ErrorCode, EventBody, HaStatus, Health, HostInfo,
+    IngressStatus, Notifications, PoolMember, ServiceState, VirtualIpStatus,
+};
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use super::peer_cpu_models::PeerCpuModels;
+use super::{HostError, HostProbe, cluster_config};
+use crate::images::ImageStore;
+use crate::state::events::EventLog;
+use crate::state::tombstones::Tombstones;
+use crate::sys::periodic::Periodic;
+
+/// Interval for refreshing the facts that are cheap to read.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
+/// Every this many refreshes, a full inspection runs, which spawns other programs.
+const REFRESHES_PER_FULL_INSPECTION: u32 = 20;
+
+/// The latest facts about this host.
+#[derive(Debug)]
+pub struct HostInfoCache {
+    probe: HostProbe,
+    images: Arc<ImageStore>,
+    events: Arc<EventLog>,
+    latest: RwLock<Arc<HostInfo>>,
+    peer_cpu_models: PeerCpuModels,
+    tombstones: Arc<Tombstones>,
+    /// Serializes updates to the cluster configuration.
+    config_lock: Mutex<()>,
+}
+
+/// Failure to apply a received cluster configuration.
+#[derive(Debug, thiserror::Error)]
+pub enum MergeConfigError {
+    /// The configuration is invalid, or this host cannot join that pool.
+    #[error("{0}")]
+    Refused(ApiError),
+    /// The configuration file cannot be read or written.
+    #[error(transparent)]
+    Host(#[from] HostError),
+}
+
+impl HostInfoCache {
+    /// Fills the cache with a full inspection. Fails like [`HostProbe::facts`].
+    pub async fn init(
+        probe: HostProbe,
+        images: Arc<ImageStore>,
+        events: Arc<EventLog>,
+    ) -> Result<Self, HostError> {
+        let initial = probe.facts(&images).await?;
+        Ok(Self {
+            peer_cpu_models: PeerCpuModels::load(probe.state_dir()),
+            tombstones: Arc::new(Tombstones::open(probe.state_dir())),
+            probe,
+            images,
+            events,
+            latest: RwLock::new(Arc::new(initial)),
+            config_lock: Mutex::default(),
+        })
+    }
+
+    /// Returns the cached facts.
+    pub fn current(&self) -> Arc<HostInfo> {
+        Arc::clone(&self.latest.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Persists whether the host refuses new instances, and returns the updated facts.
+    pub fn set_draining(&self, draining: bool) -> Result<Arc<HostInfo>, HostError> {
+        self.probe.set_draining(draining)?;
+        self.store_probed(self.probe.refresh(&self.current())?);
+        Ok(self.current())
+    }
+
+    /// Returns this host's copy of the cluster configuration.
+    pub fn cluster_config(&self) -> Result<ClusterConfig, HostError> {
+        self.probe.cluster_config(&self.current())
+    }
+
+    /// Returns the pool's lasting record of deletions.
+    pub fn tombstones(&self) -> &Arc<Tombstones> {
+        &self.tombstones
+    }
+
+    /// Returns the CPU models to announce to the other hosts. An emulated CPU must not restrict their guests,
+    /// which cannot be live-migrated to it anyway.
+    pub fn announced_cpu_models(&self) -> Vec<String> {
+        let facts = self.current();
+        let hardware = (facts.hardware.as_ref()).filter(|_| facts.hardware_virtualization.available);
+        hardware.map_or_else(Vec::new, |hardware| hardware.cpu_models.clone())
+    }
+
+    /// Records the CPU models that another host has announced.
+    pub fn set_peer_cpu_models(&self, host: Uuid, models: Vec<String>) {
+        self.peer_cpu_models.record(host, models);
+    }
+
+    /// Returns the CPU models of each other host of the pool that has announced any.
+    pub fn peer_cpu_models(&self) -> Vec<Vec<String>> {
+        let config = self.cluster_config().ok();
+        let is_member = |host| config.as_ref().is_none_or(|config| config.member(host).is_some());
+        self.peer_cpu_models.of_members(is_member)
+    }
+
+    /// Merges a received cluster configuration, persists the result and returns it.
+    ///
+    /// # Errors
+    /// Returns `Refused` if it belongs to a different pool and this host's pool has other members.
+    pub fn merge_cluster_config(&self, received: &ClusterConfig) -> Result<ClusterConfig, MergeConfigError> {
+        let _guard = self.config_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let facts = self.current();
+        let config = self.probe.cluster_config(&facts)?;
+        if facts.door.is_some() && received.id != config.id {
+            let error = ApiError::new(
+                ErrorCode::WrongState,
+                "this host is an ingress gateway and cannot join a pool",
+            );
+            return Err(MergeConfigError::Refused(error.with("action", "join")));
+        }
+        let merged =
+            cluster_config::merge_received(&config, received, facts.id).map_err(MergeConfigError::Refused)?;
+        let merged = cluster_config::settle(merged, &config, &self.tombstones)?;
+        // A host that was removed reverts to a single-host pool, so that it can join another one.
+        let merged = if merged.member(facts.id).is_some() {
+            merged
+        } else {
+            cluster_config::single_host_pool(facts.id, &facts.hostname)
+        };
+        if merged != config {
+            self.probe.save_cluster_config(&merged)?;
+            self.store_probed(self.probe.refresh(&facts)?);
+        }
+        Ok(merged)
+    }
+
+    /// Updates this host's entry in the cluster configuration and returns the configuration. Does nothing if
+    /// the host has left the pool.
+    pub fn update_own_member(
+        &self,
+        change: impl FnOnce(&mut PoolMember),
+    ) -> Result<ClusterConfig, HostError> {
+        let host_id = self.current().id;
+        self.update_cluster_config(|config| {
+            let Some(before) = config.member(host_id) else {
+                return config.clone();
+            };
+            let mut member = before.clone();
+            change(&mut member);
+            if member == *before {
+                return config.clone();
+            }
+            member.generation = member.generation.saturating_add(1);
+            config.with_member(member)
+        })
+    }
+
+    /// Applies `change` to the cluster configuration, persists the result and returns it.
+    pub fn update_cluster_config(
+        &self,
+        change: impl FnOnce(&ClusterConfig) -> ClusterConfig,
+    ) -> Result<ClusterConfig, HostError> {
+        let _guard = self.config_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let facts = self.current();
+        let config = self.probe.cluster_config(&facts)?;
+        let changed = cluster_config::settle(change(&config), &config, &self.tombstones)?;
+        if changed != config {
+            self.probe.save_cluster_config(&changed)?;
+            self.store_probed(self.probe.refresh(&facts)?);
+        }
+        Ok(changed)
+    }
+
+    /// Records this host's addresses in the cluster configuration, so that other hosts can keep their
+    /// instances from reaching them.
+    fn advertise_addresses(&self) -> Result<(), HostError> {
+        let addresses = self.current().addresses.clone();
+        self.update_own_member(|member| member.addresses = addresses)
+            .map(drop)
+    }
+
+    /// Publishes the cluster network status.
+    pub fn set_cluster_network_status(&self, status: Option<ClusterNetworkStatus>) {
+        self.update(|latest| HostInfo {
+            links: status,
+            ..latest.clone()
+        });
+    }
+
+    /// Publishes the HA status.
+    pub fn set_ha_status(&self, status: Option<HaStatus>) {
+        self.update(|latest| HostInfo {
+            failover: status,
+            ..latest.clone()
+        });
+    }
+
+    /// Publishes the status of the pool's services.
+    pub fn set_service_states(&self, services: Vec<ServiceState>) {
+        self.update(|latest| HostInfo {
+            services,
+            ..latest.clone()
+        });
+    }
+
+    /// Publishes this host's role in serving the virtual IP.
+    pub fn set_virtual_ip_status(&self, status: Option<VirtualIpStatus>) {
+        self.update(|latest| HostInfo {
+            pool_address: status,
+            ..latest.clone()
+        });
+    }
+
+    /// Publishes the ingress gateway status.
+    pub fn set_ingress_status(&self, status: Option<IngressStatus>) {
+        self.update(|latest| HostInfo {
+            door: status,
+            ..latest.clone()
+        });
+    }
+
+    /// Reverts this host to a single-host pool.
+    pub fn leave_pool(&self) -> Result<(), HostError> {
+        let _guard = self.config_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let facts = self.current();
+        if !self.probe.cluster_config(&facts)?.is_alone(facts.id) {
+            self.probe
+                .save_cluster_config(&cluster_config::single_host_pool(facts.id, &facts.hostname))?;
+            self.store_probed(self.probe.refresh(&facts)?);
+        }
+        Ok(())
+    }
+
+    /// Publishes the host's health.
+    pub fn set_health(&self, health: Health) {
+        self.update(|latest| HostInfo {
+            health: Some(health),
+            ..latest.clone()
+        });
+    }
+
+    /// Publishes the notification settings, which are part of the host's health.
+    pub fn set_notifications(&self, notifications: Notifications) {
+        self.update(|latest| HostInfo {
+            health: Some(Health {
+                notifications,
+                ..latest.health.clone().unwrap_or_default()
+            }),
+            ..latest.clone()
+        });
+    }
+
+    /// Stores newly probed facts, preserving the fields that other components maintain.
+    fn store_probed(&self, probed: HostInfo) {
+        self.update(|latest| HostInfo {
+            health: latest.health.clone(),
+            links: latest.links.clone(),
+            failover: latest.failover.clone(),
+            services: latest.services.clone(),
+            door: latest.door.clone(),
+            pool_address: latest.pool_address.clone(),
+            ..probed
+        });
+    }
+
+    fn update(&self, change: impl FnOnce(&HostInfo) -> HostInfo) {
+        let mut latest = self.latest.write().unwrap_or_else(PoisonError::into_inner);
+        let updated = change(&latest);
+        if **latest == updated {
+            return;
+        }
+        *latest = Arc::new(updated.clone());
+        // Publish under the lock, so that events are in the same order as the changes.
+        self.events.publish(&EventBody::HostChanged { host: updated });
+    }
+
+    /// Refreshes the cache periodically until cancelled.
+    pub async fn run(self: Arc<Self>, cancel: CancellationToken) {
+        let mut schedule = Periodic::fixed_rate(REFRESH_INTERVAL, &cancel);
+        let mut refreshes = 0;
+        while schedule.next_pass().await {
+            refreshes = (refreshes + 1) % REFRESHES_PER_FULL_INSPECTION;
+            let probed = if refreshes == 0 {
+                self.probe.facts(&self.images).await
+            } else {
+                self.probe.refresh(&self.current())
+            };
+            match probed {
+                Ok(probed) => {
+                    self.store_probed(probed);
+                    if let Err(error) = self.advertise_addresses() {
+                        tracing::warn!(
+                            error = &error as &dyn std::error::Error,
+                            "cannot record this host's addresses in the cluster configuration"
+                        );
+                    }
+                }
+                Err(error) => tracing::warn!(
+                    error = &error as &dyn std::error::Error,
+                    "cannot refresh the host facts"
+                ),
+            }
+        }
+    }
+}

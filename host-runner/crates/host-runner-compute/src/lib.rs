@@ -1,0 +1,10 @@
+//! The instances of one host: hypervisors, host facts, admission, the reconciler and VM imports.
+//!
+//! An internal part of the `host-runner` crate, which re-exports what other programs may use.
+
+pub mod compute;
+pub mod host;
+pub mod hypervisor;
+pub mod vm_import;
+
+use host_runner_base::{images, network, state, storage, sys};
