@@ -11,7 +11,7 @@ export PATH := $(PATH):$(HOME)/.cargo/bin:/usr/sbin:/sbin
 CARGO ?= cargo
 BUILT := $(or $(CARGO_TARGET_DIR),target)
 # Builds the desktop app without the optimal solver, which alone adds minutes to a first build.
-APP := -p host-runner -p microvm -p millpond --bins --no-default-features --features millpond/window,millpond/dev-server
+APP := -p host-runner -p microvm -p millpond --bin host-runner --bin microvm --bin millpond --no-default-features --features millpond/window
 # What `make test` builds: everything except the optimal solver, which alone takes 15 minutes. `make test-long` tests it.
 TESTED := --locked --workspace --no-default-features --features millpond/window,millpond/dev-server
 # Builds the practice pool's WebAssembly module, which the UI embeds.
@@ -37,7 +37,7 @@ $(if $(filter-out all,$(LAB)),$(error LAB must be empty or all; got $(LAB)))
 # For `make lab`: the command to run on the lab host.
 CMD ?= $(BUILT)/debug/host-runner --state-dir /run/state --runtime-dir /run/agent doctor
 
-.PHONY: help setup run practice package package-windows opentofu-provider dev demo gallery test test-long test-opentofu check chaos sequences lab bench fuzz clean
+.PHONY: help setup run practice package package-windows opentofu-provider dev demo gallery test test-long test-opentofu check format chaos sequences lab bench fuzz clean
 
 # Runs tests, reports skipped ones, and fails on leaked processes. Most tests spend half their time waiting for guests and timeouts.
 RUN_TESTS = LAB='$(LAB)' $(BUILT)/debug/run-tests
@@ -66,6 +66,7 @@ define CHECK_WITH
 echo '== formatting'
 $(CARGO) fmt --all --check
 $(CARGO) fmt --manifest-path $(PROVIDER_DIR)/Cargo.toml --check
+npm --prefix ui run --silent format -- --check
 echo '== lints, and types of the UI'
 {
 	npm --prefix ui run --silent typecheck
@@ -97,7 +98,7 @@ run: ## Start the desktop app; runs `make demo` if there is no display
 		echo 'No display found (neither DISPLAY nor WAYLAND_DISPLAY is set): running `make demo` instead.'
 		exec $(MAKE) --no-print-directory demo
 	fi
-	tests/setup.sh practice && $(BUILD_WASM) || echo 'Continuing without the practice pool; `make practice` adds it.'
+	[ -s target/practice/practice.wasm ] || echo 'Building without the practice pool; `make practice` adds it.'
 	$(CARGO) build --locked $(APP)
 	$(BUILT)/debug/host-runner image build-tiny
 	exec $(BUILT)/debug/millpond
@@ -110,7 +111,7 @@ practice: ## Build the practice pool as one file: target/practice/millpond-pract
 
 dev: ## Serve the UI in a browser with hot reload; with a simulated pool: make dev SCENE=seven
 	tests/setup.sh run
-	[ -n '$(SCENE)' ] || $(CARGO) build --locked $(APP)
+	[ -n '$(SCENE)' ] || $(CARGO) build --locked $(APP) --features millpond/dev-server --bin millpond-dev-server
 	exec node ui/dev.js $(SCENE)
 
 package: practice ## Build the Debian packages of the app and the agent in target/packages
@@ -145,7 +146,7 @@ opentofu-provider: ## Build the OpenTofu provider into a filesystem mirror: targ
 
 demo: ## Run the main workflow in the desktop app, headless; screenshots go to target/demo
 	tests/setup.sh demo
-	$(CARGO) build --locked $(APP) -p tests
+	$(CARGO) build --locked $(APP) -p tests --bin demo
 	exec $(BUILT)/debug/demo
 
 gallery: ## Screenshot every UI view in both sizes, languages and themes: target/gallery/index.html
@@ -183,6 +184,11 @@ test-opentofu: ## Run only the tests of the OpenTofu provider, which are part of
 
 check: ## Check formatting, lints and types without running tests
 	$(call CHECK_WITH,$(CARGO) clippy $(TESTED) --all-targets -- -D warnings)
+
+format: ## Format the Rust and TypeScript code
+	$(CARGO) fmt --all
+	$(CARGO) fmt --manifest-path $(PROVIDER_DIR)/Cargo.toml
+	npm --prefix ui run --silent format
 
 chaos: ## Fail the hosts of a real pool in turn and check that an instance never runs twice or loses a write: make chaos [SEEDS=10] [FROM=1] [JOBS=3]
 	tests/setup.sh test-long

@@ -84,7 +84,7 @@ fn npm(ui: &Path, arguments: &[&str]) {
             ));
         }
         Err(error) => fail(&format!(
-            "cannot build the UI: cannot run `{command_line}` ({error}); install Node.js 20 or newer with npm \
+            "cannot build the UI: cannot run `{command_line}` ({error}); install Node.js 18 or newer with npm \
              (`make setup`, or Debian's nodejs and npm), or set {SKIP_UI_BUILD_VAR}=1"
         )),
     }

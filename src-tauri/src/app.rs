@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use api::client::Client;
 use api::client::ClientError;
 use api::client::ssh::SshOptions;
 use api::{Instance, Timestamp};
@@ -268,6 +269,16 @@ impl App {
             host: self.host_name(host).unwrap_or_default(),
             err,
         }
+    }
+
+    /// Sends requests to a host's agent. An error names the host.
+    pub(crate) async fn call<T>(
+        &self,
+        host: Uuid,
+        send: impl AsyncFnOnce(Client) -> Result<T, ClientError>,
+    ) -> Result<T, AppError> {
+        let result = send(self.hosts.client(host)?).await;
+        result.map_err(|err| self.agent_error(host, err))
     }
 
     /// Returns a host's display name.

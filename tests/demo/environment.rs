@@ -12,7 +12,7 @@ use support::{
     VirtualDisplay, WindowOptions, host_runner, run,
 };
 
-use crate::error::DemoError;
+use super::error::DemoError;
 
 /// The remote host's alias in the user's `~/.ssh/config`.
 pub const HOST_ALIAS: &str = "atlas";

@@ -16,7 +16,7 @@ use environment::DemoEnvironment;
 use error::DemoError;
 use scenario::DemoScenario;
 
-fn main() -> ExitCode {
+pub fn main() -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(err) => {

@@ -8,8 +8,8 @@ use api::{BootProgress, Instance, RunState};
 use support::{AppWindow, wait_until_async};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::environment::{DemoEnvironment, HOST_ALIAS};
-use crate::error::DemoError;
+use super::environment::{DemoEnvironment, HOST_ALIAS};
+use super::error::DemoError;
 
 /// How long the UI may take to respond to an action.
 const UI_TIMEOUT: Duration = Duration::from_secs(20);

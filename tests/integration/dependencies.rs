@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use cargo_metadata::{DependencyKind, MetadataCommand};
 
 /// Each product crate, with the workspace crates that it may use outside its tests.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 13] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 19] = [
     ("database", &[]),
     ("input", &[]),
     ("http-client", &[]),
@@ -18,19 +18,65 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 13] = [
     ("api", &["input", "planner"]),
     ("vm-formats", &["api", "input"]),
     ("catalogue", &["api", "http-client", "input"]),
+    ("pool-ops", &["api", "planner"]),
+    (
+        "host-runner-base",
+        &["api", "catalogue", "database", "microvm-api", "packages"],
+    ),
+    (
+        "host-runner-compute",
+        &["api", "host-runner-base", "microvm-api", "planner", "vm-formats"],
+    ),
+    (
+        "host-runner-cluster",
+        &[
+            "api",
+            "catalogue",
+            "host-runner-base",
+            "host-runner-compute",
+            "http-client",
+            "packages",
+            "planner",
+            "pool-ops",
+        ],
+    ),
+    (
+        "host-runner-backup",
+        &[
+            "api",
+            "host-runner-base",
+            "host-runner-cluster",
+            "host-runner-compute",
+            "http-client",
+            "planner",
+        ],
+    ),
+    (
+        "host-runner-cli",
+        &[
+            "api",
+            "catalogue",
+            "host-runner-base",
+            "host-runner-cluster",
+            "host-runner-compute",
+            "input",
+            "planner",
+            "pool-ops",
+            "practice",
+            "vm-formats",
+        ],
+    ),
     (
         "host-runner",
         &[
             "api",
-            "catalogue",
-            "database",
-            "http-client",
-            "input",
-            "packages",
+            "host-runner-backup",
+            "host-runner-base",
+            "host-runner-cli",
+            "host-runner-cluster",
+            "host-runner-compute",
             "planner",
-            "practice",
-            "microvm-api",
-            "vm-formats",
+            "pool-ops",
         ],
     ),
     (
@@ -43,6 +89,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 13] = [
             "input",
             "packages",
             "planner",
+            "pool-ops",
         ],
     ),
 ];

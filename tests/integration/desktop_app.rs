@@ -353,3 +353,27 @@ mod long {
         assert_eq!(guest_pid(id), Some(pid), "the guest must outlive the app");
     }
 }
+
+#[tokio::test]
+async fn adding_a_host_names_a_slow_login_shell() {
+    let desktop = SshClientHome::new().unwrap();
+    let key = SshKey::generate(&desktop.ssh_path("id_ed25519"), KeyKind::Ed25519, "").unwrap();
+    let host = TestHost::new().unwrap();
+    let options = SshServerOptions {
+        authorized_keys: vec![key.public],
+        config: "ForceCommand sleep 600".into(),
+        ..SshServerOptions::default()
+    };
+    let server = SshServer::start(ExecTarget::TestHost(&host), &options).unwrap();
+    let address = host.address().to_string();
+    desktop.trust_host_keys(&address, &server).unwrap();
+    let user = DesktopUser::start(host.dir().join("none.sock"), desktop.ssh_options()).await;
+    let outcome = user
+        .invoke::<AddHostOutcome>("add", add_host_command(&address, None))
+        .await;
+    let error = format!("{:?}", outcome.unwrap_err());
+    assert!(
+        error.contains("login_shell") && error.contains(".bashrc"),
+        "{error}"
+    );
+}

@@ -27,6 +27,8 @@ mod clocks;
 mod cluster_network;
 mod cluster_setup;
 mod data_safety;
+#[path = "../demo/main.rs"]
+mod demo;
 mod dependencies;
 mod desktop_app;
 mod desktop_user;
@@ -43,6 +45,7 @@ mod lab;
 mod ledger;
 mod limits;
 mod migration;
+mod module_graph;
 mod opentofu;
 mod plan_execution;
 mod pool_api;

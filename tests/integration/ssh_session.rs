@@ -385,3 +385,19 @@ mod long {
         assert!(outcome.is_err(), "the idle session closed: {outcome:?}");
     }
 }
+
+#[tokio::test]
+async fn logins_do_not_use_the_developers_home() {
+    let fixture = setup("SetEnv KEPT=yes").await;
+    let (command, timeout) = ("echo $HOME $KEPT >&2", Duration::from_secs(30));
+    let mut ignore = |_: api::client::ssh::CommandProgress<'_>| {};
+    let outcome = fixture
+        .session
+        .run(command, Vec::new().into(), timeout, &mut ignore)
+        .await;
+    let printed = outcome.expect("command runs").complaint;
+    assert!(
+        printed.contains("/millpond-sshd-") && printed.ends_with("/home yes"),
+        "{printed}"
+    );
+}

@@ -116,7 +116,12 @@ impl SshServer {
         let authorized_keys = dir.path().join("authorized_keys");
         write_file(&authorized_keys, &(options.authorized_keys.join("\n") + "\n"))?;
         let config = dir.path().join("sshd_config");
-        write_file(&config, &render_config(options, &host_keys, &authorized_keys))?;
+        let home = dir.path().join("home");
+        std::fs::create_dir_all(&home).map_err(TestError::io("create the home directory"))?;
+        write_file(
+            &config,
+            &render_config(options, &host_keys, &authorized_keys, &home),
+        )?;
         let log = dir.path().join("sshd.log");
         let mut command = target.command(SSHD);
         command.args(["-D", "-e", "-f"]).arg(&config);
@@ -169,7 +174,12 @@ fn create_temp_dir() -> Result<tempfile::TempDir, TestError> {
         .map_err(TestError::io("create the SSH server's directory"))
 }
 
-fn render_config(options: &SshServerOptions, host_keys: &[SshKey], authorized_keys: &Path) -> String {
+fn render_config(
+    options: &SshServerOptions,
+    host_keys: &[SshKey],
+    authorized_keys: &Path,
+    home: &Path,
+) -> String {
     let mut text = options.config.clone();
     let _ = writeln!(
         text,
@@ -182,6 +192,17 @@ fn render_config(options: &SshServerOptions, host_keys: &[SshKey], authorized_ke
     for key in host_keys {
         let _ = writeln!(text, "HostKey {}", key.path.display());
     }
+    // Any other account is the developer's, whose shell startup files must not run. This line replaces an earlier `SetEnv`.
+    let variables = options
+        .config
+        .lines()
+        .find_map(|line| line.strip_prefix("SetEnv "));
+    let _ = writeln!(
+        text,
+        "Match User *,!{USER}\nSetEnv \"HOME={}\" {}",
+        home.display(),
+        variables.unwrap_or_default()
+    );
     text
 }
 

@@ -1,9 +1,9 @@
 //! Audit middleware and the endpoint that reads the audit log. Requests that change something or give access
 //! to a guest are recorded with their caller and outcome.
 
+use api::operations::Operation;
 use api::{ApiError, AuditAction, AuditEntry, AuditPage, AuditQuery, ErrorCode, TaskKind};
-use axum::extract::{MatchedPath, Request, State};
-use axum::http::Method;
+use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use uuid::Uuid;
@@ -19,8 +19,6 @@ use crate::server::audit_log::AuditLog;
 use crate::state::tasks::{TaskKey, requester};
 use crate::sys::clock::now;
 
-/// Returns a page of the host's audit log, newest entries first.
-#[utoipa::path(get, path = "/v1/audit", params(AuditQuery), responses((status = 200, body = AuditPage)))]
 pub async fn page(
     State(api): State<ApiState>,
     QueryParams(query): QueryParams<AuditQuery>,
@@ -46,11 +44,8 @@ pub async fn page(
 
 /// Middleware that records audited requests after they complete.
 pub async fn record_request(State(api): State<ApiState>, request: Request, next: Next) -> Response {
-    let route = request
-        .extensions()
-        .get::<MatchedPath>()
-        .map(|path| path.as_str().to_owned());
-    let Some(action) = route.and_then(|route| audit_action(request.method(), &route)) else {
+    let operation = request.extensions().get::<&Operation>();
+    let Some(action) = operation.and_then(|operation| operation.audit) else {
         return next.run(request).await;
     };
     let caller = request.extensions().get::<Caller>().copied();
@@ -155,161 +150,4 @@ async fn subject_name(api: &ApiState, name_or_id: &str) -> Option<String> {
     }
     let token = pool.tokens.into_iter().find(|token| token.id == id)?;
     Some(token.name)
-}
-
-/// Maps a route to its audit action. Returns `None` for ordinary reads and for requests that the desktop app
-/// sends automatically.
-#[expect(clippy::too_many_lines, reason = "a flat match with one arm per action")]
-fn audit_action(method: &Method, route: &str) -> Option<AuditAction> {
-    let action = match (method.as_str(), route.strip_prefix("/v1/")?) {
-        ("PUT", "instances/{id}" | "instances/{id}/hardware")
-        | ("POST", "instances/{id}/disk-move")
-        | ("DELETE", "instances/{id}/pending-hardware") => AuditAction::InstanceSet,
-        ("DELETE", "instances/{id}") => AuditAction::InstanceDelete,
-        ("POST", "instances/{id}/start") => AuditAction::InstanceStart,
-        ("POST", "instances/{id}/stop") => AuditAction::InstanceStop,
-        ("POST", "instances/{id}/restart") => AuditAction::InstanceRestart,
-        ("POST", "instances/{id}/reset") => AuditAction::InstanceReset,
-        ("GET", "instances/{id}/console") => AuditAction::ConsoleOpen,
-        ("GET", "instances/{id}/screen") => AuditAction::ScreenOpen,
-        ("GET", "instances/{id}/console-login") => AuditAction::ConsoleLogin,
-        ("PUT", "instances/{id}/snapshots/{snapshot}") => AuditAction::SnapshotTake,
-        ("DELETE", "instances/{id}/snapshots/{snapshot}") => AuditAction::SnapshotDelete,
-        ("POST", "instances/{id}/snapshots/{snapshot}/revert") => AuditAction::SnapshotRevert,
-        ("POST", "instances/{id}/snapshots/{snapshot}/clone") => AuditAction::SnapshotClone,
-        ("PUT", "instances/{id}/snapshot-schedule") => AuditAction::SnapshotScheduleSet,
-        ("DELETE", "instances/{id}/snapshot-schedule") => AuditAction::SnapshotScheduleDisable,
-        ("PUT", "instances/{id}/exports/{export}") => AuditAction::ExportStart,
-        ("DELETE", "instances/{id}/exports/{export}") => AuditAction::ExportDelete,
-        ("PUT", "instances/{id}/firewall" | "firewall-groups/{group}") => AuditAction::FirewallSet,
-        ("PATCH", "firewall-groups") => AuditAction::FirewallMerge,
-        ("PUT", "instances/{id}/copy") => AuditAction::CopyKeep,
-        ("DELETE", "instances/{id}/copy") => AuditAction::CopyEnd,
-        ("PUT", "instances/{id}/move") => AuditAction::InstanceMove,
-        ("DELETE", "instances/{id}/move") => AuditAction::MoveCancel,
-        ("PUT", "instances/{id}/pool-move") => AuditAction::PoolMoveStart,
-        ("DELETE", "instances/{id}/pool-move") => AuditAction::PoolMoveAbandon,
-        ("PUT", "pool-arrivals/{id}") => AuditAction::PoolArrivalOpen,
-        ("DELETE", "pool-arrivals/{id}") => AuditAction::PoolArrivalAbort,
-        ("POST", "copies/{id}/start") => AuditAction::CopyStart,
-        ("DELETE", "copies/{id}") => AuditAction::CopyRemove,
-        ("PUT", "backups") => AuditAction::BackupsKeep,
-        ("DELETE", "backups") => AuditAction::BackupsEnd,
-        ("PUT", "backup-jobs/{id}") => AuditAction::BackupJobSet,
-        ("DELETE", "backup-jobs/{id}") => AuditAction::BackupJobDelete,
-        ("POST", "backup-jobs/{id}/runs") => AuditAction::BackupJobRun,
-        ("PATCH", "backup-jobs") => AuditAction::BackupJobsMerge,
-        ("PUT", "backup-targets/{id}") => AuditAction::BackupTargetSet,
-        ("DELETE", "backup-targets/{id}") => AuditAction::BackupTargetDelete,
-        ("POST", "backup-targets/{id}/test") => AuditAction::BackupTargetTest,
-        ("POST", "backup-targets/exchange") => AuditAction::BackupTargetsExchange,
-        ("PUT" | "DELETE", "backup-jobs/{id}/offsite-copy") => AuditAction::OffsiteCopySet,
-        ("POST", "backups/run" | "backups/run/again") => AuditAction::BackupsRun,
-        ("POST", "backups/check") => AuditAction::BackupsCheck,
-        ("DELETE", "backups/damaged") => AuditAction::BackupsRemoveDamaged,
-        ("PUT", "backups/expiry") => AuditAction::BackupExpirySet,
-        ("PATCH", "restore-points/{backup}") => AuditAction::RestorePointPin,
-        ("DELETE", "restore-points/{backup}") => AuditAction::RestorePointDelete,
-        ("POST", "backups/key") => AuditAction::BackupsKey,
-        ("POST", "backups/find") => AuditAction::BackupsFind,
-        ("POST", "backups/restore" | "backups/restore/again" | "backups/restore/all") => {
-            AuditAction::BackupsRestore
-        }
-        ("PUT", "backup-sessions/{id}") => AuditAction::BackupBrowse,
-        ("POST", "backup-sessions/{id}/downloads") => AuditAction::BackupDownload,
-        ("POST", "backups/restore-tests/{id}") => AuditAction::RestoreTestStart,
-        ("PUT" | "DELETE", "backup-jobs/{id}/restore-test") | ("PATCH", "restore-test-schedules") => {
-            AuditAction::RestoreTestSchedule
-        }
-        ("PUT", "plans/{id}") => AuditAction::PlanBegin,
-        ("PATCH", "plans/{id}") => AuditAction::PlanSteer,
-        ("DELETE", "plans/{id}") => AuditAction::PlanEnd,
-        ("POST", "deleted-instances/{id}/restore") => AuditAction::DeletedRestore,
-        ("DELETE", "deleted-instances/{id}") => AuditAction::DeletedRemove,
-        ("PUT", "downloads/{image}") => AuditAction::ImageFetch,
-        ("DELETE", "downloads/{image}") => AuditAction::ImageCancel,
-        ("DELETE", "images/{name}") => AuditAction::ImageRemove,
-        ("POST", "storages" | "share-storages" | "ceph-storages") => AuditAction::StorageAdd,
-        ("PUT", "storages/{name}/key") => AuditAction::StorageKeyReplace,
-        ("DELETE", "storages/{name}") => AuditAction::StorageRemove,
-        ("PATCH", "host") => AuditAction::HostChange,
-        ("POST", "host/power") => AuditAction::HostPower,
-        ("PUT", "rolling-updates/{id}") => AuditAction::RollingUpdateStart,
-        ("PUT", "host/update") => AuditAction::HostUpdate,
-        ("PUT", "ups") => AuditAction::UpsSet,
-        ("DELETE", "ups") => AuditAction::UpsDisable,
-        ("PUT", "failover") => AuditAction::FailoverBegin,
-        ("DELETE", "failover") => AuditAction::FailoverEnd,
-        ("PUT", "upkeep") => AuditAction::UpkeepSet,
-        ("POST", "tokens") => AuditAction::TokenCreate,
-        ("DELETE", "tokens/{id}") => AuditAction::TokenRevoke,
-        ("POST", "users") => AuditAction::UsersSet,
-        ("DELETE", "users/{id}") => AuditAction::UserRemove,
-        ("POST", "users/{id}/secret") => AuditAction::UserSecret,
-        ("PATCH", "user-set") => AuditAction::UsersMerge,
-        ("PUT", "services/{id}") => AuditAction::ServiceSet,
-        ("PATCH", "services/{id}") => AuditAction::ServiceScale,
-        ("DELETE", "services/{id}") => AuditAction::ServiceEnd,
-        ("PUT", "stacks/{name}") => AuditAction::StackSet,
-        ("DELETE", "stacks/{name}") => AuditAction::StackEnd,
-        ("DELETE", "tasks/{id}") => AuditAction::TaskDelete,
-        ("POST", "tasks/{id}/retry") => AuditAction::TaskRetry,
-        ("POST", "imports/scan") => AuditAction::ImportScan,
-        ("PUT", "imports/{id}") => AuditAction::ImportStart,
-        ("PUT", "door") => AuditAction::DoorOpen,
-        ("DELETE", "door") => AuditAction::DoorClose,
-        ("POST", "pool/join") => AuditAction::PoolJoin,
-        ("PUT", "pool/members/{id}") => AuditAction::MemberAdd,
-        ("DELETE", "pool/members/{id}") => AuditAction::MemberRemove,
-        ("PUT", "host-replacement") => AuditAction::HostReplace,
-        ("POST", "failover/recovery") => AuditAction::QuorumRecover,
-        ("PUT", "link") => AuditAction::HostLink,
-        ("DELETE", "link") => AuditAction::HostUnlink,
-        ("PUT", "notifications") => AuditAction::NotificationsSet,
-        ("POST", "notifications/test") => AuditAction::NotificationsTest,
-        ("GET", "notifications") => AuditAction::NotificationsRead,
-        ("PUT", "metrics-listener") => AuditAction::MetricsListenerEnable,
-        ("DELETE", "metrics-listener") => AuditAction::MetricsListenerDisable,
-        _ => return None,
-    };
-    Some(action)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_mutating_route_is_audited_unless_exempt() {
-        // A dry run, upload chunks (the request that starts the upload is audited), the end of reading a
-        // backup, and the desktop app's automatic updates.
-        const EXEMPT: [(&str, &str); 10] = [
-            ("delete", "/v1/backup-sessions/{id}"),
-            ("delete", "/v1/backup-sessions/{id}/downloads/{download}"),
-            ("post", "/v1/imports/uploads/{upload}/{file}"),
-            ("delete", "/v1/imports/uploads/{upload}"),
-            ("post", "/v1/stacks/{name}/plan"),
-            ("post", "/v1/rolling-updates/preview"),
-            ("post", "/v1/host-replacement/preview"),
-            ("post", "/v1/downloads/{image}/file"),
-            ("put", "/v1/pool"),
-            ("put", "/v1/backups/templates"),
-        ];
-        let document: serde_json::Value = serde_json::from_str(&crate::server::document().unwrap()).unwrap();
-        for (route, methods) in document["paths"].as_object().unwrap() {
-            for method in methods
-                .as_object()
-                .unwrap()
-                .keys()
-                .filter(|method| *method != "get")
-            {
-                let is_audited = audit_action(&method.to_uppercase().parse().unwrap(), route).is_some();
-                assert_eq!(
-                    is_audited,
-                    !EXEMPT.contains(&(method.as_str(), route.as_str())),
-                    "{method} {route}"
-                );
-            }
-        }
-    }
 }

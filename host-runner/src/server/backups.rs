@@ -20,26 +20,10 @@ fn error_response(error: &BackupError) -> ErrorResponse {
     error.to_api().into()
 }
 
-/// Returns the backup status of the host's instances.
-#[utoipa::path(get, path = "/v1/backups",
-    operation_id = "state", responses((status = 200, body = BackupStatus)))]
 pub async fn status(State(api): State<ApiState>) -> JsonResponse<BackupStatus> {
     JsonResponse(api.backups.status().await)
 }
 
-/// Sets the host's own backup settings, which apply in addition to the pool's backup jobs.
-///
-/// Backs up all instances with disks to a directory, starting immediately. Requires restic on the host.
-/// Idempotent.
-#[utoipa::path(
-    put, path = "/v1/backups",
-    request_body = BackupConfig,
-    responses(
-        (status = 200, body = BackupStatus),
-        (status = 409, body = ApiError, description = "The backup target is unusable"),
-        (status = 422, body = ApiError, description = "A number or the directory is invalid"),
-    )
-)]
 pub async fn enable(
     State(api): State<ApiState>,
     JsonBody(config): JsonBody<BackupConfig>,
@@ -51,8 +35,6 @@ pub async fn enable(
     Ok(JsonResponse(api.backups.status().await))
 }
 
-/// Removes the host's own backup settings. Their backups expire as those of a deleted job.
-#[utoipa::path(delete, path = "/v1/backups", responses((status = 200, body = BackupStatus)))]
 pub async fn disable(State(api): State<ApiState>) -> Result<JsonResponse<BackupStatus>, ErrorResponse> {
     api.backups
         .disable()
@@ -61,14 +43,6 @@ pub async fn disable(State(api): State<ApiState>) -> Result<JsonResponse<BackupS
     Ok(JsonResponse(api.backups.status().await))
 }
 
-/// Starts a backup of every instance.
-#[utoipa::path(
-    post, path = "/v1/backups/run",
-    responses(
-        (status = 202, body = BackupStatus),
-        (status = 409, body = ApiError, description = "Every instance to back up is migrating"),
-    )
-)]
 pub async fn run(
     State(api): State<ApiState>,
 ) -> Result<(StatusCode, JsonResponse<BackupStatus>), ErrorResponse> {
@@ -79,8 +53,6 @@ pub async fn run(
     Ok((StatusCode::ACCEPTED, JsonResponse(api.backups.status().await)))
 }
 
-/// Retries the failed backups without waiting for the retry delay.
-#[utoipa::path(post, path = "/v1/backups/run/again", responses((status = 202, body = BackupStatus)))]
 pub async fn retry_backups(
     State(api): State<ApiState>,
 ) -> Result<(StatusCode, JsonResponse<BackupStatus>), ErrorResponse> {
@@ -90,16 +62,6 @@ pub async fn retry_backups(
     Ok((StatusCode::ACCEPTED, JsonResponse(api.backups.status().await)))
 }
 
-/// Starts a check of all data in the repository, and a repair if it is damaged.
-///
-/// The result appears as `check` in `GET /v1/backups`.
-#[utoipa::path(
-    post, path = "/v1/backups/check",
-    responses(
-        (status = 202, body = BackupStatus),
-        (status = 409, body = ApiError, description = "Backups are disabled"),
-    )
-)]
 pub async fn check(
     State(api): State<ApiState>,
 ) -> Result<(StatusCode, JsonResponse<BackupStatus>), ErrorResponse> {
@@ -109,16 +71,6 @@ pub async fn check(
     Ok((StatusCode::ACCEPTED, JsonResponse(api.backups.status().await)))
 }
 
-/// Starts removing the backups that a check found damaged.
-///
-/// Old backups are not pruned while damaged ones exist.
-#[utoipa::path(
-    delete, path = "/v1/backups/damaged",
-    responses(
-        (status = 202, body = BackupStatus),
-        (status = 409, body = ApiError, description = "Backups are disabled"),
-    )
-)]
 pub async fn remove_damaged(
     State(api): State<ApiState>,
 ) -> Result<(StatusCode, JsonResponse<BackupStatus>), ErrorResponse> {
@@ -128,28 +80,10 @@ pub async fn remove_damaged(
     Ok((StatusCode::ACCEPTED, JsonResponse(api.backups.status().await)))
 }
 
-/// Generates a recovery key.
-///
-/// The host does not store it. Without the private key, backups can be opened only by the hosts of the
-/// pool.
-#[utoipa::path(post, path = "/v1/backups/key",
-    operation_id = "key", responses((status = 200, body = RecoveryKey)))]
 pub async fn generate_key(State(_): State<ApiState>) -> JsonResponse<RecoveryKey> {
     JsonResponse(backup::BackupManager::generate_recovery_key())
 }
 
-/// Lists backups, newest first.
-///
-/// Returns either the backups in this host's repository and those of its instances, or all backups in a directory that
-/// a recovery key opens.
-#[utoipa::path(
-    post, path = "/v1/backups/find",
-    request_body = BackupLocation,
-    responses(
-        (status = 200, body = [BackupInfo]),
-        (status = 409, body = ApiError, description = "No backups were found, or the key does not open them"),
-    )
-)]
 pub async fn find(
     State(api): State<ApiState>,
     JsonBody(location): JsonBody<BackupLocation>,
@@ -158,18 +92,6 @@ pub async fn find(
     found.map(JsonResponse).map_err(|error| error_response(&error))
 }
 
-/// Restores an instance from a backup and starts it.
-///
-/// The backup either becomes a new instance or replaces the existing one, which is retained under another
-/// name.
-#[utoipa::path(
-    post, path = "/v1/backups/restore",
-    request_body = RestoreRequest,
-    responses(
-        (status = 202, body = BackupStatus),
-        (status = 409, body = ApiError, description = "Another restore is running, or the storage cannot be used"),
-    )
-)]
 pub async fn restore(
     State(api): State<ApiState>,
     JsonBody(request): JsonBody<RestoreRequest>,
@@ -181,15 +103,6 @@ pub async fn restore(
     Ok((StatusCode::ACCEPTED, JsonResponse(api.backups.status().await)))
 }
 
-/// Retries the restores that failed last time. Available for one day.
-#[utoipa::path(
-    post, path = "/v1/backups/restore/again",
-    operation_id = "restore_again",
-    responses(
-        (status = 202, body = BackupStatus),
-        (status = 409, body = ApiError, description = "There is no restore to retry"),
-    )
-)]
 pub async fn retry_restore(
     State(api): State<ApiState>,
 ) -> Result<(StatusCode, JsonResponse<BackupStatus>), ErrorResponse> {
@@ -199,19 +112,6 @@ pub async fn retry_restore(
     Ok((StatusCode::ACCEPTED, JsonResponse(api.backups.status().await)))
 }
 
-/// Restores the latest backup of every instance that is missing from the pool.
-///
-/// Instances are restored one at a time. A host that is alone in its pool also adopts the backed-up pool's
-/// name, addresses and host locations. Intended for disaster recovery after all hosts have failed: if two
-/// hosts run the same instance, both use its address.
-#[utoipa::path(
-    post, path = "/v1/backups/restore/all",
-    request_body = BackupLocation,
-    responses(
-        (status = 202, body = RestoreAllResponse),
-        (status = 409, body = ApiError, description = "No backups were found, the key does not open them, or another restore is running"),
-    )
-)]
 pub async fn restore_all(
     State(api): State<ApiState>,
     JsonBody(location): JsonBody<BackupLocation>,
@@ -223,18 +123,6 @@ pub async fn restore_all(
     ))
 }
 
-/// Stores the desktop app's templates with the backups.
-///
-/// The templates otherwise exist only in the app; this lets a restore recover them too. Idempotent.
-#[utoipa::path(
-    put, path = "/v1/backups/templates",
-    operation_id = "keep_templates",
-    request_body = DesktopTemplates,
-    responses(
-        (status = 204, description = "The templates are stored"),
-        (status = 422, body = ApiError, description = "Too many templates"),
-    )
-)]
 pub async fn store_templates(
     State(api): State<ApiState>,
     body: RawBody,

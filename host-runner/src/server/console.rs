@@ -29,23 +29,6 @@ const HANGUP_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Size limit for one read or write, in either direction.
 const CHUNK_BYTES_MAX: usize = 4096;
 
-/// Opens the guest's serial console.
-///
-/// Replays the last 64 KiB of output, then streams new output. Bytes from the client are typed into the
-/// console.
-#[utoipa::path(
-    get, path = "/v1/instances/{id}/console",
-    params(
-        ("id" = uuid::Uuid, Path, description = "Instance ID"),
-        ("Upgrade" = String, Header, description = "`millpond-console`"),
-    ),
-    responses(
-        (status = 101, description = "The connection now carries raw bytes in both directions"),
-        (status = 400, body = ApiError, description = "The request is not an upgrade to `millpond-console`"),
-        (status = 404, body = ApiError),
-        (status = 409, body = ApiError, description = "The instance is not running"),
-    )
-)]
 pub async fn open(
     State(api): State<ApiState>,
     PathId(id): PathId,

@@ -17,35 +17,14 @@ use crate::images::ImageError;
 use crate::images::downloads::InstanceDisk;
 use crate::state::tasks::requester;
 
-/// Lists the catalogue: the operating system images that the host downloads on demand.
-#[utoipa::path(get, path = "/v1/catalogue", responses((status = 200, body = [CatalogueImage])))]
 pub async fn catalogue(State(api): State<ApiState>) -> JsonResponse<Vec<CatalogueImage>> {
     JsonResponse(api.downloads.catalogue().to_api())
 }
 
-/// Lists the image downloads that are in progress or whose last attempt failed.
-#[utoipa::path(get, path = "/v1/downloads", responses((status = 200, body = [ImageDownload])))]
 pub async fn list(State(api): State<ApiState>) -> JsonResponse<Vec<ImageDownload>> {
     JsonResponse(api.downloads.list())
 }
 
-/// Starts creating an image from the catalogue, a URL or an instance's disk.
-///
-/// A catalogue download uses the newest build. An existing image of the same name is replaced on completion.
-/// A download of that name that is already in progress continues unchanged.
-#[utoipa::path(
-    put, path = "/v1/downloads/{image}",
-    params(("image" = String, Path, description = "Image name")),
-    request_body = DownloadImage,
-    responses(
-        (status = 202, body = ImageDownload),
-        (status = 400, body = ApiError, description = "Malformed request"),
-        (status = 404, body = ApiError, description = "The catalogue entry or the instance does not exist"),
-        (status = 409, body = ApiError, description = "The instance is running"),
-        (status = 422, body = ApiError, description = "The name is invalid"),
-        (status = 502, body = ApiError, description = "Downloads from this URL are not possible"),
-    )
-)]
 pub async fn download(
     State(api): State<ApiState>,
     PathText(image): PathText,
@@ -75,21 +54,6 @@ pub async fn download(
     Ok((StatusCode::ACCEPTED, JsonResponse(status)))
 }
 
-/// Uploads one chunk of an image file.
-///
-/// Use this for a local file, or if the host cannot download the image. Chunks must arrive in order, starting
-/// at offset 0, and may be repeated. The last chunk turns the file into the image.
-#[utoipa::path(
-    post, path = "/v1/downloads/{image}/file",
-    params(("image" = String, Path, description = "Image name"), UploadChunk),
-    request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "At most 8 MiB"),
-    responses(
-        (status = 202, body = ImageDownload),
-        (status = 400, body = ApiError, description = "Malformed request"),
-        (status = 409, body = ApiError, description = "Data before this chunk is missing"),
-        (status = 507, body = ApiError, description = "The disk is full"),
-    )
-)]
 pub async fn upload_chunk(
     State(api): State<ApiState>,
     Extension(caller): Extension<Caller>,
@@ -113,29 +77,11 @@ pub async fn upload_chunk(
     ))
 }
 
-/// Cancels a download, or clears a failed one.
-///
-/// The data received so far is retained for a week, so that the download can resume.
-#[utoipa::path(
-    delete, path = "/v1/downloads/{image}",
-    params(("image" = String, Path, description = "Image name")),
-    responses((status = 204, description = "The download is cancelled"))
-)]
 pub async fn cancel(State(api): State<ApiState>, PathText(image): PathText) -> StatusCode {
     api.downloads.cancel(&image);
     StatusCode::NO_CONTENT
 }
 
-/// Deletes an image that no instance needs. Instance disks are not affected.
-#[utoipa::path(
-    delete, path = "/v1/images/{name}",
-    params(("name" = String, Path, description = "Image name")),
-    responses(
-        (status = 204, description = "The image is deleted"),
-        (status = 404, body = ApiError, description = "The image does not exist"),
-        (status = 409, body = ApiError, description = "Instances need the image to start"),
-    )
-)]
 pub async fn remove_image(
     State(api): State<ApiState>,
     PathText(name): PathText,

@@ -38,21 +38,6 @@ impl From<EventsLost> for ErrorResponse {
     }
 }
 
-/// Streams the host's events, from now or after the event given in `Last-Event-ID` or `after`.
-#[utoipa::path(
-    get, path = "/v1/events",
-    params(
-        ("after" = Option<EventCursor>, Query, description = "Resume after this event"),
-        ("Last-Event-ID" = Option<EventCursor>, Header, description = "Same as `after`, and takes precedence"),
-    ),
-    responses(
-        (status = 200, body = api::EventBody, content_type = "text/event-stream",
-            description = "Each event's ID is an EventCursor and its data is an EventBody"),
-        (status = 400, body = ApiError, description = "The event ID is malformed"),
-        (status = 410, body = ApiError, description = "The events after this ID are no longer buffered"),
-        (status = 429, body = ApiError, description = "Too many event streams are open"),
-    )
-)]
 pub async fn stream(
     State(api): State<ApiState>,
     Extension(version): Extension<ContractVersion>,

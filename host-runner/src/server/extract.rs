@@ -1,16 +1,14 @@
 //! Request extractors whose rejections use the API's error format.
 
+use api::operations::{InstanceFilter, Operation};
 use api::strict::{self, Malformed};
-use api::{ApiError, BODY_BYTES_MAX, CHUNK_BYTES_MAX, ErrorCode, Instance, RunState};
-use axum::Extension;
+use api::{ApiError, BODY_BYTES_MAX, CHUNK_BYTES_MAX, ErrorCode, RunState};
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use axum::http::header;
 use axum::http::request::Parts;
 use bytes::Bytes;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use utoipa::IntoParams;
 use uuid::Uuid;
 
 use super::error::ErrorResponse;
@@ -81,14 +79,7 @@ fn invalid_id() -> ErrorResponse {
     .into()
 }
 
-/// Replaces the size limit of a route's [`JsonBody`].
-#[derive(Debug, Clone, Copy)]
-pub struct BodyLimit(usize);
-
-/// The layer for routes that receive a whole cluster configuration, with up to a thousand tokens and members.
-pub const CLUSTER_CONFIG_LIMIT: Extension<BodyLimit> = Extension(BodyLimit(32 << 20));
-
-/// A JSON body of at most [`BODY_BYTES_MAX`], or the route's [`BodyLimit`]. Unknown fields are rejected, and an
+/// A JSON body within the size limit of its [`Operation`]. Unknown fields are rejected, and an
 /// empty body is treated as `{}`.
 #[derive(Debug)]
 pub struct JsonBody<T>(pub T);
@@ -97,8 +88,8 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
     type Rejection = ErrorResponse;
 
     async fn from_request(request: Request, _: &S) -> Result<Self, ErrorResponse> {
-        let limit = request.extensions().get::<BodyLimit>();
-        let bytes_max = limit.map_or(BODY_BYTES_MAX, |limit| limit.0);
+        let operation = request.extensions().get::<&Operation>();
+        let bytes_max = operation.map_or(BODY_BYTES_MAX, |operation| operation.body_bytes_max);
         parse_json(&read_body(request, bytes_max).await?).map(Self)
     }
 }
@@ -181,39 +172,22 @@ fn malformed(Malformed { field, reason }: Malformed) -> ApiError {
     }
 }
 
-/// Filter for listing instances. Absent parameters match every instance.
-#[derive(Debug, Default, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-pub struct InstanceFilter {
-    /// Only the instance with this name.
-    pub name: Option<String>,
-    /// Only instances in this state.
-    pub state: Option<RunState>,
-    /// Only instances in this group.
-    pub group: Option<String>,
-}
+/// The filter of a request that lists instances.
+#[derive(Debug)]
+pub struct Filter(pub InstanceFilter);
 
-impl InstanceFilter {
-    pub fn matches(&self, instance: &Instance) -> bool {
-        let spec = &instance.spec;
-        self.name.as_ref().is_none_or(|name| *name == spec.name)
-            && self.state.is_none_or(|state| state == instance.state)
-            && (self.group.is_none() || self.group == spec.placement.group)
-    }
-}
-
-impl<S: Send + Sync> FromRequestParts<S> for InstanceFilter {
+impl<S: Send + Sync> FromRequestParts<S> for Filter {
     type Rejection = ErrorResponse;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ErrorResponse> {
         let malformed = |message: String| ApiError::new(ErrorCode::MalformedRequest, message);
-        let Query(filter) =
-            Query::<Self>::try_from_uri(&parts.uri).map_err(|rejection| malformed(rejection.body_text()))?;
+        let Query(filter) = Query::<InstanceFilter>::try_from_uri(&parts.uri)
+            .map_err(|rejection| malformed(rejection.body_text()))?;
         if filter.state == Some(RunState::Unknown) {
             let states = "creating, stopped, starting, running, paused, stopping, failed, deleting";
             let message = format!("unknown state; valid states: {states}");
             return Err(malformed(message).with("field", "state").into());
         }
-        Ok(filter)
+        Ok(Self(filter))
     }
 }

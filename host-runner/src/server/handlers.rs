@@ -18,7 +18,7 @@ use super::ApiState;
 use super::caller::Caller;
 use super::contract::JsonResponse;
 use super::error::ErrorResponse;
-use super::extract::{InstanceFilter, JsonBody, PathId, PathText};
+use super::extract::{Filter, JsonBody, PathId, PathText};
 use super::preconditions::RequestPrecondition;
 use crate::compute::manager::{CreateOutcome, InstanceError, InstanceManager};
 use crate::host::{HostError, MergeConfigError};
@@ -95,19 +95,10 @@ impl From<ImageError> for ErrorResponse {
     }
 }
 
-/// Returns the host's properties and status.
-#[utoipa::path(get, path = "/v1/host", responses((status = 200, body = HostInfo)))]
 pub async fn host(State(api): State<ApiState>) -> JsonResponse<HostInfo> {
     JsonResponse(HostInfo::clone(&api.instances.admission.facts.current()))
 }
 
-/// Updates the host's settings: whether it accepts new instances.
-#[utoipa::path(
-    patch, path = "/v1/host",
-    operation_id = "change_host",
-    request_body = UpdateHost,
-    responses((status = 200, body = HostInfo), (status = 400, body = ApiError, description = "Malformed request"))
-)]
 pub async fn update_host(
     State(api): State<ApiState>,
     JsonBody(update): JsonBody<UpdateHost>,
@@ -120,14 +111,10 @@ pub async fn update_host(
     Ok(JsonResponse(HostInfo::clone(&info)))
 }
 
-/// Returns the host's resource usage.
-#[utoipa::path(get, path = "/v1/usage", responses((status = 200, body = HostUsage)))]
 pub async fn usage(State(api): State<ApiState>) -> JsonResult<HostUsage> {
     Ok(JsonResponse(api.usage.current(&api.instances).await?))
 }
 
-/// Returns the host's complete state and the matching cursor in the event stream.
-#[utoipa::path(get, path = "/v1/snapshot", responses((status = 200, body = HostSnapshot)))]
 pub async fn snapshot(State(api): State<ApiState>) -> JsonResult<HostSnapshot> {
     // Take the cursor first, together with the instances. Anything that changes afterwards is also delivered
     // as an event.
@@ -145,18 +132,10 @@ pub async fn snapshot(State(api): State<ApiState>) -> JsonResult<HostSnapshot> {
     }))
 }
 
-/// Lists the images.
-#[utoipa::path(get, path = "/v1/images", responses((status = 200, body = [Image])))]
 pub async fn images(State(api): State<ApiState>) -> JsonResult<Vec<Image>> {
     Ok(JsonResponse(api.images.list().await?))
 }
 
-/// Returns an image.
-#[utoipa::path(
-    get, path = "/v1/images/{name}",
-    params(("name" = String, Path, description = "Image name")),
-    responses((status = 200, body = Image), (status = 404, body = ApiError))
-)]
 pub async fn image(State(api): State<ApiState>, PathText(name): PathText) -> JsonResult<Image> {
     let found = api
         .images
@@ -175,36 +154,16 @@ pub async fn image(State(api): State<ApiState>, PathText(name): PathText) -> Jso
     })
 }
 
-/// Lists the instances that match the filter, oldest first.
-#[utoipa::path(
-    get, path = "/v1/instances", params(InstanceFilter),
-    responses((status = 200, body = [Instance]), (status = 400, body = ApiError, description = "Unknown parameter or state"))
-)]
-pub async fn instances(State(api): State<ApiState>, filter: InstanceFilter) -> JsonResponse<Vec<Instance>> {
+pub async fn instances(State(api): State<ApiState>, Filter(filter): Filter) -> JsonResponse<Vec<Instance>> {
     let (mut instances, _) = api.instances.registry.snapshot().await;
     instances.retain(|instance| filter.matches(instance));
     JsonResponse(instances)
 }
 
-/// Returns an instance.
-#[utoipa::path(
-    get, path = "/v1/instances/{id}",
-    params(("id" = uuid::Uuid, Path, description = "Instance ID")),
-    responses((status = 200, body = Instance), (status = 404, body = ApiError))
-)]
 pub async fn instance(State(api): State<ApiState>, PathId(id): PathId) -> JsonResult<Instance> {
     Ok(JsonResponse(api.instances.get(id).await?))
 }
 
-/// Returns the user name and password for an instance's console.
-///
-/// The result is `null` if the image has its own users, and before the first start. No other response
-/// contains these credentials.
-#[utoipa::path(
-    get, path = "/v1/instances/{id}/console-login",
-    params(("id" = uuid::Uuid, Path, description = "Instance ID")),
-    responses((status = 200, body = Option<ConsoleLogin>), (status = 404, body = ApiError))
-)]
 pub async fn console_login(
     State(api): State<ApiState>,
     PathId(id): PathId,
@@ -212,26 +171,6 @@ pub async fn console_login(
     Ok(JsonResponse(api.instances.console_login(id).await?))
 }
 
-/// Creates an instance, or updates it to a newer generation. Idempotent.
-#[utoipa::path(
-    put, path = "/v1/instances/{id}",
-    params(
-        ("id" = uuid::Uuid, Path, description = "A UUID of any version, chosen by the client"),
-        ("If-None-Match" = Option<String>, Header, description = "`*`: only if the instance does not exist"),
-        ("If-Match" = Option<String>, Header, description = "`*`: only if the instance exists"),
-    ),
-    request_body = CreateInstance,
-    responses(
-        (status = 201, body = Instance, description = "The instance was created"),
-        (status = 200, body = Instance, description = "The instance already existed and now matches the request"),
-        (status = 400, body = ApiError, description = "Malformed request"),
-        (status = 409, body = ApiError, description = "The host cannot admit the instance, or the request conflicts with an existing one"),
-        (status = 412, body = ApiError, description = "The precondition failed"),
-        (status = 413, body = ApiError, description = "The body is too large"),
-        (status = 422, body = ApiError, description = "A name or number is invalid"),
-        (status = 507, body = ApiError, description = "The disk is full"),
-    )
-)]
 pub async fn create(
     State(api): State<ApiState>,
     Extension(caller): Extension<Caller>,
@@ -251,14 +190,6 @@ pub async fn create(
     Ok((status, JsonResponse(instance)))
 }
 
-/// Deletes an instance, killing its guest if it is running.
-///
-/// The instance can be restored for seven days, unless its disk space is needed sooner.
-#[utoipa::path(
-    delete, path = "/v1/instances/{id}",
-    params(("id" = uuid::Uuid, Path, description = "Instance ID")),
-    responses((status = 202, body = Instance), (status = 404, body = ApiError))
-)]
 pub async fn delete(State(api): State<ApiState>, PathId(id): PathId) -> InstanceResult {
     let work = |instances: Arc<InstanceManager>| async move { instances.delete(id).await };
     Ok((
@@ -267,22 +198,6 @@ pub async fn delete(State(api): State<ApiState>, PathId(id): PathId) -> Instance
     ))
 }
 
-/// Reinstalls an instance from its image.
-///
-/// Deletes the instance and starts a new one that inherits its name, addresses, port forwards, replication
-/// and backups. Idempotent.
-#[utoipa::path(
-    post, path = "/v1/instances/{id}/reset",
-    operation_id = "reset",
-    params(("id" = uuid::Uuid, Path, description = "Instance ID")),
-    request_body = ReinstallInstance,
-    responses(
-        (status = 202, body = Instance, description = "The new instance"),
-        (status = 404, body = ApiError),
-        (status = 409, body = ApiError, description = "The new instance could not start, or the original is being removed"),
-        (status = 412, body = ApiError, description = "Another instance has the new ID"),
-    )
-)]
 pub async fn reinstall(
     State(api): State<ApiState>,
     Extension(caller): Extension<Caller>,
@@ -311,8 +226,6 @@ pub async fn reinstall(
     ))
 }
 
-/// Lists the deleted instances that can be restored, most recently deleted first.
-#[utoipa::path(get, path = "/v1/deleted-instances", responses((status = 200, body = [DeletedInstance])))]
 pub async fn deleted_instances(State(api): State<ApiState>) -> JsonResult<Vec<DeletedInstance>> {
     let recycle_bin = Arc::clone(&api.instances.recycle_bin);
     let listed = tokio::task::spawn_blocking(move || recycle_bin.list()).await;
@@ -323,17 +236,6 @@ pub async fn deleted_instances(State(api): State<ApiState>) -> JsonResult<Vec<De
     ))
 }
 
-/// Restores a deleted instance with its disks, in the stopped state.
-#[utoipa::path(
-    post, path = "/v1/deleted-instances/{id}/restore",
-    params(("id" = uuid::Uuid, Path, description = "Instance ID")),
-    request_body = RestoreInstance,
-    responses(
-        (status = 202, body = Instance),
-        (status = 404, body = ApiError, description = "The instance is not in this host's recycle bin"),
-        (status = 409, body = ApiError, description = "The name is in use, or there is no longer enough space for the disks"),
-    )
-)]
 pub async fn restore(
     State(api): State<ApiState>,
     PathId(id): PathId,
@@ -346,13 +248,6 @@ pub async fn restore(
     ))
 }
 
-/// Permanently removes a deleted instance and its disks. Succeeds if it is already gone.
-#[utoipa::path(
-    delete, path = "/v1/deleted-instances/{id}",
-    operation_id = "remove_deleted",
-    params(("id" = uuid::Uuid, Path, description = "Instance ID")),
-    responses((status = 204, description = "The instance is permanently removed"))
-)]
 pub async fn purge_deleted(
     State(api): State<ApiState>,
     PathId(id): PathId,
@@ -365,17 +260,6 @@ pub async fn purge_deleted(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Starts an instance.
-#[utoipa::path(
-    post, path = "/v1/instances/{id}/start",
-    params(("id" = uuid::Uuid, Path, description = "Instance ID")),
-    responses(
-        (status = 202, body = Instance),
-        (status = 404, body = ApiError),
-        (status = 409, body = ApiError, description = "The host has insufficient capacity, or the instance is being deleted"),
-        (status = 422, body = ApiError, description = "The instance has less memory than its image needs"),
-    )
-)]
 pub async fn start(State(api): State<ApiState>, PathId(id): PathId) -> InstanceResult {
     let work = |instances: Arc<InstanceManager>| async move { instances.start(id).await };
     Ok((
@@ -384,13 +268,6 @@ pub async fn start(State(api): State<ApiState>, PathId(id): PathId) -> InstanceR
     ))
 }
 
-/// Stops an instance.
-#[utoipa::path(
-    post, path = "/v1/instances/{id}/stop",
-    params(("id" = uuid::Uuid, Path, description = "Instance ID")),
-    request_body = StopInstance,
-    responses((status = 202, body = Instance), (status = 404, body = ApiError), (status = 409, body = ApiError))
-)]
 pub async fn stop(
     State(api): State<ApiState>,
     PathId(id): PathId,
@@ -403,13 +280,6 @@ pub async fn stop(
     ))
 }
 
-/// Stops an instance and starts it again.
-#[utoipa::path(
-    post, path = "/v1/instances/{id}/restart",
-    params(("id" = uuid::Uuid, Path, description = "Instance ID")),
-    request_body = StopInstance,
-    responses((status = 202, body = Instance), (status = 404, body = ApiError), (status = 409, body = ApiError))
-)]
 pub async fn restart(
     State(api): State<ApiState>,
     PathId(id): PathId,

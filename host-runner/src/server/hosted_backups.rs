@@ -3,6 +3,7 @@
 //! The `repository` routes implement restic's REST protocol. restic reaches them through its own agent, over
 //! the cluster network.
 
+use api::operations::FileQuery;
 use api::{ApiError, ErrorCode, HostedRepository};
 use axum::Extension;
 use axum::Router;
@@ -40,8 +41,6 @@ fn calling_host(api: &ApiState, caller: OptionalPeer) -> Result<Uuid, ErrorRespo
     host.ok_or_else(|| not_a_peer().into())
 }
 
-/// Lists the backup repositories stored on this host.
-#[utoipa::path(get, path = "/v1/held-backups", responses((status = 200)))]
 pub async fn list(State(api): State<ApiState>) -> Result<JsonResponse<Vec<HostedRepository>>, ErrorResponse> {
     let hosted = api.backups.hosted.clone();
     let listed = spawn_blocking_thread(move || hosted.list()).await;
@@ -50,9 +49,6 @@ pub async fn list(State(api): State<ApiState>) -> Result<JsonResponse<Vec<Hosted
         .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()).into())
 }
 
-/// Returns the encrypted cluster metadata stored with a host's backups, in Base64.
-#[utoipa::path(get, path = "/v1/held-backups/{machine}/pool",
-    operation_id = "knowledge", params(("machine" = Uuid, Path)), responses((status = 200)))]
 pub async fn cluster_metadata(
     State(api): State<ApiState>,
     Path(host): Path<Uuid>,
@@ -63,20 +59,6 @@ pub async fn cluster_metadata(
     Ok(JsonResponse(metadata.map(|metadata| STANDARD.encode(metadata))))
 }
 
-/// Query parameters of [`read_file`].
-#[derive(Debug, serde::Deserialize, utoipa::IntoParams)]
-#[into_params(parameter_in = Query)]
-pub struct FileQuery {
-    /// A path of restic's REST protocol, such as `config`, `data/` or `data/NAME`.
-    path: String,
-}
-
-/// Returns an encrypted file, or a listing, of a backup repository that this host stores for another.
-///
-/// The host that replaces this one copies the repositories with it.
-#[utoipa::path(get, path = "/v1/held-backups/{id}/files", operation_id = "read_hosted_backup_file",
-    params(("id" = Uuid, Path, description = "ID of the host that owns the repository"), FileQuery),
-    responses((status = 200, description = "The file, or the listing as JSON"), (status = 404, body = ApiError)))]
 pub async fn read_file(
     State(api): State<ApiState>,
     PathId(owner): PathId,
@@ -101,9 +83,6 @@ fn not_found() -> ApiError {
     )
 }
 
-/// Stores a metadata file next to the calling host's repository.
-#[utoipa::path(put, path = "/v1/held-backups/notes/{name}",
-    operation_id = "keep_note", params(("name" = String, Path)), responses((status = 204)))]
 pub async fn write_metadata_file(
     State(api): State<ApiState>,
     caller: OptionalPeer,

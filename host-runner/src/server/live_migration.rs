@@ -17,9 +17,6 @@ use super::upgrade;
 /// Buffer size for each direction of a migration stream.
 const STREAM_BUFFER_BYTES: usize = 1 << 20;
 
-/// Starts a hypervisor that waits for an incoming guest. A replica of the guest's disks must be on this host.
-#[utoipa::path(put, path = "/v1/copies/{id}/guest",
-    operation_id = "expect", params(("id" = uuid::Uuid, Path)), responses((status = 200)))]
 pub async fn prepare(
     State(api): State<ApiState>,
     PathId(id): PathId,
@@ -31,13 +28,6 @@ pub async fn prepare(
     Ok(JsonResponse(readiness.await?))
 }
 
-/// Upgrades the connection to a migration stream into the waiting hypervisor.
-#[utoipa::path(
-    get, path = "/v1/copies/{id}/guest/{part}",
-    operation_id = "part",
-    params(("id" = uuid::Uuid, Path), ("part" = String, Path)),
-    responses((status = 101))
-)]
 pub async fn open_stream(
     State(api): State<ApiState>,
     Path((id, channel)): Path<(Uuid, MigrationChannel)>,
@@ -68,8 +58,6 @@ pub async fn open_stream(
     Ok(upgrade::switching_protocols(MIGRATION_PROTOCOL))
 }
 
-/// Takes over the instance once its guest has been received, and resumes the guest. Idempotent.
-#[utoipa::path(post, path = "/v1/copies/{id}/guest", params(("id" = uuid::Uuid, Path)), responses((status = 200)))]
 pub async fn complete(
     State(api): State<ApiState>,
     PathId(id): PathId,

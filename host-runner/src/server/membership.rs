@@ -18,25 +18,10 @@ use crate::sys::clock::now;
 
 type JsonResult<T> = Result<JsonResponse<T>, ErrorResponse>;
 
-/// Returns the host's copy of the cluster configuration.
-#[utoipa::path(get, path = "/v1/pool", responses((status = 200, body = ClusterConfig)))]
 pub async fn pool(State(api): State<ApiState>) -> JsonResult<ClusterConfig> {
     Ok(JsonResponse(api.cluster_network.host_info().cluster_config()?))
 }
 
-/// Merges a cluster configuration, or joins the host to another pool.
-///
-/// A configuration of the host's current pool is merged into its own copy. The host changes pools only if it
-/// is the sole member of its current one. Returns the resulting configuration. Idempotent.
-#[utoipa::path(
-    put, path = "/v1/pool",
-    request_body = JoinPool,
-    responses(
-        (status = 200, body = ClusterConfig),
-        (status = 409, body = ApiError, description = "The host belongs to another pool that has other members"),
-        (status = 422, body = ApiError, description = "The configuration is invalid, or does not list the host as a member"),
-    )
-)]
 pub async fn join_pool(
     State(api): State<ApiState>,
     JsonBody(request): JsonBody<JoinPool>,
@@ -64,20 +49,6 @@ fn follow_pool(api: &ApiState, is_other_pool: bool) -> Result<(), ErrorResponse>
     Ok(())
 }
 
-/// Joins the host to a pool and its cluster network.
-///
-/// This is the first of the two requests that add a host. Send its response to a member of the pool with
-/// `PUT /v1/pool/members/{id}`. The host keeps its instances. Idempotent.
-#[utoipa::path(
-    post, path = "/v1/pool/join",
-    operation_id = "enter_pool",
-    request_body = EnterPool,
-    responses(
-        (status = 200, body = NewMember),
-        (status = 409, body = ApiError, description = "The host belongs to another pool that has other members, is an ingress gateway, or cannot join the cluster network"),
-        (status = 422, body = ApiError, description = "The configuration, the name or an address is invalid"),
-    )
-)]
 pub async fn enter(
     State(api): State<ApiState>,
     JsonBody(request): JsonBody<EnterPool>,
@@ -117,21 +88,6 @@ pub async fn enter(
     }))
 }
 
-/// Admits a host that has joined the pool with `POST /v1/pool/join`.
-///
-/// The other hosts on the cluster network learn of it within seconds. Returns the resulting configuration.
-/// Idempotent.
-#[utoipa::path(
-    put, path = "/v1/pool/members/{id}",
-    operation_id = "add_member",
-    params(("id" = uuid::Uuid, Path, description = "Host ID of the new member")),
-    request_body = NewMember,
-    responses(
-        (status = 200, body = ClusterConfig),
-        (status = 409, body = ApiError, description = "The host has joined another pool, was removed since it joined, or is an ingress gateway"),
-        (status = 422, body = ApiError, description = "The entry is invalid"),
-    )
-)]
 pub async fn add(
     State(api): State<ApiState>,
     PathId(id): PathId,
@@ -172,19 +128,6 @@ fn outdated_join(name: &str) -> ApiError {
     ApiError::new(ErrorCode::ConflictingSpec, message).with("field", "pool")
 }
 
-/// Removes a host from the pool and the cluster network.
-///
-/// Any member accepts the request, including the host itself. The host becomes a pool of its own, and nothing on
-/// it is deleted. Succeeds if the host is not a member.
-#[utoipa::path(
-    delete, path = "/v1/pool/members/{id}",
-    operation_id = "remove_member",
-    params(("id" = uuid::Uuid, Path, description = "Host ID"), RemoveMemberQuery),
-    responses(
-        (status = 204, description = "The host is not a member"),
-        (status = 409, body = ApiError, description = "Refused. The detail `why` is `has_instances`, `has_replicas`, `has_backups`, `needed_for_quorum` or `unreachable`"),
-    )
-)]
 pub async fn remove(
     State(api): State<ApiState>,
     PathId(id): PathId,

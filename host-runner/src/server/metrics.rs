@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use api::{ApiError, MetricsHistory, MetricsQuery, MetricsRange, Mib};
+use api::{MetricsHistory, MetricsQuery, MetricsRange, Mib};
 use axum::extract::State;
 
 use super::ApiState;
@@ -16,12 +16,6 @@ use crate::sys::clock;
 
 type HistoryResult = Result<JsonResponse<MetricsHistory>, ErrorResponse>;
 
-/// Returns the host's CPU, memory, disk and network usage over the last hour, day, week or month.
-#[utoipa::path(
-    get, path = "/v1/metrics",
-    params(MetricsQuery),
-    responses((status = 200, body = MetricsHistory))
-)]
 pub async fn host_metrics(
     State(api): State<ApiState>,
     QueryParams(query): QueryParams<MetricsQuery>,
@@ -30,14 +24,6 @@ pub async fn host_metrics(
     read_history(api.instances.files.agent_state_dir(), query.range, memory).await
 }
 
-/// Returns an instance's CPU, memory, disk and network usage over the last hour, day, week or month.
-///
-/// The history includes the time during which the instance ran on other hosts.
-#[utoipa::path(
-    get, path = "/v1/instances/{id}/metrics",
-    params(("id" = uuid::Uuid, Path, description = "Instance ID"), MetricsQuery),
-    responses((status = 200, body = MetricsHistory), (status = 404, body = ApiError))
-)]
 pub async fn instance_metrics(
     State(api): State<ApiState>,
     PathId(id): PathId,

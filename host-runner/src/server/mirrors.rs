@@ -19,9 +19,6 @@ use super::upgrade;
 const REQUEST_BUFFER_BYTES: usize = 256 << 10;
 const REPLY_BUFFER_BYTES: usize = 4 << 10;
 
-/// Checks that this host can store a synchronous replica.
-#[utoipa::path(get, path = "/v1/copies/{id}/mirror", operation_id = "check_mirror_support",
-    params(("id" = uuid::Uuid, Path)), responses((status = 204)))]
 pub async fn check_support(State(api): State<ApiState>) -> Result<StatusCode, ErrorResponse> {
     run_detached(&api, |replication| async move {
         replication.check_mirror_support().await
@@ -30,9 +27,6 @@ pub async fn check_support(State(api): State<ApiState>) -> Result<StatusCode, Er
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Starts a mirror on top of the replica's checkpoint.
-#[utoipa::path(put, path = "/v1/copies/{id}/mirror/{mirror}", operation_id = "start_mirror",
-    params(("id" = uuid::Uuid, Path), ("mirror" = uuid::Uuid, Path)), responses((status = 204)))]
 pub async fn start(
     State(api): State<ApiState>,
     Path((id, mirror)): Path<(Uuid, Uuid)>,
@@ -45,9 +39,6 @@ pub async fn start(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Records that a mirror has caught up. Idempotent.
-#[utoipa::path(post, path = "/v1/copies/{id}/mirror/{mirror}", operation_id = "complete_mirror",
-    params(("id" = uuid::Uuid, Path), ("mirror" = uuid::Uuid, Path)), responses((status = 204)))]
 pub async fn complete(
     State(api): State<ApiState>,
     Path((id, mirror)): Path<(Uuid, Uuid)>,
@@ -59,10 +50,6 @@ pub async fn complete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Upgrades the connection to the NBD connection of one of the mirror's disks.
-#[utoipa::path(get, path = "/v1/copies/{id}/mirror/{mirror}/disks/{disk}", operation_id = "open_mirror_stream",
-    params(("id" = uuid::Uuid, Path), ("mirror" = uuid::Uuid, Path), ("disk" = usize, Path)),
-    responses((status = 101)))]
 pub async fn open_stream(
     State(api): State<ApiState>,
     Path((id, mirror, disk)): Path<(Uuid, Uuid, usize)>,
@@ -94,9 +81,6 @@ pub async fn open_stream(
     ))
 }
 
-/// Starts a hypervisor that waits for an incoming guest, on the mirror's disks.
-#[utoipa::path(put, path = "/v1/copies/{id}/mirror/{mirror}/guest", operation_id = "prepare_mirrored_migration",
-    params(("id" = uuid::Uuid, Path), ("mirror" = uuid::Uuid, Path)), responses((status = 200)))]
 pub async fn prepare_migration(
     State(api): State<ApiState>,
     Path((id, mirror)): Path<(Uuid, Uuid)>,

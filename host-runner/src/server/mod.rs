@@ -1,4 +1,4 @@
-//! The agent's REST server: route tables, middleware and shared handler state.
+//! The agent's REST server: routers, middleware and shared handler state.
 //!
 //! The same handlers serve three kinds of client:
 //!
@@ -56,6 +56,7 @@ mod replication;
 mod request_id;
 mod restore_points;
 mod restore_tests;
+mod routes;
 mod screen;
 mod services;
 mod snapshots;
@@ -81,11 +82,11 @@ use axum::{Router, http::Uri};
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouterExt as _};
-use utoipa_axum::routes;
 
 use self::error::ErrorResponse;
 use self::forwarding::ForwardingTarget;
+use self::query::OperationIndex;
+use self::routes::Route;
 use crate::backup::{BackupBrowser, BackupManager};
 use crate::cluster::mesh::{ClusterNetwork, PeerRouters};
 use crate::cluster::view::PoolView;
@@ -176,165 +177,6 @@ impl ApiState {
     }
 }
 
-/// Registers the endpoints of the agent's socket. The router and the OpenAPI document both derive from this
-/// list.
-fn endpoints() -> OpenApiRouter<ApiState> {
-    openapi::base_router()
-        .routes(routes!(handlers::host, handlers::update_host))
-        .routes(routes!(membership::pool, membership::join_pool).layer(extract::CLUSTER_CONFIG_LIMIT))
-        .routes(routes!(membership::enter).layer(extract::CLUSTER_CONFIG_LIMIT))
-        .routes(routes!(membership::add, membership::remove))
-        .routes(routes!(cluster_network::join, cluster_network::leave))
-        .routes(routes!(
-            cluster_network::enable_ingress,
-            cluster_network::disable_ingress
-        ))
-        .routes(routes!(cluster_network::announcement))
-        .routes(routes!(ha::enable, ha::disable))
-        .routes(routes!(tokens::set_automation))
-        .routes(routes!(tokens::list, tokens::create))
-        .routes(routes!(tokens::revoke))
-        .routes(routes!(users::list, users::set))
-        .routes(routes!(users::remove))
-        .routes(routes!(users::issue_secret))
-        .routes(routes!(users::user_set, users::merge))
-        .routes(routes!(services::list))
-        .routes(routes!(services::set, services::scale, services::delete))
-        .routes(routes!(stacks::set, stacks::delete))
-        .routes(routes!(stacks::plan))
-        .routes(routes!(replication::enable, replication::disable))
-        .routes(routes!(
-            replication::start_migration,
-            replication::cancel_migration
-        ))
-        .routes(routes!(replication::list))
-        .routes(routes!(replication::promote))
-        .routes(routes!(replication::remove))
-        .merge(pool_move_endpoints())
-        .merge(backup_endpoints())
-        .routes(routes!(tasks::list))
-        .routes(routes!(tasks::show, tasks::delete))
-        .routes(routes!(tasks::retry))
-        .routes(routes!(plans::list))
-        .routes(routes!(plans::execute, plans::set_paused, plans::cancel))
-        .routes(routes!(power::set_power))
-        .merge(updates::endpoints())
-        .merge(host_replacement::endpoints())
-        .routes(routes!(ups::status, ups::set, ups::disable))
-        .routes(routes!(log::lines))
-        .routes(routes!(audit::page))
-        .routes(routes!(notifications::target, notifications::set_target))
-        .routes(routes!(notifications::test))
-        .routes(routes!(handlers::usage))
-        .routes(routes!(metrics::host_metrics))
-        .routes(routes!(metrics::instance_metrics))
-        .merge(history::endpoints())
-        .routes(routes!(prometheus::scrape))
-        .routes(routes!(
-            prometheus::status,
-            prometheus::enable,
-            prometheus::disable
-        ))
-        .routes(routes!(handlers::snapshot))
-        .routes(routes!(handlers::images))
-        .routes(routes!(handlers::image, downloads::remove_image))
-        .routes(routes!(downloads::catalogue))
-        .routes(routes!(downloads::list))
-        .routes(routes!(downloads::download, downloads::cancel))
-        .routes(routes!(downloads::upload_chunk))
-        .routes(routes!(vm_imports::scan))
-        .routes(routes!(vm_imports::key))
-        .routes(routes!(vm_imports::start))
-        .routes(routes!(vm_imports::uploaded_files, vm_imports::delete_upload))
-        .routes(routes!(vm_imports::upload_chunk))
-        .routes(routes!(storage_pools::list, storage_pools::add))
-        .routes(routes!(storage_pools::remove))
-        .routes(routes!(storage_pools::mount_share))
-        .routes(routes!(storage_pools::attach_ceph))
-        .routes(routes!(storage_pools::replace_ceph_key))
-        .routes(routes!(handlers::instances))
-        .routes(routes!(handlers::instance, handlers::create, handlers::delete))
-        .routes(routes!(handlers::console_login))
-        .routes(routes!(hardware::set))
-        .routes(routes!(hardware::discard_pending))
-        .routes(routes!(hardware::move_disk))
-        .routes(routes!(firewall::show, firewall::set))
-        .routes(routes!(firewall::list_groups, firewall::merge_group))
-        .routes(routes!(firewall::set_group))
-        .routes(routes!(snapshots::take, snapshots::delete))
-        .routes(routes!(exports::start, exports::show, exports::delete))
-        .routes(routes!(exports::content))
-        .routes(routes!(snapshots::revert))
-        .routes(routes!(snapshots::clone_instance))
-        .routes(routes!(snapshots::set_schedule, snapshots::disable_schedule))
-        .routes(routes!(handlers::deleted_instances))
-        .routes(routes!(handlers::purge_deleted))
-        .routes(routes!(handlers::restore))
-        .routes(routes!(handlers::start))
-        .routes(routes!(handlers::stop))
-        .routes(routes!(handlers::restart))
-        .routes(routes!(handlers::reinstall))
-        .routes(routes!(console::open))
-        .routes(routes!(screen::open))
-        .routes(routes!(events::stream))
-        .routes(routes!(openapi::serve))
-}
-
-/// Registers the endpoints of the agent's socket that concern moves between pools.
-fn pool_move_endpoints() -> OpenApiRouter<ApiState> {
-    OpenApiRouter::new()
-        .routes(routes!(pool_moves::start, pool_moves::abandon))
-        .routes(routes!(pool_moves::arrivals))
-        .routes(routes!(pool_moves::open_arrival, pool_moves::abort_arrival))
-        .routes(routes!(pool_moves::connect))
-}
-
-/// Registers the endpoints of the agent's socket that concern backups.
-fn backup_endpoints() -> OpenApiRouter<ApiState> {
-    OpenApiRouter::new()
-        .routes(routes!(backups::status, backups::enable, backups::disable))
-        .routes(routes!(backup_jobs::list, backup_jobs::merge))
-        .routes(routes!(backup_jobs::set, backup_jobs::delete))
-        .routes(routes!(backup_jobs::runs, backup_jobs::run))
-        .routes(routes!(backup_targets::list))
-        .routes(routes!(backup_targets::set, backup_targets::delete))
-        .routes(routes!(backup_targets::test))
-        .routes(routes!(backup_targets::key))
-        .routes(routes!(backup_targets::exchange))
-        .routes(routes!(
-            backup_targets::set_offsite_copy,
-            backup_targets::disable_offsite_copy
-        ))
-        .routes(routes!(restore_tests::list, restore_tests::start))
-        .routes(routes!(
-            restore_tests::set_schedule,
-            restore_tests::disable_schedule
-        ))
-        .routes(routes!(restore_tests::schedules, restore_tests::merge_schedules))
-        .routes(routes!(hosted_backups::read_file))
-        .routes(routes!(restore_points::list))
-        .routes(routes!(restore_points::pin, restore_points::delete))
-        .routes(routes!(restore_points::set_expiry))
-        .routes(routes!(backups::run))
-        .routes(routes!(backups::retry_backups))
-        .routes(routes!(backups::check))
-        .routes(routes!(backups::remove_damaged))
-        .routes(routes!(backups::generate_key))
-        .routes(routes!(backups::find))
-        .routes(routes!(backups::restore))
-        .routes(routes!(backups::retry_restore))
-        .routes(routes!(backups::restore_all))
-        .routes(routes!(backups::store_templates))
-        .routes(routes!(
-            backup_files::open,
-            backup_files::show,
-            backup_files::close
-        ))
-        .routes(routes!(backup_files::list))
-        .routes(routes!(backup_files::start_download))
-        .routes(routes!(backup_files::read, backup_files::end_download))
-}
-
 /// Returns the router for the agent's own socket.
 pub fn router(api: ApiState) -> Router {
     let pool_router = pool_api_router(api.clone());
@@ -345,90 +187,11 @@ pub fn router(api: ApiState) -> Router {
 
 /// Returns the administrator's routes of this host.
 fn admin_router(api: ApiState) -> Router {
-    let endpoints = endpoints().route_layer(from_fn_with_state(api.clone(), quotas::enforce));
-    with_middleware(endpoints, api)
-}
-
-/// Registers the endpoints that other hosts can call over the cluster network.
-fn peer_endpoints() -> OpenApiRouter<ApiState> {
-    OpenApiRouter::new()
-        .routes(routes!(cluster_network::announcement))
-        .routes(routes!(cluster_network::clock))
-        .routes(routes!(cluster_network::tombstones))
-        .routes(routes!(
-            replication::handle_offer,
-            replication::presence,
-            replication::release
-        ))
-        .routes(routes!(ownership::list_claims, ownership::accept_claims))
-        .routes(routes!(ownership::report))
-        .routes(routes!(replication::write_chunk))
-        .routes(routes!(replication::promote))
-        .routes(routes!(
-            replication::start_migration,
-            replication::cancel_migration
-        ))
-        .routes(routes!(live_migration::prepare, live_migration::complete))
-        .routes(routes!(live_migration::open_stream))
-        .routes(routes!(mirrors::check_support))
-        .routes(routes!(mirrors::start, mirrors::complete))
-        .routes(routes!(mirrors::open_stream))
-        .routes(routes!(mirrors::prepare_migration))
-        .routes(routes!(backup_jobs::list))
-        .routes(routes!(backup_targets::list))
-        .routes(routes!(backup_targets::exchange))
-        .routes(routes!(restore_tests::schedules))
-        .routes(routes!(restore_points::catalog_changes))
-        .routes(routes!(hosted_backups::list))
-        .routes(routes!(hosted_backups::cluster_metadata))
-        .routes(routes!(hosted_backups::write_metadata_file))
-        .routes(routes!(handlers::instance, handlers::create, handlers::delete))
-        .routes(routes!(handlers::console_login))
-        .routes(routes!(console::open))
-        .routes(routes!(screen::open))
-        .routes(routes!(handlers::start))
-        .routes(routes!(handlers::stop))
-        .routes(routes!(handlers::restart))
-        .routes(routes!(hardware::set))
-        .routes(routes!(hardware::discard_pending))
-        .routes(routes!(hardware::move_disk))
-        .routes(routes!(firewall::show, firewall::set))
-        .routes(routes!(firewall::list_groups, firewall::merge_group))
-        .routes(routes!(snapshots::take, snapshots::delete))
-        .routes(routes!(exports::start, exports::show, exports::delete))
-        .routes(routes!(exports::content))
-        .routes(routes!(snapshots::revert))
-        .routes(routes!(snapshots::clone_instance))
-        .routes(routes!(snapshots::set_schedule, snapshots::disable_schedule))
-        .routes(routes!(handlers::snapshot))
-        .routes(routes!(services::list))
-        .routes(routes!(services::set, services::scale, services::delete))
-        .routes(routes!(stacks::set, stacks::delete))
-        .routes(routes!(stacks::plan))
-        .routes(routes!(tasks::list))
-        .routes(routes!(tasks::show, tasks::delete))
-        .routes(routes!(tasks::retry))
-        .routes(routes!(services::add_member, services::remove_member))
-        .routes(routes!(replication::enable, replication::disable))
-        .routes(routes!(events::stream))
-        .merge(history::peer_endpoints())
-        .routes(routes!(power::suspend))
-        .routes(routes!(handlers::update_host))
-        .routes(routes!(updates::host_status, updates::start_operation))
-        .routes(routes!(updates::agent_package))
-        .routes(routes!(handlers::reinstall))
-        .routes(routes!(users::list, users::set))
-        .routes(routes!(users::remove))
-        .routes(routes!(users::issue_secret))
-        .routes(routes!(users::user_set, users::merge))
-        .routes(routes!(users::quota_charges))
+    with_middleware(routes::for_administrators(), true, api)
 }
 
 /// Returns the routers for other agents: one for pool members, and a minimal one for removed hosts.
 pub fn peer_routers(api: &ApiState) -> PeerRouters {
-    let for_removed_hosts = OpenApiRouter::new()
-        .routes(routes!(ownership::list_claims))
-        .routes(routes!(ownership::report_claim));
     let serve_forwarded = |admin_router| {
         let target = ForwardingTarget {
             api: api.clone(),
@@ -439,14 +202,15 @@ pub fn peer_routers(api: &ApiState) -> PeerRouters {
     let for_administrators = admin_router(api.with_separate_stream_limit());
     PeerRouters {
         members: member_router(api.clone()).layer(serve_forwarded(Some(for_administrators))),
-        removed_hosts: with_middleware(for_removed_hosts, api.clone()).layer(serve_forwarded(None)),
+        removed_hosts: with_middleware(routes::for_removed_hosts(), false, api.clone())
+            .layer(serve_forwarded(None)),
     }
 }
 
 /// Returns the router for pool members.
 fn member_router(api: ApiState) -> Router {
     // restic's transfers are slow and not JSON, so its routes bypass the middleware.
-    let router = with_middleware(peer_endpoints(), api.with_separate_stream_limit())
+    let router = with_middleware(routes::for_members(), false, api.with_separate_stream_limit())
         .layer(from_fn(pool_api::identify_caller));
     hosted_backups::restic_router(api).fallback_service(router)
 }
@@ -456,13 +220,19 @@ pub fn pool_api_router(api: ApiState) -> Router {
     pool_api::router(api.with_separate_stream_limit(), member_router(api))
 }
 
-fn with_middleware(endpoints: OpenApiRouter<ApiState>, api: ApiState) -> Router {
-    let (router, document) = endpoints.split_for_parts();
-    let parameters = Arc::new(query::AllowedParameters::from_document(&document));
+fn with_middleware(routes: Vec<Route>, enforces_quotas: bool, api: ApiState) -> Router {
+    let operations = Arc::new(OperationIndex::new(
+        routes.iter().map(|(operation, _)| *operation),
+    ));
+    let add = |router: Router<ApiState>, (operation, handler): Route| router.route(operation.path, handler);
+    let mut router = routes.into_iter().fold(Router::new(), add);
+    if enforces_quotas {
+        router = router.route_layer(from_fn_with_state(api.clone(), quotas::enforce));
+    }
     let router = router
         .route_layer(from_fn_with_state(api.clone(), audit::record_request))
         .route_layer(from_fn(preconditions::reject_unsupported))
-        .route_layer(from_fn_with_state(parameters, query::reject_unknown))
+        .route_layer(from_fn_with_state(operations, query::identify_operation))
         .fallback(path_not_found)
         .method_not_allowed_fallback(method_not_allowed)
         .layer(from_fn(enforce_timeout))

@@ -1,6 +1,6 @@
 //! Endpoints for the notification target, which receives the host's alerts even if the desktop app is closed.
 
-use api::{ApiError, NotificationTarget};
+use api::NotificationTarget;
 use axum::extract::State;
 use axum::http::StatusCode;
 
@@ -9,22 +9,10 @@ use super::contract::JsonResponse;
 use super::error::ErrorResponse;
 use super::extract::JsonBody;
 
-/// Returns the notification target with its full address. Other responses show only a shortened form.
-#[utoipa::path(get, path = "/v1/notifications", responses((status = 200, body = NotificationTarget)))]
 pub async fn target(State(api): State<ApiState>) -> JsonResponse<NotificationTarget> {
     JsonResponse(api.notifier.target())
 }
 
-/// Sets or clears the notification target. Idempotent.
-#[utoipa::path(
-    put, path = "/v1/notifications",
-    request_body = NotificationTarget,
-    responses(
-        (status = 200, body = NotificationTarget),
-        (status = 409, body = ApiError, description = "The host has a newer target"),
-        (status = 422, body = ApiError, description = "The address is not a valid notification target"),
-    )
-)]
 pub async fn set_target(
     State(api): State<ApiState>,
     JsonBody(request): JsonBody<NotificationTarget>,
@@ -36,14 +24,6 @@ pub async fn set_target(
     Ok(JsonResponse(api.notifier.target()))
 }
 
-/// Sends a test notification and waits until it is accepted.
-#[utoipa::path(
-    post, path = "/v1/notifications/test",
-    responses(
-        (status = 204, description = "The notification was accepted"),
-        (status = 502, body = ApiError, description = "The notification could not be delivered"),
-    )
-)]
 pub async fn test(State(api): State<ApiState>) -> Result<StatusCode, ErrorResponse> {
     let sent = api
         .notifier

@@ -1,15 +1,13 @@
-//! OpenAPI document of the agent's API, derived from the handlers and the wire types.
+//! OpenAPI document of the agent's API, derived from the table of operations and the wire types.
 
 use std::sync::LazyLock;
 
+use api::operations::{self, Operation};
 use api::{Bounds, SPEC_BOUNDS, STOP_DEADLINE_MS};
 use axum::response::IntoResponse;
 use utoipa::OpenApi;
 use utoipa::openapi::schema::Schema;
 use utoipa::openapi::{OpenApi as Document, RefOr};
-use utoipa_axum::router::OpenApiRouter;
-
-use super::ApiState;
 
 #[derive(OpenApi)]
 #[openapi(info(
@@ -51,13 +49,11 @@ const RANGES: [(&str, &str, Bounds); 12] = [
     ("PortRequest", "guest", Bounds { min: 1, max: 65_535 }),
 ];
 
-/// Returns a router whose document has the API's metadata but no endpoints yet.
-pub(super) fn base_router() -> OpenApiRouter<ApiState> {
-    OpenApiRouter::with_openapi(ApiInfo::openapi())
-}
+static DOCUMENT: LazyLock<Document> =
+    LazyLock::new(|| with_operations(ApiInfo::openapi(), operations::ADMINISTRATOR));
 
-pub(super) static DOCUMENT: LazyLock<Document> = LazyLock::new(|| {
-    let mut document = super::endpoints().into_openapi();
+pub(super) fn with_operations(mut document: Document, operations: &[&Operation]) -> Document {
+    operations::add_to_document(&mut document, operations);
     let schemas = document
         .components
         .as_mut()
@@ -73,7 +69,7 @@ pub(super) static DOCUMENT: LazyLock<Document> = LazyLock::new(|| {
         }
     }
     document
-});
+}
 
 /// Appends a valid range to a property's description. Next to a `$ref`, that is the only place that all tools
 /// display.
@@ -101,8 +97,6 @@ pub fn document() -> Result<String, serde_json::Error> {
     Ok(text)
 }
 
-/// Returns this OpenAPI document.
-#[utoipa::path(get, path = "/v1/openapi.json", responses((status = 200, description = "An OpenAPI 3.1 document")))]
 pub async fn serve() -> impl IntoResponse {
     axum::Json(&*DOCUMENT)
 }

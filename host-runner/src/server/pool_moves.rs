@@ -2,8 +2,8 @@
 //! host can reach on the destination.
 
 use api::{
-    ARRIVAL_PROTOCOL, ApiError, CommitArrival, MissingFiles, OpenArrival, PoolArrival, ReplicaChunk,
-    StartPoolMove, Task,
+    ARRIVAL_PROTOCOL, CommitArrival, MissingFiles, OpenArrival, PoolArrival, ReplicaChunk, StartPoolMove,
+    Task,
 };
 use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
@@ -29,22 +29,6 @@ type ArrivalResult = Result<JsonResponse<PoolArrival>, ErrorResponse>;
 #[derive(Debug, Clone, Copy)]
 struct ArrivalId(Uuid);
 
-/// Moves an instance to a host of another pool, over SSH.
-///
-/// The disks are copied while the instance runs. It is then shut down, started on the destination, and kept in this
-/// host's recycle bin. The destination needs an open arrival and the key's public half: `host-runner pool-move
-/// start` does all three. Idempotent for the same arrival.
-#[utoipa::path(
-    put, path = "/v1/instances/{id}/pool-move",
-    operation_id = "start_pool_move",
-    params(("id" = uuid::Uuid, Path, description = "Instance ID")),
-    request_body = StartPoolMove,
-    responses(
-        (status = 202, body = Task),
-        (status = 404, body = ApiError),
-        (status = 409, body = ApiError, description = "The instance cannot leave the pool, or this host cannot log in to the destination"),
-    )
-)]
 pub async fn start(
     State(api): State<ApiState>,
     PathId(id): PathId,
@@ -56,20 +40,6 @@ pub async fn start(
     Ok((StatusCode::ACCEPTED, JsonResponse(task.await?)))
 }
 
-/// Abandons a move whose destination does not say whether it has taken the instance over.
-///
-/// The instance stays stopped on this host. Do not start it unless the other pool does not have it. To cancel a move
-/// at any earlier point, cancel its task.
-#[utoipa::path(
-    delete, path = "/v1/instances/{id}/pool-move",
-    operation_id = "abandon_pool_move",
-    params(("id" = uuid::Uuid, Path, description = "Instance ID")),
-    responses(
-        (status = 202, body = api::Instance),
-        (status = 404, body = ApiError),
-        (status = 409, body = ApiError, description = "The instance is not waiting for such an answer"),
-    )
-)]
 pub async fn abandon(State(api): State<ApiState>, PathId(id): PathId) -> InstanceResult {
     let instance = run_detached(&api, |replication| async move {
         replication.abandon_pool_move(id).await
@@ -77,27 +47,10 @@ pub async fn abandon(State(api): State<ApiState>, PathId(id): PathId) -> Instanc
     Ok((StatusCode::ACCEPTED, JsonResponse(instance.await?)))
 }
 
-/// Lists the arrivals whose source host may still log in.
-#[utoipa::path(
-    get, path = "/v1/pool-arrivals",
-    operation_id = "list_pool_arrivals",
-    responses((status = 200, body = [PoolArrival]))
-)]
 pub async fn arrivals(State(api): State<ApiState>) -> JsonResponse<Vec<PoolArrival>> {
     JsonResponse(api.replication.arrivals())
 }
 
-/// Lets a host of another pool deliver one instance to this host. Idempotent.
-#[utoipa::path(
-    put, path = "/v1/pool-arrivals/{id}",
-    operation_id = "open_pool_arrival",
-    params(("id" = uuid::Uuid, Path, description = "Arrival ID, chosen by the client")),
-    request_body = OpenArrival,
-    responses(
-        (status = 200, body = PoolArrival),
-        (status = 409, body = ApiError, description = "The host is draining, or the pool already has the instance"),
-    )
-)]
 pub async fn open_arrival(
     State(api): State<ApiState>,
     PathId(id): PathId,
@@ -109,13 +62,6 @@ pub async fn open_arrival(
     Ok(JsonResponse(arrival.await?))
 }
 
-/// Aborts an arrival and discards its disks, unless this host has already taken the instance over.
-#[utoipa::path(
-    delete, path = "/v1/pool-arrivals/{id}",
-    operation_id = "abort_pool_arrival",
-    params(("id" = uuid::Uuid, Path, description = "Arrival ID")),
-    responses((status = 200, body = PoolArrival), (status = 404, body = ApiError))
-)]
 pub async fn abort_arrival(State(api): State<ApiState>, PathId(id): PathId) -> ArrivalResult {
     let arrival = run_detached(
         &api,
@@ -124,15 +70,6 @@ pub async fn abort_arrival(State(api): State<ApiState>, PathId(id): PathId) -> A
     Ok(JsonResponse(arrival.await?))
 }
 
-/// Upgrades the connection to one that can only deliver the instance of this arrival.
-///
-/// `host-runner receive` connects the source host's SSH session to it.
-#[utoipa::path(
-    get, path = "/v1/pool-arrivals/{id}/connection",
-    operation_id = "connect_to_pool_arrival",
-    params(("id" = uuid::Uuid, Path, description = "Arrival ID")),
-    responses((status = 101, description = "The connection is upgraded"), (status = 404, body = ApiError))
-)]
 pub async fn connect(
     State(api): State<ApiState>,
     PathId(id): PathId,

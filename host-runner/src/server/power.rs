@@ -1,6 +1,6 @@
 //! Endpoints that power off, suspend or reboot the host.
 
-use api::{ApiError, EventBody, SetHostPower};
+use api::{EventBody, SetHostPower};
 use axum::http::StatusCode;
 
 use super::ApiState;
@@ -8,10 +8,6 @@ use super::error::ErrorResponse;
 use super::extract::JsonBody;
 use crate::sys::power::request_action;
 
-/// Suspends the host if no instance should be running on it. Another host calls this after its plan has
-/// drained this one.
-#[utoipa::path(post, path = "/v1/host/sleep",
-    operation_id = "sleep", responses((status = 202)))]
 pub async fn suspend(
     axum::extract::State(api): axum::extract::State<ApiState>,
 ) -> Result<StatusCode, ErrorResponse> {
@@ -20,18 +16,6 @@ pub async fn suspend(
     Ok(StatusCode::ACCEPTED)
 }
 
-/// Powers off, suspends or reboots the host.
-///
-/// For a power-off or reboot, instances are shut down first and start again with the host according to their
-/// `autostart` setting. While the host is suspended, they are paused.
-#[utoipa::path(
-    post, path = "/v1/host/power",
-    request_body = SetHostPower,
-    responses(
-        (status = 202, description = "The action has been initiated"),
-        (status = 409, body = ApiError, description = "The host cannot perform this action"),
-    )
-)]
 pub async fn set_power(
     axum::extract::State(api): axum::extract::State<ApiState>,
     JsonBody(request): JsonBody<SetHostPower>,

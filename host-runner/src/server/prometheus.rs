@@ -22,12 +22,6 @@ use crate::sys::steady_clock::trusted_now;
 
 type StatusResult = Result<JsonResponse<MetricsListenerStatus>, ErrorResponse>;
 
-/// Returns the current metrics of the host and its instances in Prometheus's text format.
-#[utoipa::path(
-    get, path = "/metrics",
-    operation_id = "prometheus_metrics",
-    responses((status = 200, body = String, content_type = "text/plain", description = "Exposition format 0.0.4"))
-)]
 pub async fn scrape(State(api): State<ApiState>) -> Result<Response, ErrorResponse> {
     let (instances, _) = api.instances.registry.snapshot().await;
     let backups = api.backups.status().await;
@@ -46,12 +40,6 @@ pub async fn scrape(State(api): State<ApiState>) -> Result<Response, ErrorRespon
     Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response())
 }
 
-/// Returns the status of the TCP listener for Prometheus.
-#[utoipa::path(
-    get, path = "/v1/metrics-listener",
-    operation_id = "metrics_listener",
-    responses((status = 200, body = MetricsListenerStatus))
-)]
 pub async fn status(State(api): State<ApiState>) -> StatusResult {
     let facts = &api.instances.admission.facts;
     let (host, pool, state) = (
@@ -68,20 +56,6 @@ pub async fn status(State(api): State<ApiState>) -> StatusResult {
     }))
 }
 
-/// Enables the TCP listener for Prometheus, or changes its address. Idempotent.
-///
-/// The listener serves only `GET /metrics`, without TLS. It requires an API token that has only the `look`
-/// permission and is not restricted to groups.
-#[utoipa::path(
-    put, path = "/v1/metrics-listener",
-    operation_id = "enable_metrics_listener",
-    request_body = EnableMetricsListener,
-    responses(
-        (status = 200, body = MetricsListenerStatus),
-        (status = 409, body = ApiError, description = "The port is in use"),
-        (status = 422, body = ApiError, description = "The host cannot listen on the address"),
-    )
-)]
 pub async fn enable(
     State(api): State<ApiState>,
     JsonBody(request): JsonBody<EnableMetricsListener>,
@@ -91,12 +65,6 @@ pub async fn enable(
     status(State(api)).await
 }
 
-/// Disables the TCP listener for Prometheus and closes its connections. Idempotent.
-#[utoipa::path(
-    delete, path = "/v1/metrics-listener",
-    operation_id = "disable_metrics_listener",
-    responses((status = 200, body = MetricsListenerStatus))
-)]
 pub async fn disable(State(api): State<ApiState>) -> StatusResult {
     let changed = api.metrics_listener.set_address(None).await;
     changed.map_err(|error| error.to_api())?;

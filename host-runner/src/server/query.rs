@@ -1,48 +1,37 @@
-//! Rejects query parameters that the OpenAPI document does not list for the route. Otherwise a script with a
-//! misspelt filter would receive every object and act on all of them.
+//! Identifies the operation of a request, and rejects query parameters that it does not declare. Otherwise a script
+//! with a misspelt filter would receive every object and act on all of them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use api::operations::Operation;
 use api::{ApiError, ErrorCode};
 use axum::extract::{MatchedPath, Query, Request, State};
-use axum::http::{Method, Uri};
+use axum::http::Uri;
 use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
-use utoipa::openapi::path::{Operation, ParameterIn};
-use utoipa::openapi::{OpenApi, RefOr};
+use axum::response::Response;
 
 use super::error::ErrorResponse;
 
-/// The allowed query parameters of each route, by method and path.
-#[derive(Debug)]
-pub struct AllowedParameters(HashMap<(Method, String), Vec<String>>);
+/// The operations of a router by path, each with its query parameters.
+#[derive(Debug, Default)]
+pub struct OperationIndex(HashMap<&'static str, Vec<(&'static Operation, Vec<String>)>>);
 
-impl AllowedParameters {
-    pub fn from_document(document: &OpenApi) -> Self {
-        let mut allowed = HashMap::new();
-        for (path, item) in &document.paths.paths {
-            let operations = [
-                (Method::GET, &item.get),
-                (Method::PUT, &item.put),
-                (Method::POST, &item.post),
-                (Method::DELETE, &item.delete),
-            ];
-            for (method, operation) in operations {
-                if let Some(operation) = operation {
-                    allowed.insert((method, path.clone()), query_parameter_names(operation));
-                }
-            }
+impl OperationIndex {
+    pub fn new(operations: impl Iterator<Item = &'static Operation>) -> Self {
+        let mut index = Self::default();
+        for operation in operations {
+            let on_path = index.0.entry(operation.path).or_default();
+            on_path.push((operation, operation.query_parameters()));
         }
-        Self(allowed)
+        index
     }
 
-    fn check(&self, request: &Request) -> Result<(), ApiError> {
-        let path = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
-        let route = (request.method().clone(), path.unwrap_or_default().to_owned());
-        let allowed = self.0.get(&route).map(Vec::as_slice).unwrap_or_default();
-        let allowed: Vec<&str> = allowed.iter().map(String::as_str).collect();
-        check_parameters(request.uri(), &allowed)
+    fn find(&self, request: &Request) -> Option<&(&'static Operation, Vec<String>)> {
+        let on_path = self.0.get(request.extensions().get::<MatchedPath>()?.as_str())?;
+        on_path
+            .iter()
+            .find(|(operation, _)| operation.method == request.method())
     }
 }
 
@@ -69,26 +58,17 @@ pub fn check_parameters(uri: &Uri, allowed: &[&str]) -> Result<(), ApiError> {
     Err(malformed(message).with("field", truncated))
 }
 
-fn query_parameter_names(operation: &Operation) -> Vec<String> {
-    let parameters = operation.parameters.iter().flatten();
-    let inline = parameters.filter_map(|parameter| match parameter {
-        RefOr::T(parameter) => Some(parameter),
-        RefOr::Ref(_) => None,
-    });
-    inline
-        .filter(|parameter| parameter.parameter_in == ParameterIn::Query)
-        .map(|parameter| parameter.name.clone())
-        .collect()
-}
-
-/// Middleware that rejects requests with an unknown query parameter.
-pub async fn reject_unknown(
-    State(allowed): State<Arc<AllowedParameters>>,
-    request: Request,
+/// Middleware that adds the [`Operation`] to a request's extensions, and rejects an unknown query parameter.
+pub async fn identify_operation(
+    State(operations): State<Arc<OperationIndex>>,
+    mut request: Request,
     next: Next,
-) -> Response {
-    match allowed.check(&request) {
-        Ok(()) => next.run(request).await,
-        Err(error) => ErrorResponse::from(error).into_response(),
+) -> Result<Response, ErrorResponse> {
+    let mut allowed = Vec::new();
+    if let Some((operation, parameters)) = operations.find(&request) {
+        allowed.extend(parameters.iter().map(String::as_str));
+        request.extensions_mut().insert(*operation);
     }
+    check_parameters(request.uri(), &allowed)?;
+    Ok(next.run(request).await)
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::{
-    ApiError, BODY_BYTES_MAX, ErrorCode, Instance, InstancePresence, MigrateInstance, MissingFiles,
+    ApiError, BODY_BYTES_MAX, ErrorCode, InstancePresence, MigrateInstance, MissingFiles,
     PromoteReplicaOptions, ReplicaChunk, ReplicaOffer, ReplicationConfig, StoredReplica, strict,
 };
 use axum::extract::{Path, State};
@@ -35,21 +35,6 @@ where
     result.map_err(|error| ErrorResponse::from(error.to_api()))
 }
 
-/// Enables replication of an instance's disks to another host.
-///
-/// The host must be on the cluster network. The first replica is made immediately, whether or not the
-/// instance is running. Idempotent.
-#[utoipa::path(
-    put, path = "/v1/instances/{id}/copy",
-    params(("id" = uuid::Uuid, Path, description = "Instance ID")),
-    request_body = ReplicationConfig,
-    responses(
-        (status = 202, body = Instance),
-        (status = 404, body = ApiError),
-        (status = 409, body = ApiError, description = "The host is not a peer on the cluster network, or the instance is migrating"),
-        (status = 422, body = ApiError, description = "The replication interval is out of range"),
-    )
-)]
 pub async fn enable(
     State(api): State<ApiState>,
     PathId(id): PathId,
@@ -61,12 +46,6 @@ pub async fn enable(
     Ok((StatusCode::ACCEPTED, JsonResponse(instance.await?)))
 }
 
-/// Disables replication. The existing replica is deleted if its host is reachable.
-#[utoipa::path(
-    delete, path = "/v1/instances/{id}/copy",
-    params(("id" = uuid::Uuid, Path, description = "Instance ID")),
-    responses((status = 202, body = Instance), (status = 404, body = ApiError))
-)]
 pub async fn disable(State(api): State<ApiState>, PathId(id): PathId) -> InstanceResult {
     let instance = run_detached(&api, |replication| async move {
         replication.disable_replication(id).await
@@ -74,21 +53,6 @@ pub async fn disable(State(api): State<ApiState>, PathId(id): PathId) -> Instanc
     Ok((StatusCode::ACCEPTED, JsonResponse(instance.await?)))
 }
 
-/// Migrates an instance to another host, with its disks and addresses.
-///
-/// The destination must be on the cluster network. A running instance is migrated live if possible; otherwise
-/// it is shut down for the final transfer and started on the destination.
-#[utoipa::path(
-    put, path = "/v1/instances/{id}/move",
-    operation_id = "begin_move",
-    params(("id" = uuid::Uuid, Path, description = "Instance ID")),
-    request_body = MigrateInstance,
-    responses(
-        (status = 202, body = Instance),
-        (status = 404, body = ApiError),
-        (status = 409, body = ApiError, description = "The destination is not a peer on the cluster network, or the instance is already migrating"),
-    )
-)]
 pub async fn start_migration(
     State(api): State<ApiState>,
     PathId(id): PathId,
@@ -100,19 +64,6 @@ pub async fn start_migration(
     Ok((StatusCode::ACCEPTED, JsonResponse(instance.await?)))
 }
 
-/// Cancels a migration, or clears a failed one.
-///
-/// An instance that was shut down for the migration is started again.
-#[utoipa::path(
-    delete, path = "/v1/instances/{id}/move",
-    operation_id = "cancel_move",
-    params(("id" = uuid::Uuid, Path, description = "Instance ID")),
-    responses(
-        (status = 202, body = Instance),
-        (status = 404, body = ApiError),
-        (status = 409, body = ApiError, description = "The destination is already taking over the instance"),
-    )
-)]
 pub async fn cancel_migration(State(api): State<ApiState>, PathId(id): PathId) -> InstanceResult {
     let instance = run_detached(&api, |replication| async move {
         replication.cancel_migration(id).await
@@ -120,8 +71,6 @@ pub async fn cancel_migration(State(api): State<ApiState>, PathId(id): PathId) -
     Ok((StatusCode::ACCEPTED, JsonResponse(instance.await?)))
 }
 
-/// Lists the replicas that this host stores for other hosts.
-#[utoipa::path(get, path = "/v1/copies", responses((status = 200, body = [StoredReplica])))]
 pub async fn list(State(api): State<ApiState>) -> Result<JsonResponse<Vec<StoredReplica>>, ErrorResponse> {
     let replicas = run_detached(&api, |replication| async move {
         let list = move || {
@@ -134,22 +83,6 @@ pub async fn list(State(api): State<ApiState>) -> Result<JsonResponse<Vec<Stored
     Ok(JsonResponse(replicas.await?))
 }
 
-/// Promotes a replica and starts it on this host, after the instance's own host has failed.
-///
-/// The instance retains its name and addresses. If the previous host only lost its network, it stops its
-/// guest as soon as it learns of the promotion, and preserves the data on its disks. Idempotent.
-///
-/// Requires `force` if the owner is known to be up, or if another host has a newer replica.
-#[utoipa::path(
-    post, path = "/v1/copies/{id}/start",
-    params(("id" = uuid::Uuid, Path, description = "Instance ID")),
-    request_body = PromoteReplicaOptions,
-    responses(
-        (status = 202, body = Instance),
-        (status = 404, body = ApiError, description = "This host has no replica of the instance"),
-        (status = 409, body = ApiError, description = "The host cannot admit the instance, the name is in use, or `force` is required (`may_run_elsewhere`)"),
-    )
-)]
 pub async fn promote(
     State(api): State<ApiState>,
     PathId(id): PathId,
@@ -161,14 +94,6 @@ pub async fn promote(
     Ok((StatusCode::ACCEPTED, JsonResponse(instance.await?)))
 }
 
-/// Deletes a replica. Succeeds if there is none.
-///
-/// The instance is not affected. While it is configured to replicate to this host, a new replica is made.
-#[utoipa::path(
-    delete, path = "/v1/copies/{id}",
-    params(("id" = uuid::Uuid, Path, description = "Instance ID")),
-    responses((status = 204, description = "The replica is deleted"))
-)]
 pub async fn remove(State(api): State<ApiState>, PathId(id): PathId) -> Result<StatusCode, ErrorResponse> {
     run_detached(
         &api,
@@ -178,9 +103,6 @@ pub async fn remove(State(api): State<ApiState>, PathId(id): PathId) -> Result<S
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Releases this host's replica at another host's request. The replica is deleted only if the instance's
-/// current owner has its data and does not need it.
-#[utoipa::path(delete, path = "/v1/copies/{id}", params(("id" = uuid::Uuid, Path)), responses((status = 204)))]
 pub async fn release(State(api): State<ApiState>, PathId(id): PathId) -> Result<StatusCode, ErrorResponse> {
     run_detached(&api, |replication| async move {
         replication.release_replica(id).await
@@ -189,9 +111,6 @@ pub async fn release(State(api): State<ApiState>, PathId(id): PathId) -> Result<
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Accepts a replica offer from another host, and returns the files that are missing here.
-#[utoipa::path(put, path = "/v1/copies/{id}",
-    operation_id = "offer", params(("id" = uuid::Uuid, Path)), responses((status = 200)))]
 pub async fn handle_offer(
     State(api): State<ApiState>,
     PathId(id): PathId,
@@ -212,12 +131,6 @@ pub(super) fn parse_offer(body: &RawBody) -> Result<ReplicaOffer, ErrorResponse>
     strict::from_slice(&body.0).map_err(|error| malformed(error.reason))
 }
 
-/// Writes one chunk of a replica's file.
-#[utoipa::path(
-    post, path = "/v1/copies/{id}/files/{file}",
-    params(("id" = uuid::Uuid, Path), ("file" = String, Path), ReplicaChunk),
-    responses((status = 204))
-)]
 pub async fn write_chunk(
     State(api): State<ApiState>,
     Path((id, file)): Path<(Uuid, String)>,
@@ -231,9 +144,6 @@ pub async fn write_chunk(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Reports whether this host owns the instance or stores a replica of it.
-#[utoipa::path(get, path = "/v1/copies/{id}",
-    operation_id = "here", params(("id" = uuid::Uuid, Path)), responses((status = 200)))]
 pub async fn presence(State(api): State<ApiState>, PathId(id): PathId) -> JsonResponse<InstancePresence> {
     JsonResponse(api.replication.presence(id).await)
 }

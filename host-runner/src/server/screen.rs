@@ -1,7 +1,7 @@
 //! Graphical console endpoint: upgrades the HTTP connection to VNC for the guest's display, keyboard and
 //! pointer.
 
-use api::{ApiError, SCREEN_PROTOCOL};
+use api::SCREEN_PROTOCOL;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use hyper::upgrade::Upgraded;
@@ -13,23 +13,6 @@ use super::error::ErrorResponse;
 use super::extract::PathId;
 use super::upgrade;
 
-/// Opens the guest's screen.
-///
-/// The protocol is RFB 3.8 (VNC) without a password. The instance's `has_screen` shows whether it has a
-/// screen.
-#[utoipa::path(
-    get, path = "/v1/instances/{id}/screen",
-    params(
-        ("id" = uuid::Uuid, Path, description = "Instance ID"),
-        ("Upgrade" = String, Header, description = "`millpond-screen`"),
-    ),
-    responses(
-        (status = 101, description = "The connection now carries RFB; the server sends first"),
-        (status = 400, body = ApiError, description = "The request is not an upgrade to `millpond-screen`"),
-        (status = 404, body = ApiError),
-        (status = 409, body = ApiError, description = "The instance is not running, or has no screen"),
-    )
-)]
 pub async fn open(
     State(api): State<ApiState>,
     PathId(id): PathId,

@@ -14,22 +14,10 @@ use super::replication::run_detached;
 use crate::compute::error::InstanceError;
 use crate::state::tasks::TaskEntry;
 
-/// Lists the host's tasks, newest first.
-///
-/// A finished task is kept for 30 days, unless the host has more than 1,000 tasks. The list ends with the tasks
-/// that removed hosts ran for this host's instances.
-#[utoipa::path(get, path = "/v1/tasks", operation_id = "list_tasks", responses((status = 200, body = [Task])))]
 pub async fn list(State(api): State<ApiState>) -> JsonResponse<Vec<Task>> {
     JsonResponse(api.history.tasks().await)
 }
 
-/// Returns a task.
-#[utoipa::path(
-    get, path = "/v1/tasks/{id}",
-    operation_id = "get_task",
-    params(("id" = uuid::Uuid, Path, description = "Task ID")),
-    responses((status = 200, body = Task), (status = 404, body = ApiError))
-)]
 pub async fn show(
     State(api): State<ApiState>,
     PathId(id): PathId,
@@ -41,19 +29,6 @@ pub async fn show(
     task.map(JsonResponse).ok_or_else(|| not_found(id))
 }
 
-/// Cancels a running task, or dismisses a finished one.
-///
-/// A cancelled task keeps running until its operation has stopped. A dismissed task stays in the list.
-#[utoipa::path(
-    delete, path = "/v1/tasks/{id}",
-    operation_id = "delete_task",
-    params(("id" = uuid::Uuid, Path, description = "Task ID")),
-    responses(
-        (status = 204, description = "The task is being cancelled, or is dismissed"),
-        (status = 404, body = ApiError),
-        (status = 409, body = ApiError, description = "The task is running and cannot be cancelled"),
-    )
-)]
 pub async fn delete(State(api): State<ApiState>, PathId(id): PathId) -> Result<StatusCode, ErrorResponse> {
     let entry = find(&api, id)?;
     if entry.task.state == TaskState::Running {
@@ -64,20 +39,6 @@ pub async fn delete(State(api): State<ApiState>, PathId(id): PathId) -> Result<S
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Starts the operation of a failed, interrupted or cancelled task again.
-///
-/// A failed backup, snapshot or replication, and any interrupted task, continues under the same ID. Otherwise a new
-/// task replaces this one.
-#[utoipa::path(
-    post, path = "/v1/tasks/{id}/retry",
-    operation_id = "retry_task",
-    params(("id" = uuid::Uuid, Path, description = "Task ID")),
-    responses(
-        (status = 204, description = "The operation is queued"),
-        (status = 404, body = ApiError),
-        (status = 409, body = ApiError, description = "The task cannot be retried"),
-    )
-)]
 pub async fn retry(State(api): State<ApiState>, PathId(id): PathId) -> Result<StatusCode, ErrorResponse> {
     let TaskEntry {
         task, key, download, ..

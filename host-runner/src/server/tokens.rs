@@ -61,8 +61,6 @@ pub fn find_token(tokens: Vec<PoolToken>, secret: &str, now: Timestamp) -> Resul
     }
 }
 
-/// Lists the pool's unrevoked tokens, oldest first.
-#[utoipa::path(get, path = "/v1/tokens", responses((status = 200, body = [PoolToken])))]
 pub async fn list(State(api): State<ApiState>) -> Result<JsonResponse<Vec<PoolToken>>, ErrorResponse> {
     let mut tokens = api.instances.admission.facts.cluster_config()?.tokens;
     tokens.retain(|token| !token.revoked);
@@ -70,18 +68,6 @@ pub async fn list(State(api): State<ApiState>) -> Result<JsonResponse<Vec<PoolTo
     Ok(JsonResponse(tokens))
 }
 
-/// Creates a token for the pool API on `pool.sock`.
-///
-/// Tokens are for programs, and for users who may not administer the hosts. This host propagates the token to
-/// the rest of the pool. The secret appears only in this response.
-#[utoipa::path(
-    post, path = "/v1/tokens",
-    request_body = CreateToken,
-    responses(
-        (status = 201, body = CreatedToken),
-        (status = 422, body = ApiError, description = "The name or the permissions are missing, or a limit is exceeded"),
-    )
-)]
 pub async fn create(
     State(api): State<ApiState>,
     JsonBody(request): JsonBody<CreateToken>,
@@ -137,14 +123,6 @@ fn mark_revoked(token: &mut PoolToken) {
     }
 }
 
-/// Revokes a token. Succeeds if it does not exist.
-///
-/// Unreachable hosts apply the revocation as soon as they reconnect.
-#[utoipa::path(
-    delete, path = "/v1/tokens/{id}",
-    params(("id" = uuid::Uuid, Path, description = "Token ID")),
-    responses((status = 204, description = "The token is revoked"))
-)]
 pub async fn revoke(State(api): State<ApiState>, PathId(id): PathId) -> Result<StatusCode, ErrorResponse> {
     api.instances.admission.facts.update_cluster_config(|config| {
         let mut changed = config.clone();
@@ -155,11 +133,6 @@ pub async fn revoke(State(api): State<ApiState>, PathId(id): PathId) -> Result<S
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Updates the pool's automatic rebalancing, power saving and virtual IP settings.
-///
-/// They apply even if the desktop app is closed. This host propagates them over the cluster network.
-#[utoipa::path(put, path = "/v1/upkeep",
-    operation_id = "set_upkeep", request_body = SetPoolAutomation, responses((status = 200, body = ClusterConfig)))]
 pub async fn set_automation(
     State(api): State<ApiState>,
     JsonBody(request): JsonBody<SetPoolAutomation>,

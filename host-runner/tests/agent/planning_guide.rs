@@ -103,7 +103,7 @@ fn collect_long_options(command: &clap::Command, options: &mut BTreeSet<String>)
 
 #[test]
 fn guide_names_only_real_options_and_covers_every_subcommand() {
-    let guide = read_guide();
+    let guide = read_guide() + include_str!("../../docs/planning-reference.md");
     let mut known = BTreeSet::new();
     let program = host_runner::cli::args::Cli::command();
     collect_long_options(&program, &mut known);

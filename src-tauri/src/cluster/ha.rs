@@ -1,11 +1,10 @@
-//! Enables and disables high availability (HA) for the pool, and selects the hosts that run the cluster store
-//! (etcd).
+//! Enables and disables high availability (HA) for the pool.
 //!
 //! The hosts perform failover themselves, so the desktop app does not need to be running.
 
 use api::client::RequestContext;
 use api::{STORE_HOSTS_MAX, STORE_HOSTS_MIN};
-use uuid::Uuid;
+use pool_ops::ha::{Candidate, choose_voters};
 
 use crate::app::App;
 use crate::cluster::membership;
@@ -14,20 +13,21 @@ use crate::error::AppError;
 
 /// Enables HA: the instances of a failed host are restarted automatically on other hosts.
 pub(crate) async fn enable(app: &App, context: &RequestContext) -> Result<(), AppError> {
-    let members = app.pool().read(|view| select_etcd_members(view.hosts()));
-    let Some((first, _)) = members.first().filter(|_| members.len() >= STORE_HOSTS_MIN) else {
-        let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-        return Err(AppError::OutOfRange {
-            field: "machines",
-            value: count(members.len()),
-            min: count(STORE_HOSTS_MIN),
-            max: count(STORE_HOSTS_MAX),
-        });
+    let mut peers: Vec<PoolHost> = app.pool().read(|view| view.hosts().cloned().collect());
+    peers.retain(is_connected_peer);
+    let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+    let too_few = |found| AppError::OutOfRange {
+        field: "machines",
+        value: count(found),
+        min: count(STORE_HOSTS_MIN),
+        max: count(STORE_HOSTS_MAX),
     };
-    let client = app.hosts().client(*first)?;
-    let agent_ids = members.iter().map(|(_, agent_id)| *agent_id).collect();
-    let result = client.enable_ha(context, agent_ids).await;
-    result.map_err(|err| app.agent_error(*first, err))?;
+    let voters = choose_voters(peers.iter().filter_map(to_candidate).collect()).map_err(too_few)?;
+    let host = peers.first().ok_or_else(|| too_few(0))?.id;
+    app.call(host, async |agent| {
+        pool_ops::ha::enable(&agent, context, voters).await
+    })
+    .await?;
     membership::sync_cluster_config(app).await;
     Ok(())
 }
@@ -56,14 +56,12 @@ fn is_connected_peer(host: &PoolHost) -> bool {
     is_connected && host.info.as_ref().is_some_and(|info| info.links.is_some())
 }
 
-/// Selects the etcd members, as `(host id, agent id)` pairs. The local host is the last choice, because it
-/// may be a laptop that leaves the network.
-fn select_etcd_members<'a>(hosts: impl Iterator<Item = &'a PoolHost>) -> Vec<(Uuid, Uuid)> {
-    let mut candidates: Vec<&PoolHost> = hosts.filter(|host| is_connected_peer(host)).collect();
-    candidates.sort_by_key(|host| (matches!(host.address, HostAddress::Local), host.name.clone()));
-    let count = planner::ha::voting_host_count(candidates.len());
-    let ids = candidates
-        .iter()
-        .filter_map(|host| Some((host.id, host.info.as_ref()?.id)));
-    ids.take(count).collect()
+fn to_candidate(host: &PoolHost) -> Option<Candidate> {
+    let info = host.info.as_ref()?;
+    Some(Candidate {
+        is_portable: info.portable,
+        is_local: host.address == HostAddress::Local,
+        name: host.name.clone(),
+        id: info.id,
+    })
 }

@@ -7,12 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::client::RequestContext;
-use api::{ClusterConfig, HostInfo, IngressConfig, IngressGateway, IngressPort, NetworkMode};
+use api::{ClusterConfig, HostInfo, IngressConfig, IngressPort, NetworkMode};
+use pool_ops::gateway;
 use uuid::Uuid;
 
 use crate::app::App;
 use crate::cluster::membership::{push_cluster_config, sync_cluster_config};
-use crate::cluster::mesh::{join_cluster_network, retry_on_timeout, shareable_endpoint};
+use crate::cluster::mesh::{join_cluster_network, shareable_endpoint};
 use crate::contract::{ConnectionState, PoolHost};
 use crate::error::AppError;
 
@@ -38,29 +39,14 @@ pub(crate) async fn enable(app: &App, context: &RequestContext, host_id: Uuid) -
     let config = cluster
         .ingress_config(info.id)
         .ok_or(AppError::NoIngressBackend)?;
-    let client = app.hosts().client(host_id)?;
-    let response = retry_on_timeout(|| client.enable_ingress_gateway(context, &config)).await;
-    let response = response.map_err(|err| app.agent_error(host_id, err))?;
-    // Remove the gateway from the pool's members, because all members trust each other.
-    let mut cluster = fetch_cluster_config(app, context, peer).await?;
-    if let Some(mut member) = cluster.member(info.id).cloned() {
-        member.generation = member.generation.saturating_add(1);
-        member.left = true;
-        cluster = cluster.with_member(member);
-    }
-    let previous = cluster.doors.iter().find(|gateway| gateway.machine == info.id);
-    let gateway = IngressGateway {
-        machine: info.id,
-        generation: previous.map_or(1, |previous| previous.generation.saturating_add(1)),
-        closed: false,
-        number: cluster.gateway_number(info.id).unwrap_or_default(),
-        name: gateway_host.name,
-        key: response.key,
-        port: response.port,
-        hosts: endpoints,
-        ports: Vec::new(),
-    };
-    push_cluster_config(app, peer, cluster.with_gateway(gateway)).await?;
+    let status = app
+        .call(host_id, async |agent| {
+            gateway::configure(&agent, context, &config).await
+        })
+        .await?;
+    let cluster = fetch_cluster_config(app, context, peer).await?;
+    let changed = gateway::enable(&cluster, info.id, gateway_host.name, endpoints, status);
+    push_cluster_config(app, peer, changed).await?;
     sync_cluster_config(app).await;
     Ok(())
 }
@@ -90,14 +76,14 @@ pub(crate) async fn set_ports(
     gateway_id: Uuid,
     ports: Vec<IngressPort>,
 ) -> Result<(), AppError> {
-    update_gateway(app, context, gateway_id, |gateway| gateway.ports = ports).await
+    let change = |pool: &ClusterConfig| gateway::change(pool, gateway_id, |entry| entry.ports = ports);
+    update_gateway(app, context, gateway_id, change).await
 }
 
 /// Disables an ingress gateway. The pool stops using it even if it is unreachable.
 pub(crate) async fn disable(app: &App, context: &RequestContext, gateway_id: Uuid) -> Result<(), AppError> {
-    update_gateway(app, context, gateway_id, |gateway| {
-        gateway.closed = true;
-        gateway.ports.clear();
+    update_gateway(app, context, gateway_id, |pool| {
+        gateway::disable(pool, gateway_id)
     })
     .await?;
     let host = app.pool().read(|view| {
@@ -118,18 +104,12 @@ async fn update_gateway(
     app: &App,
     context: &RequestContext,
     gateway_id: Uuid,
-    update: impl FnOnce(&mut IngressGateway),
+    update: impl FnOnce(&ClusterConfig) -> Option<ClusterConfig>,
 ) -> Result<(), AppError> {
     let (peer, _) = find_peer(app, None).ok_or(AppError::NoIngressBackend)?;
     let current = fetch_cluster_config(app, context, peer).await?;
-    let mut enabled = current.enabled_gateways();
-    let mut gateway = enabled
-        .find(|current| current.machine == gateway_id)
-        .cloned()
-        .ok_or(AppError::UnknownHost { id: gateway_id })?;
-    gateway.generation = gateway.generation.saturating_add(1);
-    update(&mut gateway);
-    push_cluster_config(app, peer, current.with_gateway(gateway)).await?;
+    let changed = update(&current).ok_or(AppError::UnknownHost { id: gateway_id })?;
+    push_cluster_config(app, peer, changed).await?;
     sync_cluster_config(app).await;
     sync_gateways(app, &mut PushedConfigs::new()).await;
     Ok(())

@@ -1,8 +1,9 @@
 //! Maintenance mode: cordons a host (closes it to new instances) and drains it.
 
+use api::PlanExecution;
 use api::client::RequestContext;
-use api::{MigrationReason, PlanExecution, PlanExecutionState};
 use planner::plans::PlanKind;
+use pool_ops::host::{enter_maintenance, is_draining};
 use uuid::Uuid;
 
 use crate::app::App;
@@ -11,8 +12,7 @@ use crate::contract::{ConnectionState, PlanAction, PoolHost};
 use crate::error::AppError;
 use crate::pool::LivePoolView;
 
-/// Cordons a host and executes its drain plan. The cordon comes first, so that nothing is placed on the host
-/// while it empties, and is lifted again if the plan cannot start.
+/// Cordons a host and executes its drain plan.
 pub(crate) async fn enter(
     app: &App,
     context: &RequestContext,
@@ -25,18 +25,14 @@ pub(crate) async fn enter(
     if plan.kind != (PlanKind::Drain { machine: host }) || !plan.stranded.is_empty() {
         return Err(AppError::IncompleteDrain);
     }
-    set_draining(app, context, host, true).await?;
-    if plan.steps.is_empty() {
-        return Ok(());
-    }
-    let result = plans::apply(app, context, plan_id).await;
-    if result.is_err()
-        && !was_draining
-        && let Err(error) = set_draining(app, context, host, false).await
-    {
-        tracing::warn!(%host, %error, "cannot end maintenance mode after the drain failed to start");
-    }
-    result.map(drop)
+    let cordon = |draining| async move { set_draining(app, context, host, draining).await.map(drop) };
+    let start_drain = async {
+        if !plan.steps.is_empty() {
+            plans::apply(app, context, plan_id).await?;
+        }
+        Ok(())
+    };
+    enter_maintenance(was_draining, cordon, start_drain).await
 }
 
 /// Cancels the host's unfinished drain, if any, and lifts the cordon.
@@ -50,17 +46,7 @@ pub(crate) async fn exit(app: &App, context: &RequestContext, host: Uuid) -> Res
 /// Returns the connected host that is executing a drain of `host`, and the id of that plan.
 fn find_active_drain(view: &LivePoolView, host: Uuid) -> Option<(Uuid, Uuid)> {
     let agent_id = view.host(host)?.info.as_ref()?.id;
-    let drains_host = |plan: &&PlanExecution| {
-        let mut migrations = plan.steps.iter().flat_map(|step| &step.moves);
-        plan.purpose == "drain"
-            && matches!(
-                plan.progress,
-                PlanExecutionState::Running | PlanExecutionState::Paused
-            )
-            && migrations.any(|migration| {
-                migration.from == agent_id && migration.why == Some(MigrationReason::Emptied)
-            })
-    };
+    let drains_host = |plan: &&PlanExecution| is_draining(plan, agent_id);
     view.hosts()
         .filter(|executor| matches!(executor.connection, ConnectionState::Connected { .. }))
         .find_map(|executor| Some((executor.id, executor.plans.iter().find(drains_host)?.id)))

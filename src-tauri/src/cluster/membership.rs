@@ -11,6 +11,7 @@ use std::time::Duration;
 use api::client::RequestContext;
 use api::membership::{JoiningHost, converge};
 use api::{ClusterConfig, HostInfo, POOL_TEXT_CHARS_MAX, PoolMember, PoolMembership};
+use pool_ops::membership::change_member;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -20,11 +21,11 @@ use crate::cluster::firewall;
 use crate::cluster::ingress;
 use crate::cluster::notifications;
 use crate::cluster::pool_sync::SyncSchedule;
+use crate::cluster::relay;
 use crate::contract::{ConnectionState, HostAddress, PoolHost};
 use crate::error::AppError;
 use crate::hosts::{self, display_address};
 use crate::storage::{backup_jobs, backups};
-use crate::users::directory;
 
 const SYNC_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -85,7 +86,7 @@ async fn sync_shared_state(app: &App, schedule: &mut SyncSchedule) {
     for hosts in schedule.take_due(app) {
         let context = RequestContext::generate();
         backup_jobs::sync(app, &context, &hosts).await;
-        directory::sync_quietly(app, &context, &hosts).await;
+        relay::sync_quietly::<api::UserSet>(app, &context, &hosts).await;
         firewall::sync_quietly(app, &context, &hosts).await;
     }
 }
@@ -166,16 +167,6 @@ fn find_replaced(config: &ClusterConfig, host: &PoolHost) -> Option<Uuid> {
     (i64::try_from(added_at_s).ok()? * 1000 < member.replaced_at?.unix_ms()).then_some(agent)
 }
 
-/// Returns the current and former members of a host's pool.
-pub(crate) async fn members(
-    app: &App,
-    context: &RequestContext,
-    host: Uuid,
-) -> Result<Vec<PoolMember>, AppError> {
-    let config = app.hosts().client(host)?.pool(context).await;
-    Ok(config.map_err(|err| app.agent_error(host, err))?.members)
-}
-
 fn joining_host(agent_id: Uuid, host: &PoolHost) -> JoiningHost {
     let address = match &host.address {
         HostAddress::Local => None,
@@ -224,11 +215,8 @@ async fn update_member(app: &App, id: Uuid, update: impl FnOnce(&mut PoolMember)
         view.host(id)
             .and_then(|host| host.info.as_ref().map(|agent| agent.id))
     });
-    let member = agent.and_then(|agent| config.member(agent));
-    let mut member = member.cloned().ok_or(AppError::UnknownHost { id })?;
-    member.generation = member.generation.saturating_add(1);
-    update(&mut member);
-    push_cluster_config(app, id, config.with_member(member))
+    let changed = agent.and_then(|agent| change_member(&config, agent, update));
+    push_cluster_config(app, id, changed.ok_or(AppError::UnknownHost { id })?)
         .await
         .map(drop)
 }
@@ -257,11 +245,9 @@ pub(crate) async fn mark_departed(app: &App, id: Uuid) {
     let Ok(config) = client.pool(&RequestContext::generate()).await else {
         return;
     };
-    if let Some(mut member) = config.member(agent).cloned() {
-        member.generation = member.generation.saturating_add(1);
-        member.left = true;
-        if let Err(error) = push_cluster_config(app, *other, config.with_member(member)).await {
-            tracing::warn!(host = %departed.name, %error, "cannot record that the host has left the pool");
-        }
+    if let Some(changed) = change_member(&config, agent, |member| member.left = true)
+        && let Err(error) = push_cluster_config(app, *other, changed).await
+    {
+        tracing::warn!(host = %departed.name, %error, "cannot record that the host has left the pool");
     }
 }

@@ -1,20 +1,14 @@
 //! Joins hosts to the cluster network (WireGuard). Each host generates its own keys; the public keys reach
 //! the other hosts through the cluster configuration.
 
-use std::time::Duration;
-
-use api::JoinClusterNetwork;
+use api::client::RequestContext;
 use api::client::ssh::SshAddress;
-use api::client::{ClientError, RequestContext, Retry};
 use uuid::Uuid;
 
 use crate::app::App;
 use crate::cluster::membership;
 use crate::contract::{HostAddress, HostOutcome};
 use crate::error::AppError;
-
-/// Attempts for a request that times out. The host may be busy installing wireguard-go.
-const ATTEMPTS_MAX: u32 = 6;
 
 /// Joins hosts to the cluster network, then synchronizes the cluster configuration on all hosts.
 pub(crate) async fn join_cluster_network(
@@ -40,19 +34,8 @@ async fn join_host(app: &App, context: &RequestContext, host: Uuid) -> Result<()
         .pool()
         .read(|view| view.host(host).map(|host| host.address.clone()));
     let endpoints = address.iter().filter_map(shareable_endpoint).collect();
-    let request = JoinClusterNetwork { hosts: endpoints };
-    let result = retry_on_timeout(|| client.join_cluster_network(context, &request)).await;
+    let result = pool_ops::membership::join_cluster_network(&client, context, endpoints).await;
     result.map(drop).map_err(|err| app.agent_error(host, err))
-}
-
-/// Sends a request that needs WireGuard, retrying on timeout because the host may still be installing it.
-pub(crate) async fn retry_on_timeout<T, F>(send: impl Fn() -> F) -> Result<T, ClientError>
-where
-    F: Future<Output = Result<T, ClientError>>,
-{
-    Retry::attempts(ATTEMPTS_MAX, Duration::ZERO)
-        .run(send, ClientError::is_timeout)
-        .await
 }
 
 /// Removes a host from the cluster network and notifies the other hosts.

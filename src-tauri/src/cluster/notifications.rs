@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use api::client::{ClientError, RequestContext};
 use api::{NotificationTarget, Notifications};
+use pool_ops::host::next_notification_target;
 use uuid::Uuid;
 
 use crate::app::App;
@@ -24,17 +25,6 @@ fn notifying_hosts(app: &App) -> Vec<(Uuid, Uuid, Notifications)> {
         .read(|view| view.hosts().filter_map(to_entry).collect())
 }
 
-/// Returns the highest generation of the notification target on any host, including disconnected ones.
-fn newest_generation(app: &App) -> u32 {
-    let generation = |host: &PoolHost| {
-        let health = host.info.as_ref()?.health.as_ref()?;
-        Some(health.notifications.generation)
-    };
-    app.pool()
-        .read(|view| view.hosts().filter_map(generation).max())
-        .unwrap_or(0)
-}
-
 /// Sets or clears the notification target on all connected hosts and returns the outcomes. Other hosts
 /// receive it when they reconnect.
 pub(crate) async fn set_target(
@@ -43,10 +33,11 @@ pub(crate) async fn set_target(
     target: Option<String>,
 ) -> Vec<HostOutcome> {
     let hosts = notifying_hosts(app);
-    let request = NotificationTarget {
-        target,
-        generation: newest_generation(app).saturating_add(1),
-    };
+    // Also of the hosts that are not connected now, and get the target later.
+    let generation = |host: &PoolHost| Some(host.info.as_ref()?.health.as_ref()?.notifications.generation);
+    let request = app
+        .pool()
+        .read(|view| next_notification_target(target, view.hosts().filter_map(generation)));
     send_to_all(app, context, &hosts, &NotificationRequest::SetTarget(request)).await
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::client::{ClientError, RequestContext};
+use api::client::RequestContext;
 use api::{PowerAction, magic_packet};
 use uuid::Uuid;
 
@@ -30,16 +30,11 @@ pub(crate) async fn perform(
     // Record the action first: the connection may drop before the response arrives, and older agents send no
     // event for it.
     record(Some((action, clock::now())));
-    match client.set_host_power(context, action).await {
-        Ok(())
-        | Err(ClientError::Broken { .. } | ClientError::Ssh(_) | ClientError::DeadlineExceeded { .. }) => {
-            Ok(())
-        }
-        Err(err) => {
-            record(None);
-            Err(app.agent_error(host, err))
-        }
-    }
+    let requested = pool_ops::host::set_power(&client, context, action).await;
+    requested.map(drop).map_err(|err| {
+        record(None);
+        app.agent_error(host, err)
+    })
 }
 
 /// Wakes a host on this computer's local network.

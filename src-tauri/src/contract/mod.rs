@@ -23,11 +23,10 @@ pub use api::BackupRetention;
 pub use backups::{BackupAction, BackupActionResult, BackupSessionRef, RestoredPool};
 pub use batch::{BatchOutcome, BatchPreview, InstanceBatch};
 pub use command::{
-    ActivityPage, AddHostOutcome, AddHostRequest, Command, CommandError, CommandRequest, CommandResults,
-    DefaultLogin, ExportTarget, HostOutcome, InitialState, InstanceAction, InstanceRequest, InstanceUpdate,
-    LoginChallenge, LoginCredentials, LoginPrompt, MemberUpdate, MigrationAction, PlanAction, PortTunnel,
-    RecycleBinItem, SavedFile, SnapshotAction, StorageAction, UninstallOutcome, UninstallRequest,
-    UnknownHostKey,
+    ActivityPage, AddHostOutcome, AddHostRequest, CommandError, CommandRequest, DefaultLogin, ExportTarget,
+    HostOutcome, InitialState, InstanceAction, InstanceRequest, InstanceUpdate, LoginChallenge,
+    LoginCredentials, LoginPrompt, MemberUpdate, MigrationAction, PlanAction, PortTunnel, RecycleBinItem,
+    SavedFile, SnapshotAction, StorageAction, UninstallOutcome, UninstallRequest, UnknownHostKey,
 };
 pub use metrics::{ChartKind, ChartStyle, MetricsChart};
 pub use plan::{
@@ -57,3 +56,6 @@ pub use users::{
 pub use vm_import::{
     ImportPlacementRequest, ImportUpload, LocalVmFile, LocalVmFiles, PlannedImport, SavedImportServer,
 };
+
+pub use crate::commands::agent_call::AgentCall;
+pub use crate::commands::table::{Command, CommandResults};

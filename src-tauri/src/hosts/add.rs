@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use api::ErrorCode;
 use api::client::Retry;
-use api::client::ssh::{self, AuthPrompter, SshError};
+use api::client::ssh::{self, AuthPrompter, SshError, SshSession};
 use api::planner_input::default_host_name;
+use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -44,6 +45,9 @@ const NEW_AGENT_RETRY_INTERVAL: Duration = Duration::from_millis(300);
 
 /// How long to wait for a new session to publish the snapshot that was already fetched.
 const SESSION_START_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A login shell that takes longer to start uses up most of the time that a request has.
+const LOGIN_SHELL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Tries to add a host. A need for user input is an outcome, not an error: the UI collects the input and then
 /// retries or continues the login.
@@ -94,6 +98,9 @@ async fn try_add(
                 Err(error) => return prompt_or_error(error),
             }
         }
+        (Err(ConnectionError::Client(error)), Some(access)) if error.is_timeout() => {
+            return Err(explain_timeout(&access.ssh, error.into()).await.into());
+        }
         (Err(error), _) => return prompt_or_error(error),
     };
     credentials.prompter = None;
@@ -104,6 +111,19 @@ async fn try_add(
     let (name, address) = (request.name, request.address);
     let host = register_host(hosts, app.history(), name, address, established, credentials).await?;
     Ok(AddHostOutcome::Added { host })
+}
+
+/// Blames the login shell for a timeout if it cannot even run an empty command in time.
+async fn explain_timeout(ssh: &SshSession, timeout: ConnectionError) -> ConnectionError {
+    match ssh
+        .run("exit", Bytes::new(), LOGIN_SHELL_TIMEOUT, &mut |_| {})
+        .await
+    {
+        Err(SshError::DeadlineExceeded {
+            address, deadline, ..
+        }) if deadline == LOGIN_SHELL_TIMEOUT => ConnectionError::SlowLoginShell { address },
+        _ => timeout,
+    }
 }
 
 /// Upgrades a host to the bundled agent, after probing the host and getting the user's confirmation.

@@ -101,6 +101,12 @@ pub enum ConnectionError {
         /// Id of the agent that responded.
         found: Uuid,
     },
+    /// sshd starts every command through the login shell, which reads its startup files first.
+    #[error(
+        "the login shell on {address} is too slow to start; make its startup files, such as ~/.bashrc, return \
+         early when the shell is not interactive"
+    )]
+    SlowLoginShell { address: String },
     /// The SSH connection closed.
     #[error("{0}")]
     Closed(ApiError),
@@ -116,7 +122,10 @@ impl ConnectionError {
             Self::Ssh(err) => err.needs_user_action(),
             Self::Client(err) => err.needs_user_action(),
             Self::DuplicateHost(_) | Self::InOtherPool | Self::AgentChanged { .. } => true,
-            Self::Local(_) | Self::Closed(_) | Self::EventsLostRepeatedly { .. } => false,
+            Self::Local(_)
+            | Self::SlowLoginShell { .. }
+            | Self::Closed(_)
+            | Self::EventsLostRepeatedly { .. } => false,
         }
     }
 
@@ -145,6 +154,9 @@ impl ConnectionError {
             Self::InOtherPool => {
                 ApiError::new(ErrorCode::WrongState, self.to_string()).with("why", "in_other_pool")
             }
+            Self::SlowLoginShell { address } => ApiError::new(ErrorCode::TimedOut, self.to_string())
+                .with("why", "login_shell")
+                .with("address", address.as_str()),
             Self::Closed(error) => error.clone(),
             Self::EventsLostRepeatedly { .. } => ApiError::new(ErrorCode::EventsLost, self.to_string()),
         }

@@ -37,12 +37,15 @@ impl ServerAccess {
 
     /// Returns a new bearer token that never expires, for development and tests.
     pub fn create_permanent_token(&self) -> String {
-        self.sessions.start_anonymous(None, SystemTime::now())
+        self.sessions.start_anonymous(None, crate::clock::uptime())
     }
 
     /// Exchanges the code of a login link for a session token.
     pub(super) fn sign_in(&self, code: &str, now: SystemTime) -> Option<String> {
         let is_valid = self.login_links.redeem(code, now);
-        is_valid.then(|| self.sessions.start_anonymous(Some(self.session_lifetime), now))
+        is_valid.then(|| {
+            self.sessions
+                .start_anonymous(Some(self.session_lifetime), crate::clock::uptime())
+        })
     }
 }

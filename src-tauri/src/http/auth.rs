@@ -4,7 +4,6 @@
 //! every port of the same host, including a guest's port forward on 127.0.0.1.
 
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use axum::Extension;
 use axum::extract::{Request, State};
@@ -77,7 +76,8 @@ fn attach_session<S>(sessions: &Sessions<S>, mut request: Request) -> Result<Req
 where
     S: AsRef<Session> + Clone + Send + Sync + 'static,
 {
-    let session = bearer_token(request.headers()).and_then(|token| sessions.find(token, SystemTime::now()));
+    let session =
+        bearer_token(request.headers()).and_then(|token| sessions.find(token, crate::clock::uptime()));
     request
         .extensions_mut()
         .insert(session.ok_or(Rejection::NoSession)?);

@@ -4,7 +4,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use api::BackupDownload;
 use api::client::{Client, RequestContext};
@@ -70,16 +70,17 @@ pub(super) async fn issue_ticket(
         Ok(client) => client,
         Err(error) => return error_response(command_error(&error, None, &RequestContext::generate())),
     };
-    let token = downloads
-        .tickets
-        .start(None, Some(TICKET_LIFETIME), SystemTime::now(), |validity, _| {
-            Ticket {
-                validity,
-                issuer,
-                client,
-                request,
-            }
-        });
+    let token = downloads.tickets.start(
+        None,
+        Some(TICKET_LIFETIME),
+        crate::clock::uptime(),
+        |validity, _| Ticket {
+            validity,
+            issuer,
+            client,
+            request,
+        },
+    );
     Json(token).into_response()
 }
 
@@ -90,7 +91,7 @@ pub(super) async fn download(
 ) -> Result<Response, Rejection> {
     let ticket = downloads
         .tickets
-        .find(&token, SystemTime::now())
+        .find(&token, crate::clock::uptime())
         .ok_or(Rejection::NoSession)?;
     ticket.validity.sign_out();
     let (name, size_bytes) = (

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -13,12 +13,12 @@ use super::secret;
 /// A further session ends the oldest one of the same user. Login links count as one user.
 const SESSIONS_PER_USER_MAX: usize = 32;
 
-/// The end of a session on both clocks, whichever comes first. The monotonic clock stops while the computer
-/// is suspended, and the wall clock can be set back.
+/// The end of a session. The timer stops while the computer is suspended, and the [uptime](crate::clock::uptime)
+/// does not. Neither follows the wall clock, which can jump.
 #[derive(Debug, Clone, Copy)]
 struct Expiry {
     monotonic: Instant,
-    wall: SystemTime,
+    uptime: Duration,
 }
 
 /// One signed-in browser.
@@ -51,8 +51,8 @@ impl Session {
     }
 
     /// Signs the session out if it has expired, which closes its streams, and returns whether it is active.
-    fn check_active(&self, now: SystemTime) -> bool {
-        let has_passed = |expiry: Expiry| Instant::now() >= expiry.monotonic || now >= expiry.wall;
+    fn check_active(&self, now: Duration) -> bool {
+        let has_passed = |expiry: Expiry| Instant::now() >= expiry.monotonic || now >= expiry.uptime;
         if self.expiry.is_some_and(has_passed) {
             self.sign_out();
         }
@@ -87,14 +87,14 @@ impl<S: AsRef<Session> + Clone> Sessions<S> {
         &self,
         user: Option<Uuid>,
         lifetime: Option<Duration>,
-        now: SystemTime,
+        now: Duration,
         build: impl FnOnce(Session, Option<&S>) -> S,
     ) -> String {
         let (token, started_at) = (secret::generate(), Instant::now());
         let session = Session {
             expiry: lifetime.map(|lifetime| Expiry {
                 monotonic: started_at + lifetime,
-                wall: now + lifetime,
+                uptime: now + lifetime,
             }),
             signed_out: CancellationToken::new(),
             user,
@@ -117,7 +117,7 @@ impl<S: AsRef<Session> + Clone> Sessions<S> {
     }
 
     /// Returns the active session that has this token.
-    pub(super) fn find(&self, token: &str, now: SystemTime) -> Option<S> {
+    pub(super) fn find(&self, token: &str, now: Duration) -> Option<S> {
         let session = self.lock().get(&secret::digest(token))?.session.clone();
         session.as_ref().check_active(now).then_some(session)
     }
@@ -129,7 +129,7 @@ impl<S: AsRef<Session> + Clone> Sessions<S> {
 
 impl Sessions<Session> {
     /// Starts a session that belongs to no user, and returns its token.
-    pub(super) fn start_anonymous(&self, lifetime: Option<Duration>, now: SystemTime) -> String {
+    pub(super) fn start_anonymous(&self, lifetime: Option<Duration>, now: Duration) -> String {
         self.start(None, lifetime, now, |session, _| session)
     }
 }
@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     const HOUR: Duration = Duration::from_secs(3600);
-    const NOW: SystemTime = SystemTime::UNIX_EPOCH;
+    const NOW: Duration = Duration::ZERO;
 
     #[tokio::test(start_paused = true)]
     async fn session_ends_when_it_expires() {

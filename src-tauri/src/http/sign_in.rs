@@ -106,7 +106,7 @@ impl SignIn {
         let (owner, lifetime, now) = (
             Some(user.id),
             Some(self.access.session_lifetime),
-            SystemTime::now(),
+            crate::clock::uptime(),
         );
         let (token, scope) = if AdminVerdict::from_answers(&answers) == AdminVerdict::Confirmed {
             let token = self.access.sessions.start(owner, lifetime, now, |session, _| {

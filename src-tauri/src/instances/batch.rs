@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, HashSet};
 
 use api::client::RequestContext;
-use api::{Affinity, AffinityKind, AffinityTarget, ErrorCode, Instance};
+use api::{Affinity, AffinityKind, AffinityTarget, Instance};
 use planner::inventory::{HostState, Inventory};
-use planner::placement::{BatchFailure, Policy, place_batch};
+use planner::placement::{BatchFailure, Policy};
+use pool_ops::batch::{Rollback, create_all, delete_if_exists};
 use uuid::Uuid;
 
 use crate::app::App;
@@ -44,16 +45,19 @@ pub(crate) async fn create(
         Err(failure) => return Ok(BatchOutcome::Refused { failure }),
     };
     let request = default_login::apply(&common_request(batch)).await?;
-    let mut created: Vec<(Uuid, Instance)> = Vec::with_capacity(hosts.len());
-    for (index, (id, host)) in batch.ids.iter().copied().zip(hosts).enumerate() {
-        let instance_request = with_name_and_note(&request, batch.names.get(index), batch.notes.get(index));
-        match instances::create(app, context, id, Some(host), &instance_request).await {
-            Ok(instance) => created.push((host, instance)),
-            Err(error) => return Ok(roll_back(app, context, created, (id, host), &error).await),
-        }
-    }
-    Ok(BatchOutcome::Created {
-        instances: created.into_iter().map(|(_, instance)| instance).collect(),
+    let (request, hosts) = (&request, &hosts);
+    let create = |index: usize| async move {
+        let request = with_name_and_note(request, batch.names.get(index), batch.notes.get(index));
+        instances::create(app, context, batch.ids[index], Some(hosts[index]), &request).await
+    };
+    let delete = |index: usize| {
+        app.call(hosts[index], async move |agent| {
+            delete_if_exists(&agent, context, batch.ids[index]).await
+        })
+    };
+    Ok(match create_all(hosts.len(), create, delete).await {
+        Ok(instances) => BatchOutcome::Created { instances },
+        Err(rollback) => report_rollback(app, context, hosts[rollback.created.len()], rollback).await,
     })
 }
 
@@ -113,25 +117,27 @@ impl PlacementInput {
     }
 }
 
-/// Deletes the instances created so far, and also the failed one: its host may have created it without
-/// responding.
-async fn roll_back(
+async fn report_rollback(
     app: &App,
     context: &RequestContext,
-    created: Vec<(Uuid, Instance)>,
-    (failed_id, failed_host): (Uuid, Uuid),
-    error: &AppError,
+    failed_host: Uuid,
+    rollback: Rollback<Instance, AppError>,
 ) -> BatchOutcome {
-    tracing::info!(instance = %failed_id, %error, created = created.len(), "rolling back batch");
+    let Rollback {
+        cause: error,
+        created,
+        cleanup,
+    } = rollback;
+    tracing::info!(%error, created = created.len(), "rolled back a batch");
     let mut remaining = Vec::new();
-    for (host, instance) in created {
-        if let Err(error) = delete_if_exists(app, context, host, instance.id).await {
+    for (instance, deleted) in created {
+        if let Err(error) = deleted {
             tracing::warn!(instance = %instance.id, %error, "cannot delete instance during batch rollback");
             remaining.push(instance.spec.name);
         }
     }
-    if let Err(error) = delete_if_exists(app, context, failed_host, failed_id).await {
-        tracing::info!(instance = %failed_id, %error, "cannot determine whether the failed instance was created");
+    if let Err(error) = cleanup {
+        tracing::info!(%error, "cannot determine whether the failed instance was created");
     }
     let name = app.host_name(failed_host).unwrap_or_default();
     let error = error.to_api();
@@ -142,20 +148,6 @@ async fn roll_back(
         host: name,
         error,
         undeleted: remaining,
-    }
-}
-
-/// Deletes an instance; succeeds if it does not exist.
-async fn delete_if_exists(
-    app: &App,
-    context: &RequestContext,
-    host: Uuid,
-    instance: Uuid,
-) -> Result<(), AppError> {
-    let client = app.hosts().client(host)?;
-    match client.delete(context, instance).await {
-        Err(error) if error.to_api().code != ErrorCode::InstanceNotFound => Err(app.agent_error(host, error)),
-        _ => Ok(()),
     }
 }
 
@@ -257,10 +249,6 @@ fn place(
     let mut names = input.names;
     let mut members = Vec::with_capacity(batch.ids.len());
     for (index, id) in batch.ids.iter().enumerate() {
-        if let Some(existing) = pool.instance_by_id(*id) {
-            members.push(existing);
-            continue;
-        }
         let name = batch.names.get(index).cloned().unwrap_or_else(|| {
             next_name(
                 &request.name_prefix,
@@ -268,19 +256,8 @@ fn place(
                 names.iter().map(String::as_str),
             )
         });
-        let requirements = pool.resolve(&needs);
-        members.push(pool.add_instance(*id, &name, requirements));
+        members.push((*id, name.clone(), needs.clone()));
         names.push(name);
     }
-    if let Err(failure) = place_batch(&mut pool, &members, policy) {
-        return Ok(Err(*failure));
-    }
-    let hosts = members.iter().map(|member| {
-        let host = pool.instance(*member).machine?;
-        Some(pool.host(host).id)
-    });
-    hosts
-        .collect::<Option<Vec<_>>>()
-        .map(Ok)
-        .ok_or(AppError::NoHostFits { refusals: Vec::new() })
+    Ok(pool_ops::batch::place(&mut pool, members, policy).map_err(|failure| *failure))
 }

@@ -1,12 +1,11 @@
 //! Commands that change an instance's virtual hardware.
 
 use api::client::RequestContext;
-use api::{DownloadImage, Hardware, HardwareConfig, Instance, MoveDisk, VIRTIO_WIN_IMAGE};
+use api::{DownloadImage, Hardware, HardwareConfig, Instance, VIRTIO_WIN_IMAGE};
 use uuid::Uuid;
 
 use crate::app::App;
 use crate::error::AppError;
-use crate::storage::images;
 
 /// Replaces an instance's hardware. The agent keeps what a running guest cannot take as pending.
 pub(crate) async fn set(
@@ -29,31 +28,6 @@ pub(crate) async fn set(
     result.map_err(|err| app.agent_error(host, err))
 }
 
-/// Discards the hardware changes that wait for a restart.
-pub(crate) async fn discard_pending(
-    app: &App,
-    context: &RequestContext,
-    host: Uuid,
-    instance: Uuid,
-) -> Result<Instance, AppError> {
-    let client = app.hosts().client(host)?;
-    let result = client.discard_pending_hardware(context, instance).await;
-    result.map_err(|err| app.agent_error(host, err))
-}
-
-/// Starts moving a disk to another storage pool. The host's task reports the progress.
-pub(crate) async fn move_disk(
-    app: &App,
-    context: &RequestContext,
-    host: Uuid,
-    instance: Uuid,
-    request: &MoveDisk,
-) -> Result<Instance, AppError> {
-    let client = app.hosts().client(host)?;
-    let result = client.move_disk(context, instance, request).await;
-    result.map_err(|err| app.agent_error(host, err))
-}
-
 /// Starts the download of the VirtIO driver CD if `hardware` uses it and the host lacks it. The agent accepts
 /// a CD that is on its way, and inserts it when it has arrived.
 pub(crate) async fn ensure_driver_cd(
@@ -67,7 +41,11 @@ pub(crate) async fn ensure_driver_cd(
             .is_some_and(|host| host.images.iter().any(|image| image.name == VIRTIO_WIN_IMAGE))
     });
     if has_driver_cd(hardware) && !is_stored {
-        images::download(app, context, host, VIRTIO_WIN_IMAGE, &DownloadImage::default()).await?;
+        let request = DownloadImage::default();
+        app.call(host, async |agent| {
+            agent.download_image(context, VIRTIO_WIN_IMAGE, &request).await
+        })
+        .await?;
     }
     Ok(())
 }

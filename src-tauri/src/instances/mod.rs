@@ -8,7 +8,6 @@ pub(crate) mod migration;
 pub(crate) mod pending_creates;
 pub(crate) mod recycle_bin;
 pub(crate) mod scheduling;
-pub(crate) mod snapshot_schedule;
 pub(crate) mod snapshots;
 pub(crate) mod update;
 

@@ -63,15 +63,3 @@ async fn wait_until_absent(app: &App, instance: Uuid) {
         }
     }
 }
-
-/// Permanently deletes an instance from the recycle bin.
-pub(crate) async fn purge(
-    app: &App,
-    context: &RequestContext,
-    host: Uuid,
-    instance: Uuid,
-) -> Result<(), AppError> {
-    let client = app.hosts().client(host)?;
-    let result = client.remove_deleted(context, instance).await;
-    result.map_err(|err| app.agent_error(host, err))
-}

@@ -5,10 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::Timestamp;
 use api::plan_execution::must_stay_awake;
-use api::planner_input::{
-    bind_to_ceph, placed_instance, reachable_host, unreachable_host, without_image_requirement,
-};
+use api::planner_input::unreachable_host;
 use planner::inventory::{self, HostState, INVENTORY_FORMAT, Inventory, Mobility};
+use pool_ops::inventory::{host_entry, instance_entry};
 use uuid::Uuid;
 
 use super::usage::LOAD_BUCKETS_MAX;
@@ -58,14 +57,13 @@ impl LivePoolView {
                     let usage = self
                         .instance_loads
                         .series(placed.instance.id, 1.0, depth.bucket_count());
-                    let entry = placed_instance(&placed.instance, placed.host, &host_ids, usage);
                     let host_usage = self.host(placed.host).and_then(|host| host.usage.as_ref());
-                    let storages = host_usage.map(|usage| usage.storages.as_slice());
                     inventory::Instance {
                         moved_at_s: self
                             .migrated_at(placed.instance.id)
                             .map(|at| at.unix_ms().div_euclid(1000)),
-                        ..without_image_requirement(bind_to_ceph(entry, storages.unwrap_or_default()))
+                        usage,
+                        ..instance_entry(&placed.instance, placed.host, host_usage, &host_ids)
                     }
                 })
                 .collect(),
@@ -119,7 +117,7 @@ impl LivePoolView {
         let Some(info) = &host.info else {
             return unreachable_host(host.id, &host.name);
         };
-        let base = reachable_host(
+        let base = host_entry(
             host.id,
             &host.name,
             info,
@@ -130,7 +128,6 @@ impl LivePoolView {
         let threads = f64::from(base.threads);
         inventory::Host {
             state: planner_state(host),
-            site: info.pool.as_ref().and_then(|pool| pool.site.clone()),
             usage: self.host_loads.series(host.id, threads, depth.bucket_count()),
             ..base
         }

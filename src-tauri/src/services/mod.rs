@@ -3,7 +3,7 @@
 pub(crate) mod stacks;
 
 use api::client::{Client, ClientError, RequestContext};
-use api::{ScalingSchedule, Service, ServiceBudget, ServiceScale, ServiceSpec, SetService};
+use api::{ScalingSchedule, Service, ServiceBudget, ServiceSpec, SetService};
 use uuid::Uuid;
 
 use crate::app::App;
@@ -25,19 +25,6 @@ pub(crate) async fn create(
     let client = app.hosts().client(host)?;
     let request = SetService { generation: 1, spec };
     let result = client.set_service(context, service, &request).await;
-    result.map(drop).map_err(|err| app.agent_error(host, err))
-}
-
-/// Changes a service's scaling settings.
-pub(crate) async fn scale(
-    app: &App,
-    context: &RequestContext,
-    host: Uuid,
-    service: Uuid,
-    scale: ServiceScale,
-) -> Result<(), AppError> {
-    let client = app.hosts().client(host)?;
-    let result = client.scale_service(context, service, scale).await;
     result.map(drop).map_err(|err| app.agent_error(host, err))
 }
 
@@ -162,16 +149,4 @@ async fn update_with_client(
         .set_service(context, id, &SetService { generation, spec })
         .await
         .map(drop)
-}
-
-/// Deletes a service.
-pub(crate) async fn delete(
-    app: &App,
-    context: &RequestContext,
-    host: Uuid,
-    service: Uuid,
-) -> Result<(), AppError> {
-    let client = app.hosts().client(host)?;
-    let result = client.delete_service(context, service).await;
-    result.map_err(|err| app.agent_error(host, err))
 }

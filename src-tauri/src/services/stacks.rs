@@ -118,14 +118,3 @@ pub(crate) async fn kubeconfig(
     let specs = services.iter().map(|service| &service.spec);
     Ok(catalogue::kubeconfig::issue(stack, specs, server, clock::now())?)
 }
-
-/// Deletes all roles of a stack.
-pub(crate) async fn delete(
-    app: &App,
-    context: &RequestContext,
-    host: Uuid,
-    stack: &str,
-) -> Result<(), AppError> {
-    let result = app.hosts().client(host)?.delete_stack(context, stack).await;
-    result.map_err(|err| app.agent_error(host, err))
-}

@@ -1,15 +1,13 @@
-//! Copies the pool's backup jobs between the connected hosts.
-//!
-//! Hosts on the cluster network exchange the jobs themselves. The app makes a change take effect at once, and is
-//! the only path to the other hosts. It stores no jobs, and never copies them from one pool to another.
+//! Sends the pool's backup jobs to the connected hosts.
 
 use api::client::RequestContext;
-use api::{ApiError, BackupJob, BackupJobSet, BackupStatus};
+use api::{ApiError, BackupJob, BackupJobSet, BackupStatus, RestoreTestScheduleSet};
 use futures::future::join_all;
 use uuid::Uuid;
 
 use super::backup_targets;
 use crate::app::App;
+use crate::cluster::relay::sync_quietly;
 use crate::contract::HostOutcome;
 use crate::error::AppError;
 
@@ -17,25 +15,8 @@ use crate::error::AppError;
 pub(crate) async fn sync(app: &App, context: &RequestContext, hosts: &[Uuid]) {
     // The targets go first, because the jobs refer to them.
     Box::pin(backup_targets::sync(app, context, hosts)).await;
-    super::restore_tests::sync(app, context, hosts).await;
-    let copies = fetch_copies(app, context, hosts).await;
-    let merged = &merge(&copies);
-    let outdated = copies
-        .iter()
-        .filter(|(_, copy)| copy != merged)
-        .map(|(host, _)| *host);
-    let outdated: Vec<Uuid> = outdated.collect();
-    let updates = outdated.into_iter().map(|host| async move {
-        if let Err(error) = push(app, context, host, merged).await {
-            tracing::warn!(%host, %error, "cannot update the host's backup jobs");
-        }
-    });
-    join_all(updates).await;
-}
-
-/// Returns the latest jobs that any of `hosts` has.
-pub(super) async fn fetch_merged(app: &App, context: &RequestContext, hosts: &[Uuid]) -> BackupJobSet {
-    merge(&fetch_copies(app, context, hosts).await)
+    sync_quietly::<RestoreTestScheduleSet>(app, context, hosts).await;
+    sync_quietly::<BackupJobSet>(app, context, hosts).await;
 }
 
 /// Sends `jobs` to all `hosts`. A host's outcome is an error if it did not accept them, or cannot use the
@@ -77,23 +58,4 @@ async fn push(
     let client = app.hosts().client(host)?;
     let result = client.merge_backup_jobs(context, jobs).await;
     result.map_err(|err| app.agent_error(host, err))
-}
-
-/// Returns the copy of each host that responds and supports jobs.
-async fn fetch_copies(app: &App, context: &RequestContext, hosts: &[Uuid]) -> Vec<(Uuid, BackupJobSet)> {
-    let requests = hosts.iter().map(|host| fetch_copy(app, context, *host));
-    join_all(requests).await.into_iter().flatten().collect()
-}
-
-async fn fetch_copy(app: &App, context: &RequestContext, host: Uuid) -> Option<(Uuid, BackupJobSet)> {
-    let client = app.hosts().client(host).ok()?;
-    Some((host, client.backup_jobs(context).await.ok()?))
-}
-
-fn merge(copies: &[(Uuid, BackupJobSet)]) -> BackupJobSet {
-    let mut merged = BackupJobSet::default();
-    for (_, copy) in copies {
-        merged.merge(copy.clone());
-    }
-    merged
 }

@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 
 use api::client::RequestContext;
 use api::{
-    BackupConfig, BackupInfo, BackupJobSpec, BackupLocation, DesktopTemplates, ErrorCode, RestorePointList,
-    SetBackupJob,
+    BackupConfig, BackupJobSpec, BackupLocation, DesktopTemplates, ErrorCode, RestorePointList, SetBackupJob,
 };
 use serde_json::Value;
 use uuid::Uuid;
@@ -17,6 +16,7 @@ use super::{backup_jobs, backup_targets, restore_tests};
 use crate::app::App;
 use crate::clock;
 use crate::cluster::pool_sync::pool_members;
+use crate::cluster::relay::fetch_merged;
 use crate::contract::{
     BackupAction, BackupActionResult, ConnectionState, HostAddress, HostOutcome, PoolHost, RestoredPool,
     Template,
@@ -218,7 +218,7 @@ async fn save_job(
     let members = pool_members(app, host);
     // The edit must be based on the latest version, to win over it.
     backup_jobs::sync(app, context, &members).await;
-    let jobs = backup_jobs::fetch_merged(app, context, &members).await;
+    let jobs = fetch_merged::<api::BackupJobSet>(app, context, &members).await;
     let known_key = match jobs.recovery_key_for(id, &spec.target) {
         Some(key) => Some(key.to_owned()),
         None => find_recovery_key(app, context, host).await,
@@ -255,7 +255,7 @@ async fn publish_jobs(
     id: Option<Uuid>,
 ) -> BackupActionResult {
     let members = pool_members(app, host);
-    let jobs = backup_jobs::fetch_merged(app, context, &members).await;
+    let jobs = fetch_merged::<api::BackupJobSet>(app, context, &members).await;
     BackupActionResult {
         other_hosts: backup_jobs::push_to_all(app, context, &members, &jobs, |job| Some(job.id) == id).await,
         ..BackupActionResult::default()
@@ -264,7 +264,7 @@ async fn publish_jobs(
 
 /// Returns the public recovery key that the connected hosts use.
 async fn find_recovery_key(app: &App, context: &RequestContext, host: Uuid) -> Option<String> {
-    if let Some(job) = backup_jobs::fetch_merged(app, context, &pool_members(app, host))
+    if let Some(job) = fetch_merged::<api::BackupJobSet>(app, context, &pool_members(app, host))
         .await
         .jobs
         .into_iter()
@@ -287,7 +287,7 @@ async fn rotate_key(app: &App, context: &RequestContext, host: Uuid) -> Result<B
     let configured: Vec<Uuid> = configs.iter().map(|(id, _)| *id).collect();
     let mut result = distribute_new_key(app, context, host, key.private, configs).await;
     let members = pool_members(app, host);
-    let mut jobs = backup_jobs::fetch_merged(app, context, &members).await;
+    let mut jobs = fetch_merged::<api::BackupJobSet>(app, context, &members).await;
     if jobs.jobs.is_empty() {
         return Ok(result);
     }
@@ -448,18 +448,6 @@ fn connected_hosts(app: &App) -> Vec<Uuid> {
     };
     app.pool()
         .read(|view| view.hosts().filter_map(id_if_connected).collect())
-}
-
-/// Lists the backups that a host can read at a location.
-pub(crate) async fn find(
-    app: &App,
-    context: &RequestContext,
-    host: Uuid,
-    location: &BackupLocation,
-) -> Result<Vec<BackupInfo>, AppError> {
-    let client = app.hosts().client(host)?;
-    let result = client.find_backups(context, location).await;
-    result.map_err(|err| app.agent_error(host, err))
 }
 
 /// Returns the backup configuration of each reachable host that has backups enabled.

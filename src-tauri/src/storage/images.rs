@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use api::client::{Backoff, RequestContext};
-use api::{ApiError, DownloadImage, DownloadStep, ErrorCode, ImageDownload, Mib, UploadChunk};
+use api::{ApiError, DownloadStep, ErrorCode, ImageDownload, Mib, UploadChunk};
 use bytes::Bytes;
 use catalogue::{Catalogue, Downloader, FetchError, newest};
 use tokio::fs::File;
@@ -60,19 +60,6 @@ impl ImageRelays {
     }
 }
 
-/// Starts an image download on a host.
-pub(crate) async fn download(
-    app: &App,
-    context: &RequestContext,
-    host: Uuid,
-    image: &str,
-    request: &DownloadImage,
-) -> Result<ImageDownload, AppError> {
-    let client = app.hosts().client(host)?;
-    let result = client.download_image(context, image, request).await;
-    result.map_err(|err| app.agent_error(host, err))
-}
-
 /// Cancels a download on the host, and any relay for it.
 pub(crate) async fn cancel_download(
     app: &App,
@@ -83,18 +70,6 @@ pub(crate) async fn cancel_download(
     cancel_relay(app, host, image);
     let client = app.hosts().client(host)?;
     let result = client.cancel_download(context, image).await;
-    result.map_err(|err| app.agent_error(host, err))
-}
-
-/// Removes an image from a host.
-pub(crate) async fn remove(
-    app: &App,
-    context: &RequestContext,
-    host: Uuid,
-    image: &str,
-) -> Result<(), AppError> {
-    let client = app.hosts().client(host)?;
-    let result = client.remove_image(context, image).await;
     result.map_err(|err| app.agent_error(host, err))
 }
 

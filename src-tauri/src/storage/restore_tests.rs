@@ -1,4 +1,4 @@
-//! Starts restore tests, collects their results, and copies their schedules between the connected hosts.
+//! Starts restore tests, collects their results, and changes their schedules.
 
 use api::client::RequestContext;
 use api::{RestoreTest, RestoreTestScheduleSet, Schedule, StartRestoreTest};
@@ -7,35 +7,9 @@ use uuid::Uuid;
 
 use crate::app::App;
 use crate::cluster::pool_sync::pool_members;
+use crate::cluster::relay::sync_quietly;
 use crate::contract::BackupActionResult;
 use crate::error::AppError;
-
-/// Updates the hosts whose schedules are out of date. The app is the only path to hosts outside the cluster network.
-pub(super) async fn sync(app: &App, context: &RequestContext, hosts: &[Uuid]) {
-    let requests = hosts.iter().map(|host| fetch_schedules(app, context, *host));
-    let copies: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
-    let mut merged = RestoreTestScheduleSet::default();
-    for (_, copy) in &copies {
-        merged.merge(copy.clone());
-    }
-    for (host, copy) in copies {
-        if copy != merged
-            && let Ok(client) = app.hosts().client(host)
-            && let Err(error) = client.merge_restore_test_schedules(context, &merged).await
-        {
-            tracing::warn!(%host, %error, "cannot update the host's restore test schedules");
-        }
-    }
-}
-
-async fn fetch_schedules(
-    app: &App,
-    context: &RequestContext,
-    host: Uuid,
-) -> Option<(Uuid, RestoreTestScheduleSet)> {
-    let client = app.hosts().client(host).ok()?;
-    Some((host, client.restore_test_schedules(context).await.ok()?))
-}
 
 /// Sets or disables the schedule of a job on `host`, and copies it to the other hosts of its pool.
 pub(super) async fn schedule(
@@ -47,12 +21,12 @@ pub(super) async fn schedule(
 ) -> Result<BackupActionResult, AppError> {
     let (client, members) = (app.hosts().client(host)?, pool_members(app, host));
     // The change must be based on the latest version, to win over it.
-    sync(app, context, &members).await;
+    sync_quietly::<RestoreTestScheduleSet>(app, context, &members).await;
     let changed = client
         .set_restore_test_schedule(context, job, schedule.as_ref())
         .await;
     changed.map_err(|err| app.agent_error(host, err))?;
-    sync(app, context, &members).await;
+    sync_quietly::<RestoreTestScheduleSet>(app, context, &members).await;
     Ok(BackupActionResult::default())
 }
 

@@ -748,3 +748,23 @@ async fn missing_image_blocks_creation_but_not_migration() {
         assert_eq!(preview.best.is_some(), is_migration);
     }
 }
+
+#[tokio::test]
+async fn template_beyond_the_limit_is_refused_but_a_saved_one_can_be_replaced() {
+    let fixture = setup().await;
+    let save = |number: u32| Command::TemplateSave {
+        title: format!("Template {number}"),
+        request: InstanceRequest {
+            name_prefix: "web".to_owned(),
+            spec: InstanceSpec::new("web-1", "debian-13", 1, Mib(512)),
+        },
+    };
+    for number in (1..=100).chain([1]) {
+        fixture
+            .desktop
+            .call::<Template>(save(number))
+            .await
+            .expect("save template");
+    }
+    assert_eq!(fixture.desktop.call_err(save(101)).await, ErrorCode::OutOfRange);
+}

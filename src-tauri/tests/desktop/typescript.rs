@@ -7,6 +7,7 @@ mod bindings;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use api::client::{DesktopSignature, desktop_signatures};
 use api::{ErrorCode, Hardware, HostSnapshot, SPEC_BOUNDS, SpecBounds, VIRTIO_WIN_IMAGE, windows_spec};
 use millpond::contract::{
     CommandError, CommandRequest, CommandResults, PortalAction, PortalOverview, SessionGrant, UiEvent,
@@ -54,6 +55,32 @@ fn constants() -> [String; 4] {
     ]
 }
 
+/// Returns the types that unite the app's own commands with the calls to one host.
+fn command_types(calls: &[DesktopSignature]) -> String {
+    let (mut commands, mut results) = (Vec::new(), Vec::new());
+    for DesktopSignature {
+        operation,
+        arguments,
+        result,
+    } in calls
+    {
+        let name = operation.name.to_ascii_lowercase();
+        let arguments: Vec<String> = arguments
+            .iter()
+            .map(|(name, kind)| format!(", {name}: {kind}"))
+            .collect();
+        commands.push(format!(
+            "\n  | {{ name: \"{name}\", args: {{ host: string{} }} }}",
+            arguments.concat()
+        ));
+        results.push(format!("\n  {name}: {result},"));
+    }
+    let (commands, results) = (commands.concat(), results.concat());
+    format!(
+        "export type Command = AppCommand{commands};\n\nexport type CommandResults = AppCommandResults & {{{results}\n}};\n"
+    )
+}
+
 fn generate_bindings() -> String {
     let mut declarations = DeclarationCollector::default();
     declarations.visit::<CommandRequest>();
@@ -66,7 +93,8 @@ fn generate_bindings() -> String {
     declarations.visit::<ErrorCode>();
     declarations.visit::<HostSnapshot>();
     declarations.visit::<SpecBounds>();
-    declarations.render(HEADER, &constants())
+    let commands = command_types(&desktop_signatures(&mut declarations));
+    declarations.render(HEADER, &[&[commands], &constants()[..]].concat())
 }
 
 #[test]

@@ -59,6 +59,8 @@ async function launch(dir: string, socket: string, port: number, hostKeyName: st
       'KbdInteractiveAuthentication no',
       'PermitRootLogin yes',
       'AllowStreamLocalForwarding no',
+      // Keeps the developer's shell startup files from running.
+      `SetEnv HOME=${dir}`,
       `ForceCommand ${binaryPath('host-runner')} --socket ${socket} connect`,
       '',
     ].join('\n'),

@@ -303,7 +303,7 @@ describe('the app', () => {
     expect(within(form).getByText('The instance is shut down and restarted to apply the changes. This can take minutes.')).toBeVisible();
     await user.keyboard('{Enter}');
     await waitFor(() =>
-      expect(platform.commands.find(({ name }) => name === 'instance_change')).toMatchObject({ args: { change: { memory_mib: 4096 } } }),
+      expect(platform.commands.find(({ name }) => name === 'instance_update')).toMatchObject({ args: { change: { memory_mib: 4096 } } }),
     );
   });
 
@@ -319,7 +319,7 @@ describe('the app', () => {
     await user.selectOptions(within(form).getByLabelText('Network access'), 'network');
     await user.click(within(form).getByRole('button', { name: /^(Save|Restart)/ }));
     await waitFor(() =>
-      expect(platform.commands.find(({ name }) => name === 'instance_change')).toMatchObject({ args: { change: { ports: [{ open: true }] } } }),
+      expect(platform.commands.find(({ name }) => name === 'instance_update')).toMatchObject({ args: { change: { ports: [{ open: true }] } } }),
     );
   });
 
@@ -421,7 +421,7 @@ describe('adding a host', () => {
     await user.type(await within(dialog).findByLabelText('Password'), 'secret');
     await user.click(within(dialog).getByRole('button', { name: 'Continue' }));
     expect(await within(dialog).findByRole('heading', { name: 'newcomer joined the pool' })).toBeVisible();
-    expect(platform.commands.filter(({ name }) => name === 'machine_add').at(-1)).toMatchObject({
+    expect(platform.commands.filter(({ name }) => name === 'host_add').at(-1)).toMatchObject({
       // The host name that was typed becomes the display name.
       args: {
         request: {

@@ -29,7 +29,7 @@ async function openPage(...setup: BackupAction[]) {
   const app = openScene('backed_up');
   session = app.session;
   const link = await screen.findByRole('link', { name: 'Backups' });
-  for (const action of setup) await app.platform.call('machine_backups', { machine: '', action });
+  for (const action of setup) await app.platform.call('host_backups', { machine: '', action });
   await app.user.click(link);
   await refresh();
   await screen.findByRole('button', { name: 'Add target' });
@@ -38,7 +38,7 @@ async function openPage(...setup: BackupAction[]) {
 
 const refresh = () => act(() => session.backups.refresh([...session.pool.getState().pool.order]));
 const lastSent = ({ commands }: ScriptedPlatform, kind: BackupAction['kind']) =>
-  commands.flatMap((command) => (command.name === 'machine_backups' && command.args.action.kind === kind ? [command.args.action] : [])).at(-1);
+  commands.flatMap((command) => (command.name === 'host_backups' && command.args.action.kind === kind ? [command.args.action] : [])).at(-1);
 const button = (name: string) => screen.getByRole('button', { name });
 
 function fill(values: Record<string, string>) {
@@ -49,7 +49,7 @@ function changeStatus(platform: ScriptedPlatform, change: (status: BackupStatus,
   const call = platform.call.bind(platform);
   vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
     const response = await call(name, args);
-    const status = name === 'machine_backups' ? (response as BackupActionResult).backups : undefined;
+    const status = name === 'host_backups' ? (response as BackupActionResult).backups : undefined;
     return status ? ({ backups: change(status, (args as { machine: string }).machine) } as typeof response) : response;
   });
   return refresh();

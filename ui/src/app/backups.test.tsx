@@ -28,7 +28,7 @@ async function openPage(scene: string, script: Partial<Script> = {}) {
 }
 
 const rowOf = (table: 'Jobs' | 'By instance' | 'Repositories by host', name: string) => within(screen.getByRole('table', { name: table })).getByRole('row', { name: new RegExp(`^${name}`) });
-const actionsSent = ({ commands }: ScriptedPlatform) => commands.flatMap((command) => (command.name === 'machine_backups' && !['look', 'list_restore_tests', 'list_restore_points'].includes(command.args.action.kind) ? [command.args] : []));
+const actionsSent = ({ commands }: ScriptedPlatform) => commands.flatMap((command) => (command.name === 'host_backups' && !['look', 'list_restore_tests', 'list_restore_points'].includes(command.args.action.kind) ? [command.args] : []));
 
 async function openSettings(hostIndex: number, scene = 'seven') {
   const app = await openPage(scene);
@@ -64,7 +64,7 @@ function overrideStatus(platform: ScriptedPlatform, change: Partial<BackupStatus
   const call = platform.call.bind(platform);
   vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
     const response = await call(name, args);
-    return name === 'machine_backups' ? ({ backups: { instances: [], ...change } } as typeof response) : response;
+    return name === 'host_backups' ? ({ backups: { instances: [], ...change } } as typeof response) : response;
   });
   return act(() => session.backups.refresh([fixtureId(1)]));
 }
@@ -147,7 +147,7 @@ it('lists a failed host’s restore point without the recovery key, and asks for
 
 it('does not report a backup that waits for a migration as failed, nor its instance as backed up', async () => {
   const { platform } = await openPage('storages');
-  const { backups } = await session.platform.call('machine_backups', { machine: fixtureId(1), action: { kind: 'look' } });
+  const { backups } = await session.platform.call('host_backups', { machine: fixtureId(1), action: { kind: 'look' } });
   const problem = { code: 'backup_failed', message: 'it is migrating', details: { why: 'migrating' } } as const;
   const instances = (backups?.instances ?? []).map(({ instance, name }) => ({ instance, name, added_mib: 0, size_mib: 0, is_late: false, is_left_out: false, problem }));
   await overrideStatus(platform, { ...backups, instances });
@@ -173,7 +173,7 @@ it('enables backups to a folder and shows the recovery key once', async () => {
   expect(await screen.findByText(/^AGE-SECRET-KEY-1/)).toBeInTheDocument();
   observer.disconnect();
   expect([...dialogCounts], 'exactly one dialog is open throughout').toEqual([1]);
-  const requests = platform.commands.filter(({ name }) => name === 'machine_backups').map(({ args }) => args);
+  const requests = platform.commands.filter(({ name }) => name === 'host_backups').map(({ args }) => args);
   expect(requests).toContainEqual(
     expect.objectContaining({
       action: { kind: 'keep', folder: '/mnt/nas', every_hours: 24, kept: { daily: 7, weekly: 8, monthly: 0 }, everywhere: true },
@@ -431,7 +431,7 @@ it('replaces the restore button with a progress bar while the restore runs', asy
   vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
     const response = await call(name, args);
     hasStarted ||= JSON.stringify(args).includes('"restore"');
-    return hasStarted && name === 'machine_backups' ? ({ backups: { instances: [], work: { name: '', is_restore: true } } } as typeof response) : response;
+    return hasStarted && name === 'host_backups' ? ({ backups: { instances: [], work: { name: '', is_restore: true } } } as typeof response) : response;
   });
   await user.click(await screen.findByRole('button', { name: /^files, / }));
   await user.click(await screen.findByRole('tab', { name: 'Backups' }));
@@ -446,7 +446,7 @@ it('replaces the restore button with a progress bar while the restore runs', asy
 
 it('suggests the backup folder that another host uses', async () => {
   const { user } = await openSettings(2);
-  const { backups } = await session.platform.call('machine_backups', { machine: fixtureId(1), action: { kind: 'look' } });
+  const { backups } = await session.platform.call('host_backups', { machine: fixtureId(1), action: { kind: 'look' } });
   await user.click(await screen.findByRole('button', { name: /^\/.*, same as on this computer$/ }));
   expect(screen.getByLabelText('Folder')).toHaveValue(backups?.keep?.folder);
 });
@@ -497,7 +497,7 @@ it('tells how to make jobs run on a host with an older agent', async () => {
   const { user, platform } = await openPage('backed_up');
   await createJob(user);
   const call = platform.call.bind(platform);
-  vi.spyOn(platform, 'call').mockImplementation(async (name, args) => ('machine' in args && args.machine === fixtureId(3) && name === 'machine_backups' ? ({ backups: { instances: [] } } as never) : call(name, args)));
+  vi.spyOn(platform, 'call').mockImplementation(async (name, args) => ('machine' in args && args.machine === fixtureId(3) && name === 'host_backups' ? ({ backups: { instances: [] } } as never) : call(name, args)));
   await act(() => session.backups.refresh([fixtureId(3)]));
   expect(screen.getByRole('region', { name: 'Needs attention' })).toHaveTextContent(/Backup jobs do not run on borea.*Upgrade it/);
 });

@@ -96,7 +96,7 @@ describe('the recovery report', () => {
     await user.click(form.getByRole('button', { name: 'Enable replication' }));
     await waitFor(() =>
       expect(platform.commands).toContainEqual({
-        name: 'instance_travel',
+        name: 'instance_migrate',
         args: { machine: fixtureId(2), instance: fixtureId(100_002), action: { kind: 'copy', to: fixtureId(3), every_minutes: 15, failover: true } },
       }),
     );
@@ -122,8 +122,8 @@ describe('the recovery report', () => {
 });
 
 it.each([
-  ['enable_ha', 'failover_begin', /^Fencing prevents an instance from running twice/, 'Enable HA'],
-  ['disable_ha', 'failover_end', /its instances stay down until you start them/, 'Disable HA'],
+  ['enable_ha', 'ha_enable', /^Fencing prevents an instance from running twice/, 'Enable HA'],
+  ['disable_ha', 'ha_disable', /its instances stay down until you start them/, 'Disable HA'],
 ] as const)('explains the consequences of %s and sends the command only after confirmation', async (kind, command, consequence, confirmLabel) => {
   const { user, platform } = await setup();
   const wasSent = () => platform.commands.some(({ name }) => name === command);
@@ -164,7 +164,7 @@ it('offers cleanup and failback when a failed host is back online', async () => 
   act(() => session.view.getState().openDialog(undefined));
   await user.click(failback.getByRole('button', { name: 'Plan failback' }));
   await user.click(await screen.findByRole('button', { name: 'Execute plan' }));
-  expect(platform.commands).toContainEqual({ name: 'moves_apply', args: { steps: [[{ instance: web, to: fixtureId(2) }]] } });
+  expect(platform.commands).toContainEqual({ name: 'migrations_apply', args: { steps: [[{ instance: web, to: fixtureId(2) }]] } });
 
   const steps = [{ moves: [{ instance: web ?? '', name: 'web', from: fixtureId(900_003), to: from, state: 'waiting' as const }] }];
   const plans = [{ id: fixtureId(80), purpose: 'chosen', begun_at: new Date().toISOString(), progress: 'running' as const, steps, sleep: [] }];

@@ -70,10 +70,10 @@ it('does not overwrite rules that someone else has changed', async () => {
   await screen.findByText('The rules are in effect');
   await user.click((await findCard('Rules of web')).getByRole('button', { name: 'Add rule…' }));
   const form = within(await screen.findByRole('dialog'));
-  await platform.call('firewall_set', { machine, instance: id, request: { firewall: NO_FIREWALL } });
+  await platform.call('set_firewall', { host: machine, id, request: { firewall: NO_FIREWALL } });
   await user.click(form.getByRole('button', { name: 'Add rule' }));
   expect(await screen.findAllByText(/Someone else has changed these firewall rules/)).not.toHaveLength(0);
-  expect((await session.platform.call('firewall_get', { machine, instance: id })).firewall.rules).toEqual([]);
+  expect((await session.platform.call('get_firewall', { host: machine, id })).firewall.rules).toEqual([]);
 });
 
 it('shows the policy that an instance inherits from its group', async () => {
@@ -99,7 +99,7 @@ it('says that the rules of a group do not protect its instances on an older agen
 
 it('adds and removes a UDP port forward beside a TCP one with the same number', async () => {
   const { user, platform, choose } = await setup('network');
-  const changes = () => platform.commands.flatMap((command) => (command.name === 'instance_change' ? [command.args.change] : []));
+  const changes = () => platform.commands.flatMap((command) => (command.name === 'instance_update' ? [command.args.change] : []));
   const card = await findCard('Port forwards');
   await user.click(card.getByRole('button', { name: 'Add port forward…' }));
   const form = within(await screen.findByRole('dialog'));

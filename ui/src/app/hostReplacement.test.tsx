@@ -31,10 +31,10 @@ it('replaces a failed host only once it is confirmed to be off, and shows the pr
   const confirmation = await dialog.findByRole('checkbox', { name: /^atlas is powered off for good/ });
   const start = dialog.getByRole('button', { name: 'Replace host' });
   await user.click(start);
-  expect(sent('host_replacement_start')).toEqual([]);
+  expect(sent('replace_host')).toEqual([]);
   await user.click(confirmation);
   await user.click(start);
-  expect(sent('host_replacement_start')).toEqual([{ machine: find('cygnus')?.id, request: { host: find('atlas')?.host?.id, force: true } }]);
+  expect(sent('replace_host')).toEqual([{ host: find('cygnus')?.id, request: { host: find('atlas')?.host?.id, force: true } }]);
   expect(await screen.findByRole('region', { name: 'Replace host atlas' })).toHaveTextContent(/Set up the voting host.*Step 2 of 6/);
 });
 
@@ -44,12 +44,12 @@ it('does not carry the confirmation over to a host that is running', async () =>
   await user.selectOptions(dialog.getByRole('combobox', { name: 'Host to replace' }), 'borea');
   expect(await dialog.findByText('Migrate web, to cygnus where they fit')).toBeVisible();
   await user.click(dialog.getByRole('button', { name: 'Replace host' }));
-  expect(sent('host_replacement_start')).toMatchObject([{ request: { host: find('borea')?.host?.id, force: false } }]);
+  expect(sent('replace_host')).toMatchObject([{ request: { host: find('borea')?.host?.id, force: false } }]);
 });
 
 it('names the obstacle of a replacement', async () => {
   const error = { code: 'replacement_failed', message: 'no', details: { why: 'busy', host: 'cygnus' } } as const;
-  const { dialog } = await openDialog('Replace host…', 'ha_enabled', { refuse: ({ name }) => (name === 'host_replacement_preview' ? error : undefined) });
+  const { dialog } = await openDialog('Replace host…', 'ha_enabled', { refuse: ({ name }) => (name === 'preview_host_replacement' ? error : undefined) });
   await waitFor(() => expect(dialog.getByRole('button', { name: 'Replace host' })).toHaveAccessibleDescription(/cygnus is busy with another replacement/));
 });
 

@@ -48,7 +48,7 @@ it('previews an update of the selected hosts, shows its progress and cancels it'
   await user.click(dialog.getByRole('checkbox', { name: /^Upgrade the distribution/ }));
   await start();
   const selected = hosts.filter(({ name }) => name !== 'kvm-04').map(({ host }) => host?.id);
-  expect(sent('rolling_update_start')).toMatchObject([{ options: { hosts: selected, packages: true, reboot: true, allow_downtime: false } }]);
+  expect(sent('start_rolling_update')).toMatchObject([{ request: { hosts: selected, packages: true, reboot: true, allow_downtime: false } }]);
 
   const card = within(await screen.findByRole('region', { name: 'Rolling update' }));
   const rows = await card.findAllByRole('listitem');
@@ -66,30 +66,30 @@ it('starts nothing while an instance would be shut down without permission, or n
   const host = dialog.getByRole('checkbox', { name: /Agent 0/ });
   await user.click(host);
   await user.click(startButton());
-  expect(sent('rolling_update_start')).toEqual([]);
+  expect(sent('start_rolling_update')).toEqual([]);
   await user.click(host);
   await start();
-  expect(sent('rolling_update_start')).toMatchObject([{ options: { allow_downtime: true } }]);
+  expect(sent('start_rolling_update')).toMatchObject([{ request: { allow_downtime: true } }]);
 });
 
 it('lets another host coordinate if the first one’s agent is too old', async () => {
   let outdated: string | undefined;
   const { start, sent } = await openDialog('office', {
-    refuse: (command) => (command.name === 'rolling_update_preview' && command.args.machine === (outdated ??= command.args.machine) ? NO_SUCH_ENDPOINT : undefined),
+    refuse: (command) => (command.name === 'preview_rolling_update' && command.args.host === (outdated ??= command.args.host) ? NO_SUCH_ENDPOINT : undefined),
   });
   await start();
-  expect(sent('rolling_update_start')).toHaveLength(1);
-  expect(sent('rolling_update_start')).not.toMatchObject([{ machine: outdated }]);
+  expect(sent('start_rolling_update')).toHaveLength(1);
+  expect(sent('start_rolling_update')).not.toMatchObject([{ host: outdated }]);
 });
 
 it('says what to do if every agent is too old', async () => {
-  const { dialog } = await openDialog('office', { refuse: ({ name }) => (name === 'rolling_update_preview' ? NO_SUCH_ENDPOINT : undefined) });
+  const { dialog } = await openDialog('office', { refuse: ({ name }) => (name === 'preview_rolling_update' ? NO_SUCH_ENDPOINT : undefined) });
   expect(await dialog.findAllByText(/agents predate rolling updates/)).not.toHaveLength(0);
 });
 
 it('sets a UPS after showing the host’s refusal, and disables it', async () => {
   const unknownUps: ApiError = { code: 'ups_failed', message: 'no such UPS', details: { why: 'unknown_ups' } };
-  const { user, sent, hosts } = await openHosts('office', { refuse: (command) => (command.name === 'ups_set' && command.args.ups?.settings.name === 'rac' ? unknownUps : undefined) });
+  const { user, sent, hosts } = await openHosts('office', { refuse: (command) => (command.name === 'set_ups' && command.args.request.settings.name === 'rac' ? unknownUps : undefined) });
   act(() => session.view.getState().navigate({ page: 'host', id: hosts[0]?.id ?? '', tab: 'system' }));
   const card = within(await screen.findByRole('region', { name: 'UPS' }));
   await card.findByText(/monitors no UPS/);
@@ -100,7 +100,7 @@ it('sets a UPS after showing the host’s refusal, and disables it', async () =>
   expect(await dialog.findByText(/has no UPS with this name/)).toBeVisible();
   await user.type(dialog.getByLabelText('UPS name'), 'k{Enter}');
   expect(await card.findByText('On mains power')).toBeVisible();
-  expect(sent('ups_set').at(-1)).toMatchObject({ ups: { settings: { name: 'rack', server: 'localhost', port: 3493, user: null, shutdown_below_percent: 40 }, password: null } });
+  expect(sent('set_ups').at(-1)).toMatchObject({ request: { settings: { name: 'rack', server: 'localhost', port: 3493, user: null, shutdown_below_percent: 40 }, password: null } });
   await user.click(card.getByRole('button', { name: 'Stop monitoring' }));
   expect(await card.findByText(/monitors no UPS/)).toBeVisible();
 });

@@ -98,7 +98,7 @@ describe('a host’s page', () => {
 
 it('asks before removing a host and explains what happens to its instances', async () => {
   const { platform, user } = setup('replicated');
-  const wasRemoved = () => platform.commands.some(({ name }) => name === 'machine_remove');
+  const wasRemoved = () => platform.commands.some(({ name }) => name === 'host_remove');
   await user.click(await screen.findByRole('button', { name: /^atlas: / }));
   const openRemoveDialog = async () => {
     await user.click(await screen.findByRole('button', { name: 'More' }));
@@ -129,7 +129,7 @@ it('shows what is missing on a host that failed to join the cluster network, and
   const error = { code: 'link_failed', message, details: { why: 'no_wireguard' } } as const;
   vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
     const response = await call(name, args);
-    return name === 'machines_link' ? ((response as HostOutcome[]).map((outcome) => ({ ...outcome, error })) as typeof response) : response;
+    return name === 'cluster_network_join' ? ((response as HostOutcome[]).map((outcome) => ({ ...outcome, error })) as typeof response) : response;
   });
   await screen.findByRole('button', { name: /^loft: / });
   act(() => session.view.getState().openDialog({ kind: 'join_cluster_network' }));
@@ -188,7 +188,7 @@ it('offers to reconnect immediately to a suspended host', async () => {
   const { platform, user } = setup('host_problems');
   await user.click(await screen.findByRole('button', { name: /^dione: / }));
   await user.click(await screen.findByRole('button', { name: 'Connect now' }));
-  expect(platform.commands).toContainEqual(expect.objectContaining({ name: 'machine_reconnect' }));
+  expect(platform.commands).toContainEqual(expect.objectContaining({ name: 'host_reconnect' }));
 });
 
 it('names the instances that have no replica, even when there is failover capacity', async () => {
@@ -224,7 +224,7 @@ it.each(['restart', 'sleep', 'off'] as const)('offers to drain a host before a p
   act(() => session.view.getState().openDialog({ kind: 'power', host: fixtureId(3), action }));
   await user.click(await screen.findByRole('button', { name: 'Drain host first…' }));
   expect(await screen.findByRole('dialog', { name: 'Enter maintenance on borea' })).toBeVisible();
-  expect(platform.commands.map(({ name }) => name)).not.toContain('machine_switch');
+  expect(platform.commands.map(({ name }) => name)).not.toContain('host_power_set');
 });
 
 it('does not offer a drain before a power action if no peer accepts instances', async () => {
@@ -276,7 +276,7 @@ it.each([
   await user.type(await screen.findByRole('combobox'), query);
   await user.click(await screen.findByRole('option', { name: new RegExp(`^${dialogTitle.replace('?', '')}…`) }));
   expect(await screen.findByRole('dialog', { name: dialogTitle })).toBeVisible();
-  expect(platform.commands.some(({ name }) => name === 'machine_switch')).toBe(false);
+  expect(platform.commands.some(({ name }) => name === 'host_power_set')).toBe(false);
 });
 
 it('warns that some pool hosts are not added to this app, and offers to add them', async () => {
@@ -314,7 +314,7 @@ async function logIn(login: string, ...laterOutcomes: AddHostOutcome[]) {
 it('uses the login password for sudo only after confirmation, and asks again if sudo rejects it', async () => {
   const proposal = { ...INSTALL_PROPOSAL, id: fixtureId(77), refused: 'Sorry, try again.' };
   const { platform, user, sudo } = await logIn(INSTALL_PROPOSAL.login, { outcome: 'install_needed', question: proposal });
-  const installs = () => platform.commands.filter(({ name }) => name === 'machine_install');
+  const installs = () => platform.commands.filter(({ name }) => name === 'agent_install');
   expect(installs()).toEqual([]);
   await user.type(sudo, '{Enter}');
   expect(installs()).toMatchObject([{ args: { answer: { password: 'secret' } } }]);
@@ -363,7 +363,7 @@ it.each([true, false])('installs the SSH key on a host added by password only if
   if (optsIn) await user.click(screen.getByRole('checkbox', { name: /^Use my SSH key/ }));
   await user.type(password, 'secret{Enter}');
   await screen.findByText('newcomer joined the pool');
-  expect(platform.commands.filter(({ name }) => name === 'machine_key_authorize')).toMatchObject(optsIn ? [{ args: { machine: fixtureId(77) } }] : []);
+  expect(platform.commands.filter(({ name }) => name === 'user_key_authorize')).toMatchObject(optsIn ? [{ args: { machine: fixtureId(77) } }] : []);
 });
 
 it('offers to install the SSH key when a host asks for its password again', async () => {
@@ -371,7 +371,7 @@ it('offers to install the SSH key when a host asks for its password again', asyn
   await user.click(await screen.findByRole('button', { name: /^nuc: / }));
   await user.click(await screen.findByRole('checkbox', { name: /^Use my SSH key/ }));
   await user.type(screen.getByLabelText(/^Password for /), 'secret{Enter}');
-  await waitFor(() => expect(platform.commands).toContainEqual({ name: 'machine_key_authorize', args: { machine: fixtureId(2) } }));
+  await waitFor(() => expect(platform.commands).toContainEqual({ name: 'user_key_authorize', args: { machine: fixtureId(2) } }));
 });
 
 it('adds the remaining pool hosts one by one, under their existing names', async () => {
@@ -380,13 +380,13 @@ it('adds the remaining pool hosts one by one, under their existing names', async
   const suggestions = ['tower', 'mini'].map((name, index) => ({ host: `ada@192.0.2.${String(index + 1)}`, name, source: 'pool' }));
   vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
     const response = await call(name, args);
-    return name === 'machine_suggest' ? (suggestions as typeof response) : response;
+    return name === 'host_suggest' ? (suggestions as typeof response) : response;
   });
   await user.click(await screen.findByRole('button', { name: /^Add host/ }));
   await user.click(await screen.findByRole('button', { name: 'Add all' }));
   await user.click(screen.getByRole('button', { name: 'Connect' }));
   await user.click(await screen.findByRole('button', { name: /^Next: / }));
-  expect(platform.commands.filter(({ name }) => name === 'machine_add')).toMatchObject([
+  expect(platform.commands.filter(({ name }) => name === 'host_add')).toMatchObject([
     { args: { request: { name: 'tower', address: { host: '192.0.2.1', user: 'ada' } } } },
     { args: { request: { name: 'mini', address: { host: '192.0.2.2', user: 'ada' } } } },
   ]);

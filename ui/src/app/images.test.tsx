@@ -95,9 +95,9 @@ describe('images', () => {
     await openPage(user);
     const remove = within(await screen.findByRole('region', { name: 'Debian 12' })).getByRole('button', { name: 'Delete Debian 12 from this computer' });
     await user.click(remove);
-    expect(platform.commands.some(({ name }) => name === 'image_remove')).toBe(false);
+    expect(platform.commands.some(({ name }) => name === 'remove_image')).toBe(false);
     await user.click(remove);
-    expect(platform.commands.at(-1)).toMatchObject({ name: 'image_remove', args: { image: 'debian-12' } });
+    expect(platform.commands.at(-1)).toMatchObject({ name: 'remove_image', args: { name: 'debian-12' } });
   });
 
   it('show their downloads, which can be cancelled', async () => {
@@ -123,11 +123,11 @@ describe('images', () => {
     await user.clear(source);
     await user.type(source, 'https://images.example/Shop Server.ova?x=1{Enter}');
     expect(platform.commands.at(-1)).toMatchObject({
-      name: 'image_download',
-      args: { image: 'shop-server', order: { address: 'https://images.example/Shop Server.ova?x=1' } },
+      name: 'download_image',
+      args: { image: 'shop-server', request: { address: 'https://images.example/Shop Server.ova?x=1' } },
     });
     await user.type(await openAddForm(user), '/home/ada/old.vmdk.gz{Enter}');
-    expect(platform.commands.at(-1)).toMatchObject({ name: 'image_send', args: { image: 'old', path: '/home/ada/old.vmdk.gz' } });
+    expect(platform.commands.at(-1)).toMatchObject({ name: 'image_upload', args: { image: 'old', path: '/home/ada/old.vmdk.gz' } });
   });
 
   it('can be added with the native file dialog, and cancelling it changes nothing', async () => {
@@ -140,7 +140,7 @@ describe('images', () => {
       await waitFor(() => expect(source).toHaveValue('/home/ada/shop.qcow2'));
     }
     await user.type(source, '{Enter}');
-    expect(platform.commands.at(-1)).toMatchObject({ name: 'image_send', args: { image: 'shop', path: '/home/ada/shop.qcow2' } });
+    expect(platform.commands.at(-1)).toMatchObject({ name: 'image_upload', args: { image: 'shop', path: '/home/ada/shop.qcow2' } });
   });
 
   it('can be selected in the form before any host has them, and set suitable default sizes', async () => {
@@ -172,8 +172,8 @@ it('saves a stopped instance’s disk as an image and opens the Images page', as
   const id = stopped[0]?.instance.id;
   const host = stopped[0]?.machine;
   expect(platform.commands).toContainEqual({
-    name: 'image_download',
-    args: { machine: host, image: 'web-server', order: { instance: id, title: 'Web Server' } },
+    name: 'download_image',
+    args: { host, image: 'web-server', request: { instance: id, title: 'Web Server' } },
   });
   expect(await screen.findByRole('heading', { name: 'Images' })).toBeVisible();
 });
@@ -243,7 +243,7 @@ it('fills the “Add image” form from each dropped file, replacing the previou
 it('adds an image to all reachable hosts or to a single host', async () => {
   const { user, platform, ...app } = openScene('cluster_network');
   session = app.session;
-  const uploadCount = () => platform.commands.filter(({ name }) => name === 'image_send').length;
+  const uploadCount = () => platform.commands.filter(({ name }) => name === 'image_upload').length;
   const source = await openAddForm(user);
   expect(screen.getByLabelText('Target host')).toHaveDisplayValue('All reachable hosts');
   await user.type(source, '/a.img{Enter}');
@@ -271,7 +271,7 @@ it('lists the hosts that lack an image and how to add it there', async () => {
   expect(screen.getByText('Not on loft. To use it there, add its file again with the name old.')).toBeVisible();
   await user.click(screen.getByRole('button', { name: 'Shop' }));
   await user.click(screen.getByRole('button', { name: 'Download from images.example' }));
-  expect(platform.commands.filter(({ name }) => name === 'image_download').map(({ args }) => args)).toEqual([
-    { machine: hosts.at(-1)?.id, image: 'shop', order: { ...origin, title: 'Shop' } },
+  expect(platform.commands.filter(({ name }) => name === 'download_image').map(({ args }) => args)).toEqual([
+    { host: hosts.at(-1)?.id, image: 'shop', request: { ...origin, title: 'Shop' } },
   ]);
 });

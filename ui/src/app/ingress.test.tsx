@@ -37,7 +37,7 @@ it('exposes an instance on a free public port and removes a port forward', async
   await user.clear(port);
   await user.type(port, '8443');
   await user.click(within(dialog).getByRole('button', { name: 'Expose port' }));
-  const lastRequest = () => platform.commands.findLast(({ name }) => name === 'door_ports_set');
+  const lastRequest = () => platform.commands.findLast(({ name }) => name === 'ingress_ports_set');
   await waitFor(() => expect(lastRequest()).toMatchObject({ args: { ports: [{ port: 443 }, { port: 8080 }, { port: 8443, guest: 80 }] } }));
   await user.click(within(card).getByRole('button', { name: 'Remove port forward' }));
   await waitFor(() => expect(lastRequest()).toMatchObject({ args: { ports: [{ port: 8080 }] } }));
@@ -54,5 +54,5 @@ it('shows the status of a gateway’s ports and offers to enable the gateway on 
   await user.click(await screen.findByRole('button', { name: 'Enable ingress gateway…' }));
   const dialog = await screen.findByRole('dialog', { name: 'Use spare as an ingress gateway?' });
   await user.click(within(dialog).getByRole('button', { name: 'Enable gateway' }));
-  await waitFor(() => expect(platform.commands.find(({ name }) => name === 'door_open')).toMatchObject({ args: { machine: spareId } }));
+  await waitFor(() => expect(platform.commands.find(({ name }) => name === 'ingress_enable')).toMatchObject({ args: { machine: spareId } }));
 });

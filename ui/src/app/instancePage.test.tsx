@@ -96,7 +96,7 @@ it('adds a disk, announces the restart that this needs, and grows the disk witho
   await user.type(size, '0');
   await user.click(dialog.getByRole('button', { name: 'Resize disk' }));
   const firstDisk = instance.spec.disks[0]?.size_mib;
-  expect(argsOf('instance_change')).toMatchObject([{ change: { disks_mib: [firstDisk, 10_240] } }, { change: { disks_mib: [firstDisk, 20_480] } }]);
+  expect(argsOf('instance_update')).toMatchObject([{ change: { disks_mib: [firstDisk, 10_240] } }, { change: { disks_mib: [firstDisk, 20_480] } }]);
 });
 
 it('does not promise a start at boot while the instance shuts down', async () => {
@@ -120,7 +120,7 @@ it('switches HA off for one instance and keeps its replica', async () => {
   const instance = [...session.pool.getState().pool.instances.values()].flat().find(({ copy }) => copy?.is_guarded);
   act(() => session.view.getState().navigate({ page: 'instance', id: instance?.id ?? '', tab: 'ha' }));
   await user.click(await screen.findByRole('button', { name: 'Disable HA for this instance' }));
-  expect(platform.commands.find(({ name }) => name === 'instance_travel')).toMatchObject({
+  expect(platform.commands.find(({ name }) => name === 'instance_migrate')).toMatchObject({
     args: { action: { kind: 'copy', every_minutes: instance?.copy?.every_minutes, failover: false } },
   });
   expect(await screen.findByRole('button', { name: 'Enable HA for this instance' })).toHaveAttribute('aria-disabled', 'false');

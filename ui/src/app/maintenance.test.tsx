@@ -53,7 +53,7 @@ it('previews the drain, leaves an excluded instance in place, and exits again', 
   await user.click(form.getByRole('checkbox', { name: /^db\s*To borea: live migration/ }));
   expect(await form.findByText(/^atlas can be drained with 1 migration\./)).toBeVisible();
   expect(form.getByRole('checkbox', { name: /^db\s*Excluded: stays on this host/ })).not.toBeChecked();
-  expect(sent('plan_make').at(-1)).toMatchObject({ ask: { machine: ATLAS, excluded: [DB] } });
+  expect(sent('plan_generate').at(-1)).toMatchObject({ ask: { machine: ATLAS, excluded: [DB] } });
   expect(sent('maintenance_enter')).toEqual([]);
 
   await user.click(enter);
@@ -79,7 +79,7 @@ it('explains why an instance cannot migrate, and proceeds only once it is exclud
   expect(sent('maintenance_enter')).toEqual([]);
   await user.click(form.getByRole('button', { name: 'Exclude the instance that cannot migrate' }));
   await waitFor(() => expect(enter).toHaveAttribute('aria-disabled', 'false'));
-  expect(sent('plan_make').at(-1)).toMatchObject({ ask: { excluded: [DB] } });
+  expect(sent('plan_generate').at(-1)).toMatchObject({ ask: { excluded: [DB] } });
 });
 
 it('offers to overcommit CPU if CPU load alone prevents the drain', async () => {
@@ -89,11 +89,11 @@ it('offers to overcommit CPU if CPU load alone prevents the drain', async () => 
   const withStranded = (plan: GeneratedPlan): GeneratedPlan => ({ ...plan, report: { ...plan.report, steps: [], stranded } });
   vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
     const response = await call(name, args);
-    return name === 'plan_make' ? (withStranded(response) as typeof response) : response;
+    return name === 'plan_generate' ? (withStranded(response) as typeof response) : response;
   });
   const { form } = await openForm();
   await user.click(await form.findByRole('checkbox', { name: /^Overcommit CPU/ }));
-  expect(sent('plan_make').at(-1)).toMatchObject({ ask: { overcommit_cpu: true } });
+  expect(sent('plan_generate').at(-1)).toMatchObject({ ask: { overcommit_cpu: true } });
 });
 
 it('can only close the host to new instances if there is no cluster network', async () => {
@@ -122,7 +122,7 @@ it('stays open and plans again if the drain cannot start', async () => {
   const { form, enter } = await openForm();
   await form.findByText(/^atlas can be drained/);
   await user.click(enter);
-  await waitFor(() => expect(sent('plan_make')).toHaveLength(2));
+  await waitFor(() => expect(sent('plan_generate')).toHaveLength(2));
   expect(enter).toBeVisible();
 });
 
@@ -152,6 +152,6 @@ it('shows the progress of the drain, then what remains and the way back', async 
   expect(await card.findByText('web was migrated to drain this host.')).toBeVisible();
   expect(card.getByText('db is still on this host.')).toBeVisible();
   await user.click(card.getByRole('button', { name: 'Migrate instances back' }));
-  await waitFor(() => expect(sent('plan_steer')).toEqual([{ machine: borea.id, plan: fixtureId(80), action: 'undo' }]));
-  expect(sent('machine_drain_set')).toEqual([{ machine: ATLAS, draining: false }]);
+  await waitFor(() => expect(sent('plan_control')).toEqual([{ machine: borea.id, plan: fixtureId(80), action: 'undo' }]));
+  expect(sent('host_drain_set')).toEqual([{ machine: ATLAS, draining: false }]);
 });

@@ -42,7 +42,7 @@ it('fails an instance over to its replica and shows its new address', async () =
   const dialog = await screen.findByRole('dialog');
   expect(within(dialog).getByText(/^web starts on borea .* LAN clients then reach the instance at 192\.168\.50\.13:80\.$/)).toBeInTheDocument();
   await user.click(within(dialog).getByRole('button', { name: 'Confirm and fail over' }));
-  await waitFor(() => expect(platform.commands).toContainEqual(expect.objectContaining({ name: 'copy_start', args: { instance: instance.id } })));
+  await waitFor(() => expect(platform.commands).toContainEqual(expect.objectContaining({ name: 'replica_promote', args: { instance: instance.id } })));
 });
 
 it('offers the previous replica while the one on the new host is incomplete', async () => {
@@ -70,12 +70,12 @@ it('warns if the target host has no backups enabled', async () => {
     act(() => session.view.getState().openDialog({ kind: 'migrate', id: instance.id, to: undefined }));
     return screen.findByRole('dialog');
   };
-  for (const id of session.pool.getState().pool.hosts.keys()) await platform.call('machine_backups', { machine: id, action: { kind: 'end' } });
-  await platform.call('machine_backups', { machine: host, action: enableBackups });
+  for (const id of session.pool.getState().pool.hosts.keys()) await platform.call('host_backups', { machine: id, action: { kind: 'end' } });
+  await platform.call('host_backups', { machine: host, action: enableBackups });
   const dialog = await openMigrateDialog();
   expect(await within(dialog).findByText(/^The instance is backed up on its current host, but no backup job covers it on /)).toBeVisible();
   act(() => session.view.getState().openDialog(undefined));
-  await platform.call('machine_backups', { machine: host, action: { ...enableBackups, everywhere: true } });
+  await platform.call('host_backups', { machine: host, action: { ...enableBackups, everywhere: true } });
   const reopened = await openMigrateDialog();
   await act(async () => Promise.resolve());
   expect(within(reopened).queryByText(/^The instance is backed up on its current host/)).toBeNull();
@@ -102,7 +102,7 @@ it('enables replication for several instances with one confirmation', async () =
   await user.selectOptions(within(dialog).getByLabelText('Schedule'), 'Every hour');
   await user.click(within(dialog).getByRole('button', { name: 'Enable replication' }));
   expect(await screen.findByText(`Initial replication started for ${String(ids.length)} instances.`)).toBeInTheDocument();
-  const requests = platform.commands.filter(({ name }) => name === 'instance_travel');
+  const requests = platform.commands.filter(({ name }) => name === 'instance_migrate');
   expect(requests.map(({ args }) => 'instance' in args && args.instance).sort()).toEqual([...ids].sort());
   expect(requests[0]).toMatchObject({ args: { action: { kind: 'copy', every_minutes: 60 } } });
 });

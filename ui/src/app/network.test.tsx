@@ -41,7 +41,7 @@ it('closes one public port and keeps the gateway’s others', async () => {
   const { user, card, platform } = await openNetworkPage('infrastructure');
   await user.click(card.getByRole('button', { name: 'Actions for mail 203.0.113.24:25' }));
   await user.click(screen.getByRole('menuitem', { name: 'Remove port forward' }));
-  await waitFor(() => expect(platform.commands.find(({ name }) => name === 'door_ports_set')).toMatchObject({ args: { ports: [{ port: 443 }] } }));
+  await waitFor(() => expect(platform.commands.find(({ name }) => name === 'ingress_ports_set')).toMatchObject({ args: { ports: [{ port: 443 }] } }));
 });
 
 it('lists a forward that was removed but is still listening', async () => {
@@ -69,7 +69,7 @@ it('shows which host has a cluster link down, and leads to its unreachable peer'
 
 it('asks before a host leaves the cluster network, and warns if that ends automatic failover', async () => {
   const { user, platform } = await openNetworkPage('office');
-  const requests = () => platform.commands.filter(({ name }) => name === 'machine_unlink');
+  const requests = () => platform.commands.filter(({ name }) => name === 'cluster_network_leave');
   await user.click(within(rowOf('Cluster network', /^kvm-01 /)).getByRole('link'));
   await user.click(await screen.findByRole('button', { name: 'Leave cluster network…' }));
   const dialog = await screen.findByRole('dialog', { name: 'Disconnect kvm-01 from the cluster network?' });

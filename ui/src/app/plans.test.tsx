@@ -34,7 +34,7 @@ afterEach(() => session.dispose());
 
 it('enables automatic rebalancing and power saving when hosts are in the cluster network', async () => {
   const { user, platform } = setup('services');
-  const lastRequest = () => platform.commands.findLast(({ name }) => name === 'upkeep_set');
+  const lastRequest = () => platform.commands.findLast(({ name }) => name === 'automation_set');
   await chooseFromMenu(user, 'Rebalance', 'Automatic rebalancing…');
   await user.click(await screen.findByLabelText(/^Rebalance load automatically/));
   expect(lastRequest()).toMatchObject({ args: { change: { balance: true } } });
@@ -66,13 +66,13 @@ describe('a plan', () => {
     const withStranded = (plan: GeneratedPlan): GeneratedPlan => ({ ...plan, report: { ...plan.report, steps: [], stranded } });
     vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
       const response = await call(name, args);
-      return name === 'plan_make' ? (withStranded(response) as typeof response) : response;
+      return name === 'plan_generate' ? (withStranded(response) as typeof response) : response;
     });
     await previewDrain(user, 'atlas');
     await screen.findByText(isOffered ? /but there is not enough idle CPU/ : /^atlas cannot be drained/);
     const overcommit = screen.queryByRole('button', { name: 'Overcommit CPU' });
     if (overcommit) await user.click(overcommit);
-    const request = platform.commands.findLast(({ name }) => name === 'plan_make');
+    const request = platform.commands.findLast(({ name }) => name === 'plan_generate');
     expect(request?.args).toEqual({ ask: { ask: 'drain', machine: fixtureId(2), excluded: [], overcommit_cpu: isOffered } });
   });
 
@@ -80,7 +80,7 @@ describe('a plan', () => {
     const { user, platform } = setup('draining');
     await screen.findByText('1 of 3 migrations complete');
     await user.click(screen.getByRole('button', { name: 'Pause' }));
-    const request = platform.commands.find(({ name }) => name === 'plan_steer');
+    const request = platform.commands.find(({ name }) => name === 'plan_control');
     expect(request?.args).toMatchObject({ action: 'pause' });
   });
 
@@ -131,7 +131,7 @@ describe('a plan', () => {
     expect(screen.getByText(warning)).toBeVisible();
     await user.click(screen.getByRole('button', { name: 'Migrate instances back' }));
     await waitFor(() => {
-      const requests = platform.commands.filter(({ name }) => name === 'machine_drain_set' || name === 'plan_steer');
+      const requests = platform.commands.filter(({ name }) => name === 'host_drain_set' || name === 'plan_control');
       expect(requests.map(({ args }) => args)).toEqual([
         { machine: atlas.id, draining: false },
         { machine: borea.id, plan: plan.id, action: 'undo' },
@@ -246,7 +246,7 @@ describe('a plan', () => {
     await user.selectOptions(within(dialog).getByLabelText('Removed host'), 'atlas');
     await user.click(submit);
     await waitFor(() =>
-      expect(platform.commands.find(({ name }) => name === 'plan_make')).toMatchObject({
+      expect(platform.commands.find(({ name }) => name === 'plan_generate')).toMatchObject({
         args: { ask: { ask: 'what_if', edits: [{ edit: 'remove_machine', machine: fixtureId(2) }] } },
       }),
     );

@@ -35,7 +35,7 @@ async function openNetworkTab(overrides: Partial<Instance> = {}) {
   return {
     user,
     card,
-    changes: () => platform.commands.flatMap((command) => (command.name === 'instance_change' ? [command.args.change] : [])),
+    changes: () => platform.commands.flatMap((command) => (command.name === 'instance_update' ? [command.args.change] : [])),
     openAddDialog: async () => {
       await user.click(card.getByRole('button', { name: 'Add port forward…' }));
       return findDialog();
@@ -124,11 +124,11 @@ it('offers a restart when an older agent rejects a port change', async () => {
   const error = { code: 'wrong_state', message: '', details: { state: 'running', action: 'change' } } as const;
   const call = vi.spyOn(session.platform, 'call');
   call.mockImplementation((name, args) =>
-    name === 'instance_change' && !JSON.stringify(args).includes('restart') ? Promise.reject(new CommandRefused({ error, machine: null, request_id: '' })) : new Promise<never>(() => undefined),
+    name === 'instance_update' && !JSON.stringify(args).includes('restart') ? Promise.reject(new CommandRefused({ error, machine: null, request_id: '' })) : new Promise<never>(() => undefined),
   );
   await user.keyboard('{Enter}');
   await user.click(await screen.findByRole('button', { name: 'Save and restart' }));
-  expect(call.mock.calls.findLast(([name]) => name === 'instance_change')?.[1]).toMatchObject({ change: { restart: true } });
+  expect(call.mock.calls.findLast(([name]) => name === 'instance_update')?.[1]).toMatchObject({ change: { restart: true } });
   expect(await screen.findByText('web is restarting to apply the changes.')).toBeInTheDocument();
 });
 

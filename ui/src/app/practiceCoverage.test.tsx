@@ -99,7 +99,7 @@ it('no page, tab, button, menu or form uses what is not modelled', async () => {
     }
   }
   expect([...violations]).toEqual([]);
-  expect([...commands]).toEqual(expect.arrayContaining(['instance_act', 'instance_travel', 'copy_start', 'plan_make', 'service_scale', 'service_end', 'failover_end']));
+  expect([...commands]).toEqual(expect.arrayContaining(['instance_act', 'instance_migrate', 'replica_promote', 'plan_generate', 'service_scale', 'delete_service', 'ha_disable']));
 }, 180_000);
 
 it('no palette entry uses what is not modelled', async () => {
@@ -107,6 +107,6 @@ it('no palette entry uses what is not modelled', async () => {
   const entries = [listPages, listPoolActions, listInstanceActions, listHostActions].flatMap((list) => session.supported(list(session, currentI18n())));
   for (const { title, run } of new Map(entries.map((entry) => [withoutSubject(entry.title), entry])).values()) await explore(title, { page: 'settings' }, run);
   expect([...violations]).toEqual([]);
-  expect([...commands]).toEqual(expect.arrayContaining(['instance_create', 'plan_make']));
+  expect([...commands]).toEqual(expect.arrayContaining(['instance_create', 'plan_generate']));
   expect(createCommandSearch(session, currentI18n())('console')).toEqual([]);
 });

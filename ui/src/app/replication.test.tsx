@@ -121,9 +121,9 @@ it('distinguishes instances that have only backups from those with no protection
 it('treats backups on the host’s local disk as no protection in every view', async () => {
   const { platform, user } = await setup(buildPool(HOSTS, [tiny(1, 1)]));
   const call = platform.call.bind(platform);
-  const { backups } = await (platform as Platform).call('machine_backups', { machine: fixtureId(1), action: { kind: 'look' } });
+  const { backups } = await (platform as Platform).call('host_backups', { machine: fixtureId(1), action: { kind: 'look' } });
   const response = { backups: { ...backups, is_on_own_disk: true } };
-  vi.spyOn(platform, 'call').mockImplementation(async (name, args) => (name === 'machine_backups' ? (response as never) : call(name, args)));
+  vi.spyOn(platform, 'call').mockImplementation(async (name, args) => (name === 'host_backups' ? (response as never) : call(name, args)));
   act(() => session.view.getState().navigate({ page: 'backups' }));
   expect(await screen.findByText(/^Backups on a host’s local disk will not survive its failure/)).toBeVisible();
   act(() => session.view.getState().navigate({ page: 'instance', id: buildInstance(tiny(1, 1)).id }));
@@ -167,7 +167,7 @@ it('reports skipped and failed instances when bulk replication is interrupted', 
   const resolvers: (() => void)[] = [];
   const call = platform.call.bind(platform);
   vi.spyOn(platform, 'call').mockImplementation(async (name, args) => {
-    if (name === 'instance_travel') await new Promise<void>((resolve) => resolvers.push(resolve));
+    if (name === 'instance_migrate') await new Promise<void>((resolve) => resolvers.push(resolve));
     if ('instance' in args && args.instance === buildInstance(tiny(2, 2)).id) throw toCommandRefused('it is gone', 'a request');
     return call(name, args);
   });
@@ -191,7 +191,7 @@ it('sends an action to the instance’s current host if it migrated after being 
 it('clears the “no backup” warning while the backups dialog is still open', async () => {
   const { platform } = await setup(buildPool(HOSTS, [tiny(1, 1)]));
   const call = platform.call.bind(platform);
-  const backupsDisabled = vi.spyOn(platform, 'call').mockImplementation(async (name, args) => (name === 'machine_backups' ? ({ backups: { instances: [] } } as never) : call(name, args)));
+  const backupsDisabled = vi.spyOn(platform, 'call').mockImplementation(async (name, args) => (name === 'host_backups' ? ({ backups: { instances: [] } } as never) : call(name, args)));
   act(() => session.view.getState().openDialog({ kind: 'backup_settings', host: fixtureId(1) }));
   await screen.findByText('1 instance has no replica or backup', {}, { timeout: 10_000 });
   backupsDisabled.mockRestore();

@@ -34,7 +34,7 @@ async function testRestore(name: string) {
 }
 
 const schedulesSent = ({ commands }: ScriptedPlatform) =>
-  commands.flatMap((command) => (command.name === 'machine_backups' && command.args.action.kind === 'schedule_restore_tests' ? [command.args.action.schedule] : []));
+  commands.flatMap((command) => (command.name === 'host_backups' && command.args.action.kind === 'schedule_restore_tests' ? [command.args.action.schedule] : []));
 
 beforeEach(() => initI18n('en'));
 afterEach(() => session.dispose());

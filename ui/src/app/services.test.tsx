@@ -79,7 +79,7 @@ it('enables and disables scheduled scaling', async () => {
   const { user, platform, select, choose } = await setup();
   expect(await select('queue')).toHaveTextContent('Monday to Friday from 08:00 to 18:00: at least 4 members');
   const openDialog = () => choose('Scheduled scaling…');
-  const lastRequest = () => platform.commands.findLast(({ name }) => name === 'service_hours_set');
+  const lastRequest = () => platform.commands.findLast(({ name }) => name === 'service_schedule_set');
   await openDialog();
   const from = await screen.findByLabelText('From');
   await user.clear(from);
@@ -99,7 +99,7 @@ it('shows the cost on rented hosts, and changes or clears the prices', async () 
   const { user, platform, shop, choose } = await setup();
   expect(shop.getByText('Monthly cost on rented hosts: 4.50 of a 20.00 budget')).toBeVisible();
   const openDialog = () => choose('Cloud bursting…');
-  const lastRequest = () => platform.commands.findLast(({ name }) => name === 'service_rent_set');
+  const lastRequest = () => platform.commands.findLast(({ name }) => name === 'service_budget_set');
   await openDialog();
   const budget = await screen.findByLabelText('Monthly budget for all members');
   await user.clear(budget);
@@ -219,9 +219,9 @@ it('asks before deleting a service, and warns that a deleted member is replaced'
   const { user, platform, choose } = await setup();
   await choose('Delete service…');
   const dialog = await screen.findByRole('dialog', { name: 'Delete the service shop?' });
-  expect(platform.commands.some(({ name }) => name === 'service_end')).toBe(false);
+  expect(platform.commands.some(({ name }) => name === 'delete_service')).toBe(false);
   await user.click(within(dialog).getByRole('button', { name: 'Delete service' }));
-  await waitFor(() => expect(platform.commands.some(({ name }) => name === 'service_end')).toBe(true));
+  await waitFor(() => expect(platform.commands.some(({ name }) => name === 'delete_service')).toBe(true));
 
   const [member] = [...session.pool.getState().pool.instances.values()].flat();
   if (!member) throw new Error('the scene has no instance');
@@ -240,7 +240,7 @@ it('sets a virtual IP for the pool’s services', async () => {
   expect(address).toBeInvalid();
   await user.clear(address);
   await user.type(address, '192.168.1.200{Enter}');
-  await waitFor(() => expect(platform.commands.find(({ name }) => name === 'upkeep_set')).toMatchObject({ args: { change: { address: '192.168.1.200' } } }));
+  await waitFor(() => expect(platform.commands.find(({ name }) => name === 'automation_set')).toMatchObject({ args: { change: { address: '192.168.1.200' } } }));
 });
 
 it('switches between autoscaling and a fixed member count with scale to zero', async () => {
@@ -289,7 +289,7 @@ it('shows a placeholder for a new service unless a host already reports it', asy
 it('shows a busy state until the hosts have applied the virtual IP', async () => {
   const { user, platform } = await setup();
   const call = platform.call.bind(platform);
-  vi.spyOn(platform, 'call').mockImplementation((name, args) => (name === 'upkeep_set' ? new Promise<never>(() => undefined) : call(name, args)));
+  vi.spyOn(platform, 'call').mockImplementation((name, args) => (name === 'automation_set' ? new Promise<never>(() => undefined) : call(name, args)));
   await user.click(screen.getByRole('link', { name: 'Network' }));
   await user.click(await screen.findByRole('button', { name: 'Set virtual IP…' }));
   const dialog = within(await screen.findByRole('dialog'));

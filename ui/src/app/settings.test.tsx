@@ -77,7 +77,7 @@ it('announces a newer version only after an update source is set, and installs n
   session = appSession;
   await user.click(await screen.findByRole('link', { name: 'Settings' }));
   const about = await screen.findByRole('region', { name: 'About and updates' });
-  expect(platform.commands.some(({ name }) => name === 'versions_look')).toBe(false);
+  expect(platform.commands.some(({ name }) => name === 'release_check')).toBe(false);
 
   const source = within(about).getByLabelText('Update source');
   await user.type(source, 'git@example.org:millpond.git');

@@ -70,7 +70,7 @@ describe('during a simulation', () => {
     const summary = screen.getByRole('region', { name: /before and after the simulated/ });
     expect(summary).toHaveTextContent('1 simulated migration');
     expect(summary).toHaveTextContent('CPU2–71%8–50%');
-    expect(platform.commands.some(({ name }) => name === 'instance_travel')).toBe(false);
+    expect(platform.commands.some(({ name }) => name === 'instance_migrate')).toBe(false);
     expect(screen.queryByRole('dialog')).toBeNull();
   });
 
@@ -163,9 +163,9 @@ describe('simulated migrations', () => {
     await drag('mail', ATLAS);
     await user.click(screen.getByRole('button', { name: 'Execute plan' }));
     expect(await screen.findByText('Migrating 2 instances.')).toBeVisible();
-    const requests = platform.commands.filter(({ name }) => name === 'moves_apply');
+    const requests = platform.commands.filter(({ name }) => name === 'migrations_apply');
     const steps = [[{ instance: instanceNamed('shop').id, to: CASTOR }], [{ instance: instanceNamed('mail').id, to: ATLAS }]];
-    expect(requests).toEqual([{ name: 'moves_apply', args: { steps } }]);
+    expect(requests).toEqual([{ name: 'migrations_apply', args: { steps } }]);
     expect(session.simulation.store.getState()).toMatchObject({ on: false, moves: [] });
   });
 
@@ -179,7 +179,7 @@ describe('simulated migrations', () => {
 
   it('are kept, with an error, if the hosts refuse them', async () => {
     const refuse = ({ name }: { name: string }) =>
-      name === 'moves_apply' ? ({ code: 'link_failed', message: 'failed to join', details: {} } as const) : undefined;
+      name === 'migrations_apply' ? ({ code: 'link_failed', message: 'failed to join', details: {} } as const) : undefined;
     const { user } = setup('rack', { refuse });
     await startSimulation(user);
     await drag('shop', CASTOR);

@@ -25,7 +25,7 @@ async function setup(scene: 'snapshots' | 'snapshot-schedule', script: Partial<S
     await user.click(within(card).getByRole('button', { name: button }));
     return within(await screen.findByRole('dialog', { name: 'Schedule snapshots of web' }));
   };
-  const policies = () => platform.commands.flatMap((command) => (command.name === 'snapshot_schedule_set' ? [command.args.policy] : []));
+  const policies = () => platform.commands.flatMap((command) => (command.name === 'set_snapshot_schedule' ? [command.args.request] : command.name === 'disable_snapshot_schedule' ? [null] : []));
   return { user, card, openForm, policies };
 }
 
@@ -76,7 +76,7 @@ it('warns before a lower retention deletes snapshots, and drops the days of a lo
 
 it('keeps the form open if the agent is too old', async () => {
   const error = { code: 'no_such_endpoint', message: 'no such endpoint', details: {} } as const;
-  const { user, openForm } = await setup('snapshots', { refuse: ({ name }) => (name === 'snapshot_schedule_set' ? error : undefined) });
+  const { user, openForm } = await setup('snapshots', { refuse: ({ name }) => (name === 'set_snapshot_schedule' ? error : undefined) });
   const form = await openForm('Schedule snapshots…');
   await user.click(form.getByText('Save schedule'));
   expect(await screen.findAllByText(/too old for this operation/)).not.toHaveLength(0);

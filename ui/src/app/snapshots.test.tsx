@@ -206,7 +206,7 @@ describe('saving as an image', () => {
     await user.click(within(dialog).getByRole('button', { name: 'Save' }));
     const first = basePool().instances[0]?.instance;
     const order = { instance: first?.id, title: 'web-image', snapshot: first?.snapshots?.[0]?.id };
-    expect(argsOf('instance_snapshot', 'image_download')).toMatchObject([{ image: 'web-image', order }]);
+    expect(argsOf('instance_snapshot', 'download_image')).toMatchObject([{ image: 'web-image', request: order }]);
   });
 
   it('takes and keeps a snapshot of a running instance first', async () => {
@@ -216,9 +216,9 @@ describe('saving as an image', () => {
     expect(dialog).toHaveTextContent('The instance keeps running: a snapshot is taken and kept until you delete it.');
     await user.click(within(dialog).getByRole('button', { name: 'Save' }));
     expect(await screen.findByRole('heading', { name: 'Images', level: 1 })).toBeVisible();
-    expect(argsOf('instance_snapshot', 'image_download')).toMatchObject([
+    expect(argsOf('instance_snapshot', 'download_image')).toMatchObject([
       { action: { kind: 'take', name: 'For image web-image' } },
-      { order: { snapshot: latestSnapshot()?.id } },
+      { request: { snapshot: latestSnapshot()?.id } },
     ]);
   });
 
@@ -227,6 +227,6 @@ describe('saving as an image', () => {
     await choose('Save as image…');
     await user.click(within(await screen.findByRole('dialog')).getByRole('button', { name: 'Save' }));
     expect(await screen.findByRole('alert')).toHaveTextContent('See the instance’s snapshot list for the cause.');
-    expect(argsOf('image_download')).toEqual([]);
+    expect(argsOf('download_image')).toEqual([]);
   });
 });

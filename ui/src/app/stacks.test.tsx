@@ -93,7 +93,7 @@ describe('dragging a stack', () => {
     expect(await findRole('postgresql', 'db')).toHaveTextContent('waiting for etcd');
     await user.click(screen.getByRole('button', { name: 'Undo' }));
     await waitFor(() => expect(screen.queryByRole('region', { name: 'postgresql' })).toBeNull());
-    expect(argsOf('stack_end')).toEqual([{ machine: ATLAS, stack: 'postgresql' }]);
+    expect(argsOf('delete_stack')).toEqual([{ host: ATLAS, name: 'postgresql' }]);
   });
 
   it('sends the request to the target host and gives a second stack a new name', async () => {
@@ -245,7 +245,7 @@ describe('a stack on the Services page', () => {
     expect(dialog).toHaveTextContent(/1 stateful member is deleted\. For 7 days .* 3 other members cannot be restored\./);
     await user.click(within(dialog).getByRole('button', { name: 'Delete stack' }));
     expect(await screen.findByText('Deleting the stack spark and its members.')).toBeVisible();
-    expect(argsOf('stack_end')).toEqual([{ machine: ATLAS, stack: 'spark' }]);
+    expect(argsOf('delete_stack')).toEqual([{ host: ATLAS, name: 'spark' }]);
   });
 
   it('warns while it has no primary', async () => {

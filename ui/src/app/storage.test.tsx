@@ -97,13 +97,13 @@ describe('additional storage', () => {
     await user.click(screen.getByRole('button', { name: 'Add storage' }));
     const dialog = await screen.findByRole('dialog');
     await user.type(within(dialog).getByLabelText('Folder'), 'mnt{Enter}');
-    expect(argsOf('machine_storage')).toEqual([]);
+    expect(argsOf('host_storage')).toEqual([]);
     await user.clear(within(dialog).getByLabelText('Folder'));
     await user.type(within(dialog).getByLabelText('Folder'), '/mnt/usb{Enter}');
     expect(await findLocationRow('disk on this computer')).toBeVisible();
     await user.click(screen.getByRole('button', { name: 'Actions for bulk on this computer' }));
     await user.click(screen.getByRole('menuitem', { name: 'Remove from this computer' }));
-    expect(argsOf('machine_storage')).toMatchObject([
+    expect(argsOf('host_storage')).toMatchObject([
       { action: { kind: 'add', path: '/mnt/usb' } },
       { action: { kind: 'remove', name: 'bulk' } },
     ]);
@@ -117,7 +117,7 @@ describe('additional storage', () => {
     await user.type(within(dialog).getByLabelText('Folder'), '/mnt/share{Enter}');
     await findLocationRow(/^disk on /);
     expect(otherHostCount).toBeGreaterThan(0);
-    await waitFor(() => expect(argsOf('machine_storage')).toHaveLength(1 + otherHostCount));
+    await waitFor(() => expect(argsOf('host_storage')).toHaveLength(1 + otherHostCount));
     expect(await screen.findByText(/^Storage .* is now available for new disks on boreas, /)).toBeVisible();
   });
 
@@ -186,19 +186,19 @@ describe('network storage', () => {
     await user.click(screen.getByRole('menuitem', { name: 'Replace key of client.millpond…' }));
     await user.type(await screen.findByLabelText('New key'), 'AQ=={Enter}');
     expect(await screen.findByText(/^The key of vms was replaced on /)).toBeVisible();
-    expect(argsOf('machine_storage')).toMatchObject(Array(4).fill({ action: { kind: 'replace_ceph_key', name: 'vms', request: { key: 'AQ==' } } }));
+    expect(argsOf('host_storage')).toMatchObject(Array(4).fill({ action: { kind: 'replace_ceph_key', name: 'vms', request: { key: 'AQ==' } } }));
   });
 
   it('attaches Ceph on all hosts, and keeps the form open for a host that fails', async () => {
     let attempts = 0;
     const unreachable = { code: 'ceph_failed', message: 'no', details: { why: 'unreachable', pool: 'fast' } } as const;
-    const { user, argsOf } = setup({ refuse: ({ name }) => (name === 'machine_storage' && ++attempts === 2 ? unreachable : undefined) }, 'office');
+    const { user, argsOf } = setup({ refuse: ({ name }) => (name === 'host_storage' && ++attempts === 2 ? unreachable : undefined) }, 'office');
     const { dialog, fill, submit } = await openAddDialog(user, 'Ceph RBD');
     await fill('RBD pool', 'fast');
     await fill('ceph.conf and keyring', 'mon_host = a');
     await submit();
     expect(await dialog.findByRole('alert')).toHaveTextContent(/^Failed on kvm-\d+: The Ceph monitors cannot be reached.*3300/);
-    expect(argsOf('machine_storage')).toMatchObject(Array(4).fill({ action: { kind: 'attach_ceph', request: { pool: 'fast', config: 'mon_host = a' } } }));
+    expect(argsOf('host_storage')).toMatchObject(Array(4).fill({ action: { kind: 'attach_ceph', request: { pool: 'fast', config: 'mon_host = a' } } }));
     await submit();
     await waitFor(() => expect(screen.queryByRole('dialog')).toBeNull());
     expect(await findLocationRow(/^fast on /)).toHaveTextContent('4 hosts');
@@ -206,7 +206,7 @@ describe('network storage', () => {
 
   it('tries a wrong SMB password on one host only, and does not send it for NFS', async () => {
     const rejected = { code: 'mount_failed', message: 'no', details: { why: 'login_rejected', source: '//nas/vms' } } as const;
-    const { user, argsOf } = setup({ refuse: ({ name }) => (name === 'machine_storage' ? rejected : undefined) }, 'infrastructure');
+    const { user, argsOf } = setup({ refuse: ({ name }) => (name === 'host_storage' ? rejected : undefined) }, 'infrastructure');
     const { dialog, fill, submit } = await openAddDialog(user, 'SMB');
     await fill('File server', 'nas');
     await fill('Share', 'vms');
@@ -217,7 +217,7 @@ describe('network storage', () => {
     await user.selectOptions(dialog.getByLabelText('Type'), 'NFS');
     await submit();
     const mount = (request: object) => ({ machine: expect.any(String) as string, action: { kind: 'mount_share', request: { server: 'nas', share: 'vms', ...request } } });
-    expect(argsOf('machine_storage')).toEqual([mount({ protocol: 'smb', user: 'ada', password: ' secret' }), mount({ protocol: 'nfs' })]);
+    expect(argsOf('host_storage')).toEqual([mount({ protocol: 'smb', user: 'ada', password: ' secret' }), mount({ protocol: 'nfs' })]);
   });
 });
 

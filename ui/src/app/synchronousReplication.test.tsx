@@ -40,7 +40,7 @@ async function setup(pool = scene('synchronous')) {
   await waitFor(() => expect(session.pool.getState().read).toBe(true));
   const idOf = (name: string) => pool.instances.find(({ instance }) => instance.spec.name === name)?.instance.id ?? '';
   const call = vi.spyOn(app.platform, 'call');
-  const requests = () => call.mock.calls.filter(([command]) => command === 'instance_travel').map(([, args]) => args);
+  const requests = () => call.mock.calls.filter(([command]) => command === 'instance_migrate').map(([, args]) => args);
   return { ...app, idOf, requests };
 }
 

@@ -108,7 +108,7 @@ describe('the Tasks page', () => {
     await waitFor(() => expect(within(screen.getByRole('table', { name: 'Audit log of kvm-03' })).getAllByRole('rowheader')).toHaveLength(8));
     await user.selectOptions(screen.getByRole('combobox', { name: 'Host' }), 'kvm-01');
     await screen.findByRole('table', { name: 'Audit log of kvm-01' });
-    expect(argsOf('machine_audit')).toEqual([{ machine: KVM_03, before: null }, { machine: KVM_03, before: '4096' }, { machine: KVM_01, before: null }]);
+    expect(argsOf('host_audit')).toEqual([{ machine: KVM_03, before: null }, { machine: KVM_03, before: '4096' }, { machine: KVM_01, before: null }]);
   });
 });
 

@@ -48,7 +48,7 @@ describe('a file upload', () => {
   it('starts when a file is dropped on the instance, and shows its progress', async () => {
     const { findBlock, drop, argsOf, reportProgress } = setup();
     drop(await findBlock('web'));
-    expect(argsOf('file_send')).toEqual([{ instance: instanceId('web'), path: FILE_PATH }]);
+    expect(argsOf('file_upload')).toEqual([{ instance: instanceId('web'), path: FILE_PATH }]);
     expect(await screen.findByText('Uploading index.html to web: 0%')).toBeVisible();
     reportProgress({ percent: 40 });
     expect(screen.getByText('Uploading index.html to web: 40%')).toBeVisible();
@@ -72,7 +72,7 @@ describe('a file upload', () => {
     const toast = (await screen.findByText(/^Uploading index.html to web/)).parentElement;
     if (!toast) throw new Error('the progress text has no parent element');
     await user.click(within(toast).getByRole('button', { name: 'Cancel' }));
-    expect(argsOf('file_send_cancel')).toEqual([{ id: 'sending-1' }]);
+    expect(argsOf('file_upload_cancel')).toEqual([{ id: 'sending-1' }]);
     reportProgress({ end: { kind: 'cancelled' } });
     expect(screen.queryByText(/index.html/)).toBeNull();
   });
@@ -82,7 +82,7 @@ describe('a file upload', () => {
     drop(await findBlock('web-copy'));
     expect(await screen.findByText('Cannot upload to web-copy')).toBeVisible();
     expect(screen.getByText(/^Uploads use SSH\./)).toBeVisible();
-    expect(argsOf('file_send')).toEqual([]);
+    expect(argsOf('file_upload')).toEqual([]);
   });
 
   it('can also be started from the instance page, by dropping a file or entering its path', async () => {
@@ -90,11 +90,11 @@ describe('a file upload', () => {
     await user.click(await findBlock('web'));
     const button = await screen.findByRole('button', { name: 'Upload file…' });
     drop(button);
-    await waitFor(() => expect(argsOf('file_send')).toHaveLength(1));
+    await waitFor(() => expect(argsOf('file_upload')).toHaveLength(1));
     await user.click(button);
     const dialog = await screen.findByRole('dialog', { name: 'Upload a file to web' });
     await user.type(within(dialog).getByLabelText('File on this computer'), '/srv/My page.html{Enter}');
-    expect(argsOf('file_send').at(-1)).toEqual({ instance: instanceId('web'), path: '/srv/My page.html' });
+    expect(argsOf('file_upload').at(-1)).toEqual({ instance: instanceId('web'), path: '/srv/My page.html' });
   });
 
   it('does not start while a dialog is open', async () => {
@@ -104,6 +104,6 @@ describe('a file upload', () => {
     const form = await screen.findByRole('dialog', { name: 'New instance' });
     drop(web);
     expect(form).toBeVisible();
-    expect(argsOf('file_send')).toEqual([]);
+    expect(argsOf('file_upload')).toEqual([]);
   });
 });

@@ -16,7 +16,7 @@ export function useImeGuard(): void {
   useEffect(() => {
     const onKeyDown = (event: KeyboardEvent) => {
       // In WebKit, only `keyCode` identifies the Enter that commits a composition.
-      // eslint-disable-next-line @typescript-eslint/no-deprecated
+      // oxlint-disable-next-line typescript/no-deprecated
       if (!event.isComposing && event.keyCode !== IME_KEY_CODE) return;
       if (event.target instanceof Element && event.target.closest(GUEST_INPUT_SELECTOR)) return;
       event.stopImmediatePropagation();

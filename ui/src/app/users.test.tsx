@@ -164,7 +164,7 @@ it('shows an instance’s owner and gives it to another user', async () => {
   await press('Change owner…');
   await user.selectOptions(await screen.findByRole('combobox', { name: 'Owner' }), 'Alan Turing · Linux 101');
   await press('Change owner');
-  expect(sent('instance_change')).toMatchObject([{ change: { group: saved[1]?.user.group } }]);
+  expect(sent('instance_update')).toMatchObject([{ change: { group: saved[1]?.user.group } }]);
 });
 
 it('connects at most 36 visible tiles, never types, and disconnects those that leave the screen', async () => {

@@ -108,14 +108,14 @@ export function DataTable<Row>({ label, rows: unsorted, rowId, columns, empty, i
   const minWidths = { '--min-width': minWidthOf(columns), '--narrow-min-width': minWidthOf(columns.filter(({ optional }) => !optional)) } as CSSProperties;
   return (
     <div ref={scrollerRef} className={styles.scroller}>
-      {/* eslint-disable-next-line jsx-a11y/no-noninteractive-element-interactions */}
+      {/* oxlint-disable-next-line jsx-a11y/no-noninteractive-element-interactions */}
       <table
         className={styles.table}
         style={minWidths}
         aria-label={label}
         aria-rowcount={rows.length + 1}
         // Keyboard users need a focus stop to scroll the table, even if it contains no control.
-        // eslint-disable-next-line jsx-a11y/no-noninteractive-tabindex
+        // oxlint-disable-next-line jsx-a11y/no-noninteractive-tabindex
         tabIndex={0}
         {...(selection && { role: 'grid', 'aria-multiselectable': true, 'aria-activedescendant': activeId && `${idPrefix}-${activeId}` })}
         data-openable={onOpen !== undefined}

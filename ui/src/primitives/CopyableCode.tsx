@@ -21,7 +21,7 @@ export function CopyableCode({ label, text, copyLabels: [copyLabel, copiedLabel]
     if (!code.current || !selection) return;
     selection.selectAllChildren(code.current);
     // The Clipboard API requires a permission and is not available in every webview.
-    // eslint-disable-next-line @typescript-eslint/no-deprecated
+    // oxlint-disable-next-line typescript/no-deprecated
     setCopied(document.execCommand('copy'));
   };
   return (

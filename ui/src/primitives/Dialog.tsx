@@ -57,7 +57,7 @@ export function Dialog({ title, subtitle, closeLabel, onClose, children, danger 
 
   return (
     // Escape is the keyboard equivalent of a backdrop click.
-    // eslint-disable-next-line jsx-a11y/no-noninteractive-element-interactions
+    // oxlint-disable-next-line jsx-a11y/no-noninteractive-element-interactions
     <dialog
       ref={dialog}
       className={styles.dialog}

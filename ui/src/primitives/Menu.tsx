@@ -60,7 +60,7 @@ export function Menu({ label, items, position, header, onSelect, onClose }: Menu
       if (previousFocus instanceof HTMLElement && !document.querySelector('dialog[open]')) previousFocus.focus();
     };
     // The menu is mounted each time it opens, so this effect only needs to run once.
-    // eslint-disable-next-line react-hooks/exhaustive-deps
+    // oxlint-disable-next-line react-hooks/exhaustive-deps
   }, []);
 
   const onKeyDown = (event: KeyboardEvent) => {

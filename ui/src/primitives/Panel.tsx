@@ -100,7 +100,7 @@ export function Notice({ tone, children }: { tone: 'warn' | 'no'; children: Reac
 export function Log({ label, text }: { label: string; text: string }) {
   return (
     // A scrollable region must be focusable for keyboard users.
-    // eslint-disable-next-line jsx-a11y/no-noninteractive-tabindex
+    // oxlint-disable-next-line jsx-a11y/no-noninteractive-tabindex
     <pre className={styles.log} tabIndex={0} role="region" aria-label={label}>
       {text}
     </pre>

@@ -10,7 +10,7 @@ export function PrintSheet({ label, onDone, children }: { label: string; onDone:
     window.print();
     return () => window.removeEventListener('afterprint', onDone);
     // Print once, with the content as of mounting.
-    // eslint-disable-next-line react-hooks/exhaustive-deps
+    // oxlint-disable-next-line react-hooks/exhaustive-deps
   }, []);
   return createPortal(
     <section className={styles.sheet} aria-label={label}>

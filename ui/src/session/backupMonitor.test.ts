@@ -20,7 +20,7 @@ afterEach(() => {
   vi.useRealTimers();
 });
 
-const pollCount = () => platform.commands.filter(({ name }) => name === 'machine_backups').length;
+const pollCount = () => platform.commands.filter(({ name }) => name === 'host_backups').length;
 
 it('shares one poll among its watchers, at the shortest interval, and stops with the last of them', async () => {
   const stops = [session.backups.watch(60_000), session.backups.watch(INTERVAL_MS)];

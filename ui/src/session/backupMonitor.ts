@@ -30,7 +30,7 @@ export function createBackupMonitor(platform: Pick<Platform, 'call'>, pool: Pool
 
   const fetchReport = async (hostId: string): Promise<BackupReport> => {
     try {
-      const { backups } = await platform.call('machine_backups', { machine: hostId, action: { kind: 'look' } });
+      const { backups } = await platform.call('host_backups', { machine: hostId, action: { kind: 'look' } });
       return { status: backups, error: undefined };
     } catch (thrown) {
       return { status: undefined, error: thrown instanceof CommandRefused ? thrown.error : { code: 'internal', message: String(thrown), details: {} } };

@@ -13,7 +13,7 @@ import type { ToastStore } from './toasts';
  */
 export async function wouldLoseBackups(platform: Pick<Platform, 'call'>, instance: { id: string; group: string | undefined }, from: string, to: string, toAgentId: string | undefined): Promise<boolean> {
   const fetchStatus = async (host: string): Promise<BackupStatus | undefined> => {
-    const result = await platform.call('machine_backups', { machine: host, action: { kind: 'look' } }).catch(() => undefined);
+    const result = await platform.call('host_backups', { machine: host, action: { kind: 'look' } }).catch(() => undefined);
     return result?.backups;
   };
   const [source, destination] = await Promise.all([fetchStatus(from), fetchStatus(to)]);
@@ -60,7 +60,7 @@ export function createRestoreTracker(platform: Pick<Platform, 'call'>, toasts: T
   const schedulePoll = (restore: Restore, failedPolls: number) => void setTimeout(() => void poll(restore, failedPolls), POLL_INTERVAL_MS);
   const poll = async (restore: Restore, failedPolls: number) => {
     if (!isActive || failedPolls === FAILED_POLLS_MAX) return;
-    const result = await platform.call('machine_backups', { machine: restore.host, action: { kind: 'look' } }).catch(() => undefined);
+    const result = await platform.call('host_backups', { machine: restore.host, action: { kind: 'look' } }).catch(() => undefined);
     if (!result?.backups) schedulePoll(restore, failedPolls + 1);
     else if (result.backups.work?.is_restore) schedulePoll(restore, 0);
     else toasts.getState().show({ kind: 'said', message: describeRestoreOutcome(restore, result.backups) }, { durationMs: TOAST_DURATION_MS });

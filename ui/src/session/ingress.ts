@@ -7,7 +7,7 @@ export async function removeIngressForward({ platform, pool, toasts }: Session, 
   const gateway = listGateways(pool.getState().pool).find(({ machine }) => machine === gatewayId);
   if (!gateway) return;
   try {
-    await platform.call('door_ports_set', { door: gatewayId, ports: gateway.ports.filter(({ port }) => port !== publicPort) });
+    await platform.call('ingress_ports_set', { door: gatewayId, ports: gateway.ports.filter(({ port }) => port !== publicPort) });
   } catch (thrown) {
     showCommandError(toasts, thrown);
   }

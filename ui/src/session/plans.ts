@@ -71,7 +71,7 @@ export function createPlanController({ platform, pool, view }: Dependencies): Pl
       store.setState(isSameRequest ? { isLoading: true, error: undefined } : { ...NO_PLAN, request, isLoading: true });
       view.getState().navigate({ page: 'pool', panel: 'plan' });
       try {
-        const plan = await platform.call('plan_make', { ask: request });
+        const plan = await platform.call('plan_generate', { ask: request });
         if (store.getState().request === request) store.setState({ plan, isLoading: false, stale: undefined });
       } catch (thrown) {
         if (!(thrown instanceof CommandRefused)) throw thrown;

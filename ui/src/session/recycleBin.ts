@@ -27,7 +27,7 @@ export async function restoreFromRecycleBin(session: Pick<Session, 'platform' | 
     const { id, spec } = instance;
     try {
       const restore = (name?: string) =>
-        platform.call('deleted_restore', { machine: host, instance: id, ...(name === undefined ? {} : { new_name: name }) });
+        platform.call('recycle_bin_restore', { machine: host, instance: id, ...(name === undefined ? {} : { new_name: name }) });
       const fallbackName = `${spec.name.slice(0, INSTANCE_NAME_LENGTH_MAX - 5)}-back`;
       const restored = await restore(usedNames.has(spec.name) ? fallbackName : undefined).catch((thrown: unknown) => {
         if (!(thrown instanceof CommandRefused) || thrown.error.code !== 'name_taken') throw thrown;

@@ -209,7 +209,7 @@ describe('session', () => {
     const host = fixtureId(2);
     await platform.call('instance_act', { machine: host, instance: instance.id, action: 'delete' });
     expect(await restoreFromRecycleBin(session, [{ host, instance }])).toBe(true);
-    expect(commandsNamed('deleted_restore')).toHaveLength(1);
+    expect(commandsNamed('recycle_bin_restore')).toHaveLength(1);
     expect(commandsNamed('instance_act').at(-1)).toMatchObject({ args: { action: 'start' } });
     expect(session.toasts.getState().toasts.at(-1)?.body).toMatchObject({ message: { key: 'recycle_bin.restored' } });
     expect(await restoreFromRecycleBin(session, [{ host, instance }])).toBe(false);

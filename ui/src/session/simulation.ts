@@ -148,7 +148,7 @@ export function createSimulationController({ platform, pool, view, settings, toa
       store.setState({ isSubmitting: true });
       try {
         const steps = schedule.steps.map((step) => step.map(({ instance, to }) => ({ instance, to })));
-        await platform.call('moves_apply', { steps });
+        await platform.call('migrations_apply', { steps });
       } catch (thrown) {
         showCommandError(toasts, thrown);
         return;

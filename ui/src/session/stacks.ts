@@ -62,7 +62,7 @@ export function createStackController({ platform, pool, drag, toasts, view, simu
 
   const undoStart = async (host: string, name: string) => {
     try {
-      await platform.call('stack_end', { machine: host, stack: name });
+      await platform.call('delete_stack', { host, name });
       show({ kind: 'said', message: { key: 'stacks.deleted', values: { name } } });
     } catch (thrown) {
       showCommandError(toasts, thrown);

@@ -36,7 +36,7 @@ export function createUpdateChecker(platform: Pick<Platform, 'call'>, settings: 
     lastCheckedAt = Date.now();
     store.setState({ isChecking: true, error: undefined });
     try {
-      store.setState({ ...INITIAL_STATE, release: await platform.call('versions_look', { source }) });
+      store.setState({ ...INITIAL_STATE, release: await platform.call('release_check', { source }) });
     } catch (thrown) {
       if (!(thrown instanceof CommandRefused)) throw thrown;
       store.setState({ ...INITIAL_STATE, error: thrown.error });

@@ -27,7 +27,7 @@ interface Dependencies {
 /** Creates a controller that tracks running uploads and shows each result in a toast. */
 export function createUploadController({ platform, pool, toasts }: Dependencies): UploadController {
   const store = create<{ readonly files: readonly FileUpload[] }>(() => ({ files: [] }));
-  // The events of a small file, including the final one, may arrive before the `file_send` response. The response is
+  // The events of a small file, including the final one, may arrive before the `file_upload` response. The response is
   // then stale, so the IDs of reported uploads are remembered while any request is pending.
   const reportedIds = new Set<string>();
   let pendingRequests = 0;
@@ -58,7 +58,7 @@ export function createUploadController({ platform, pool, toasts }: Dependencies)
       }
       pendingRequests += 1;
       try {
-        const upload = await platform.call('file_send', { instance, path });
+        const upload = await platform.call('file_upload', { instance, path });
         if (!reportedIds.has(upload.id)) handleStatus(upload);
       } catch (thrown) {
         showCommandError(toasts, thrown);
@@ -69,7 +69,7 @@ export function createUploadController({ platform, pool, toasts }: Dependencies)
     },
     cancel: async (id) => {
       try {
-        await platform.call('file_send_cancel', { id });
+        await platform.call('file_upload_cancel', { id });
       } catch (thrown) {
         showCommandError(toasts, thrown);
       }

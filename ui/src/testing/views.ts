@@ -31,7 +31,7 @@ export interface View {
   readonly open?: (stage: Stage) => Promise<unknown> | undefined;
 }
 
-/** Canned `machine_add` outcomes, one for each prompt. */
+/** Canned `host_add` outcomes, one for each prompt. */
 export const HOST_KEY_PROMPT: AddHostOutcome = {
   outcome: 'confirm_host_key',
   question: {
@@ -304,7 +304,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
     scene: 'backed_up',
     open: async ({ session }) => {
       const host = session.pool.getState().pool.order[0] ?? '';
-      const point = (await session.platform.call('machine_backups', { machine: host, action: { kind: 'list_restore_points' } })).restore_points?.points[0];
+      const point = (await session.platform.call('host_backups', { machine: host, action: { kind: 'list_restore_points' } })).restore_points?.points[0];
       if (!point) throw new Error('the scene has no restore point');
       await showDialog(session, { kind: 'delete_restore_point', host, point });
     },
@@ -324,8 +324,8 @@ export const VIEWS: Readonly<Record<string, View>> = {
       const machine = session.pool.getState().pool.order[0] ?? '';
       const spec = { name: 'Storage box', sftp: { host: 'backup.example.com', port: 22, user: 'millpond', path: '/srv/backups' } };
       const copy = { target: { folder: 'target:box' }, retention: { daily: 7, weekly: 8, monthly: 12 }, upload_mbit_per_s: 50 };
-      await session.platform.call('machine_backups', { machine, action: { kind: 'save_target', id: 'box', target: { spec } } });
-      await session.platform.call('machine_backups', { machine, action: { kind: 'set_offsite_copy', job: 'nightly', copy } });
+      await session.platform.call('host_backups', { machine, action: { kind: 'save_target', id: 'box', target: { spec } } });
+      await session.platform.call('host_backups', { machine, action: { kind: 'set_offsite_copy', job: 'nightly', copy } });
       await showBackupJob(session);
       await session.backups.refresh([machine]);
       const [first] = listPoolJobs(session.backups.store.getState().reports);
@@ -344,7 +344,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
     scene: 'backed_up',
     open: async ({ session }) => {
       const id = findInstanceId(session, 'mail');
-      await session.platform.call('machine_backups', { machine: session.pool.getState().pool.order[0] ?? '', action: { kind: 'test_restore', instance: id } });
+      await session.platform.call('host_backups', { machine: session.pool.getState().pool.order[0] ?? '', action: { kind: 'test_restore', instance: id } });
       await showPageWith(session, { page: 'instance', id, tab: 'backups' }, 'main details pre');
     },
   },
@@ -352,7 +352,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
     scene: 'office',
     open: async ({ session }) => {
       await showBackupJob(session);
-      const { backups } = await session.platform.call('machine_backups', { machine: session.pool.getState().pool.order[0] ?? '', action: { kind: 'look' } });
+      const { backups } = await session.platform.call('host_backups', { machine: session.pool.getState().pool.order[0] ?? '', action: { kind: 'look' } });
       const job = backups?.jobs?.[0]?.job;
       if (!job) throw new Error('the scene has no backup job');
       await showDialog(session, { kind: 'restore_test_schedule', job });
@@ -362,7 +362,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
   'damaged backup repository': {
     scene: 'storages',
     open: async ({ session }) => {
-      await session.platform.call('machine_backups', { machine: session.pool.getState().pool.order[0] ?? '', action: { kind: 'check' } });
+      await session.platform.call('host_backups', { machine: session.pool.getState().pool.order[0] ?? '', action: { kind: 'check' } });
       await showPageWith(session, { page: 'backups' }, 'main li [data-tone="no"]');
     },
   },
@@ -655,7 +655,7 @@ export const VIEWS: Readonly<Record<string, View>> = {
     scene: 'ha_enabled',
     open: async ({ session, platform }) => {
       const [successor, old] = session.pool.getState().pool.hosts.values();
-      await platform.call('host_replacement_start', { machine: successor?.id ?? '', request: { host: old?.host?.id ?? '', force: true } });
+      await platform.call('replace_host', { host: successor?.id ?? '', request: { host: old?.host?.id ?? '', force: true } });
       await showPageWith(session, { page: 'ha' }, 'main li [role="meter"]');
     },
   },
@@ -704,7 +704,7 @@ async function addSecondPool({ session, pools }: Stage): Promise<void> {
 async function showHostUpdate({ session, platform }: Stage): Promise<void> {
   const { order, hosts } = session.pool.getState().pool;
   const options = { hosts: [...hosts.values()].flatMap(({ host }) => host?.id ?? []), packages: true, reboot: true, allow_downtime: false };
-  await platform.call('rolling_update_start', { machine: order[0] ?? '', id: 'update', options });
+  await platform.call('start_rolling_update', { host: order[0] ?? '', id: 'update', request: options });
   await showPageWith(session, { page: 'hosts' }, 'main li [role="status"]');
 }
 
@@ -835,8 +835,8 @@ async function showSampleClass({ session, platform }: Stage, route: Route, selec
 async function showBackupJob(session: Session): Promise<void> {
   const host = session.pool.getState().pool.order[0] ?? '';
   const spec = { name: 'Nightly', schedule: defaultSchedule(), retention: { daily: 7, weekly: 8, monthly: 0 }, target: { folder: '/mnt/nas' }, is_paused: false };
-  await session.platform.call('machine_backups', { machine: host, action: { kind: 'save_job', id: 'nightly', spec } });
-  await session.platform.call('machine_backups', { machine: host, action: { kind: 'run_job', id: 'nightly' } });
+  await session.platform.call('host_backups', { machine: host, action: { kind: 'save_job', id: 'nightly', spec } });
+  await session.platform.call('host_backups', { machine: host, action: { kind: 'run_job', id: 'nightly' } });
   await showPageWith(session, { page: 'backups' }, 'main [data-filled="true"]');
 }
 

@@ -300,4 +300,15 @@ mod tests {
             .collect();
         assert!(validate(&many).is_err());
     }
+
+    #[test]
+    fn former_gateways_count_up_to_their_own_limit() {
+        let former = |host| IngressGateway {
+            closed: true,
+            ..test_gateway(host, 1, 2)
+        };
+        let gateways: Vec<_> = (0..=ENTRIES_MAX as u128).map(former).collect();
+        assert!(validate(&gateways[1..]).is_ok());
+        assert!(validate(&gateways).is_err());
+    }
 }

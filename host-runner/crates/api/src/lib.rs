@@ -24,6 +24,8 @@ pub mod guest_ssh;
 pub mod ingress;
 pub mod magic_packet;
 pub mod membership;
+#[doc(hidden)]
+pub mod operations;
 pub mod plan_execution;
 pub mod planner_input;
 pub mod strict;

@@ -1,54 +1,37 @@
 //! This host's persistent copy of the pool's backup jobs.
 
-use std::path::Path;
-use std::sync::Mutex;
-
 use api::{BACKUP_JOBS_MAX, BackupJobSet};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{job_rules, lock, recovery_key};
+use super::{job_rules, recovery_key};
 use crate::cluster::pool_scope::PoolScope;
+use crate::cluster::replicated::ReplicatedState;
+use crate::state::tombstones::Tombstones;
 use crate::sys::fs::FileError;
-use crate::sys::state_file::{OnCorruption, StateFile};
 
-const FILE: &str = "backups-jobs.json";
-const VERSION: u32 = 1;
 /// Bounds what other hosts can add. It exceeds the limit for creating jobs, so that hosts which created jobs
 /// while they were apart still converge.
 const STORED_JOBS_MAX: usize = 4 * BACKUP_JOBS_MAX;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-struct StoredJobs {
-    version: u32,
+pub struct StoredJobs {
     #[serde(flatten)]
     scope: PoolScope,
     #[serde(flatten)]
     set: BackupJobSet,
 }
 
-#[derive(Debug)]
-pub struct JobRegistry {
-    file: StateFile<StoredJobs>,
-    stored: Mutex<StoredJobs>,
-}
+impl ReplicatedState for StoredJobs {
+    type Shared = BackupJobSet;
 
-impl JobRegistry {
-    pub fn open(state_dir: &Path) -> Self {
-        // A corrupt file can be set aside, because the other hosts have the jobs too.
-        let file = StateFile::<StoredJobs>::new(state_dir.join(FILE), VERSION, OnCorruption::SetAside);
-        Self {
-            stored: Mutex::new(file.load_or_log().unwrap_or_default()),
-            file,
-        }
+    const FILE_NAME: &str = "backups-jobs.json";
+
+    fn shared(&self) -> BackupJobSet {
+        self.set.clone()
     }
 
-    pub fn get(&self) -> BackupJobSet {
-        lock(&self.stored).set.clone()
-    }
-
-    /// Merges the valid parts of `incoming`. Returns whether the registry changed.
-    pub fn merge(&self, mut incoming: BackupJobSet) -> Result<bool, FileError> {
+    fn merge(&mut self, mut incoming: BackupJobSet, tombstones: &Tombstones) -> Result<(), FileError> {
         incoming.jobs.truncate(STORED_JOBS_MAX);
         incoming.jobs.retain(|job| {
             let result = job_rules::validate(&job.spec, &job.recovery_key);
@@ -61,43 +44,36 @@ impl JobRegistry {
                 .inspect_err(|error| tracing::warn!(%error, "ignoring an invalid recovery key rotation"))
                 .is_ok()
         });
-        self.update(|stored| {
-            stored.set.merge(incoming);
-            stored.set.jobs.truncate(STORED_JOBS_MAX);
-        })
+        let deletions = self.set.deleted.iter().chain(&incoming.deleted);
+        let known = deletions.map(|deleted| deleted.id).collect();
+        self.set.merge(incoming);
+        tombstones.record_unlisted(known, self.set.deleted.iter().map(|deleted| deleted.id))
     }
 
-    /// Records the host's current pool. A host that has left a pool keeps its jobs while it is alone, so that its
-    /// instances are still backed up, and discards them before they can spread to another pool. Returns whether
-    /// the registry changed.
-    pub fn follow_pool(&self, pool: Uuid, is_alone: bool) -> Result<bool, FileError> {
-        self.update(|stored| {
-            if stored.scope.follow(pool, is_alone) {
-                tracing::warn!("discarding the backup jobs of the pool that this host has left");
-                stored.set = BackupJobSet::default();
-            }
-        })
+    fn settle(&mut self, _: &Self, tombstones: &Tombstones) -> Result<(), FileError> {
+        self.set.jobs.retain(|job| !tombstones.contains(job.id));
+        self.set.jobs.truncate(STORED_JOBS_MAX);
+        Ok(())
     }
 
-    fn update(&self, change: impl FnOnce(&mut StoredJobs)) -> Result<bool, FileError> {
-        let mut stored = lock(&self.stored);
-        let mut changed = stored.clone();
-        change(&mut changed);
-        if changed == *stored {
-            return Ok(false);
+    /// A host that has left a pool keeps its jobs while it is alone, so that its instances are still backed up.
+    fn follow_pool(&mut self, pool: Uuid, is_alone: bool) {
+        if self.scope.follow(pool, is_alone) {
+            tracing::warn!("discarding the backup jobs of the pool that this host has left");
+            self.set = BackupJobSet::default();
         }
-        changed.version = VERSION;
-        self.file.save(&changed)?;
-        *stored = changed;
-        Ok(true)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use api::{DeletedBackupJob, Timestamp};
 
     use super::*;
+    use crate::cluster::replicated::Replicated;
+    use crate::cluster::replicated::testing::{Sample, check_replication, time_of};
 
     /// Returns whether the registry's contents survive a series of pools, with a restart before each.
     fn survives(pools: &[(u128, bool)]) -> bool {
@@ -110,12 +86,12 @@ mod tests {
             deleted: vec![deleted],
             ..BackupJobSet::default()
         };
-        let open = || JobRegistry::open(dir.path());
+        let open = || Replicated::<StoredJobs>::open(dir.path(), &Arc::new(Tombstones::open(dir.path())));
         open().merge(set.clone()).unwrap();
         for &(pool, is_alone) in pools {
             open().follow_pool(Uuid::from_u128(pool), is_alone).unwrap();
         }
-        open().get() == set
+        open().shared() == set
     }
 
     #[test]
@@ -127,5 +103,37 @@ mod tests {
         assert!(survives(&[shared(1), alone(2), shared(1)]), "added again");
         assert!(!survives(&[shared(1), alone(2), shared(3)]));
         assert!(!survives(&[shared(1), alone(2), shared(2)]));
+    }
+
+    impl Sample for StoredJobs {
+        const MANY_DELETIONS: u32 = 1_001;
+
+        fn entry(id: Uuid, version: u32, content: u32) -> BackupJobSet {
+            let mut job = job_rules::tests::job(id.as_u128(), &format!("/mnt/backups-{content}"));
+            job.changed_at = time_of(version);
+            job.recovery_key = age::x25519::Identity::generate().to_public().to_string();
+            BackupJobSet {
+                jobs: vec![job],
+                ..BackupJobSet::default()
+            }
+        }
+
+        fn deletions(ids: &[Uuid], version: u32) -> BackupJobSet {
+            let deleted_at = time_of(version);
+            let deleted = ids.iter().map(|&id| DeletedBackupJob { id, deleted_at });
+            BackupJobSet {
+                deleted: deleted.collect(),
+                ..BackupJobSet::default()
+            }
+        }
+
+        fn has_entry(&self, id: Uuid) -> bool {
+            self.set.jobs.iter().any(|job| job.id == id)
+        }
+    }
+
+    #[test]
+    fn jobs_are_replicated() {
+        check_replication::<StoredJobs>();
     }
 }

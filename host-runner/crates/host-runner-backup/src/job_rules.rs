@@ -198,7 +198,7 @@ pub fn overdue_before(job: &BackupJob, now: Timestamp) -> Option<Timestamp> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use api::{BackupDestination, BackupRetention, DeletedBackupJob, Schedule};
 
     use super::*;
@@ -208,7 +208,7 @@ mod tests {
     }
 
     /// A job that was created at hour 1 and runs at hours 24, 48 and so on.
-    fn job(id: u128, folder: &str) -> BackupJob {
+    pub fn job(id: u128, folder: &str) -> BackupJob {
         let spec = BackupJobSpec {
             name: "Nightly".to_owned(),
             schedule: Schedule::every_hours(24),

@@ -4,24 +4,19 @@
 //! coordinator, so a job needs no quorum and follows its instances through migration and failover.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use api::client::RequestContext;
+use api::client::{Client, ClientError, RequestContext};
 use api::{ApiError, BackupJob, BackupJobSet, BackupJobStatus, BackupRun, ClusterConfig, SetBackupJob};
 use futures::future::join_all;
-use rand::seq::SliceRandom as _;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::settings::TargetConfig;
 use super::{BackupError, BackupManager, RETRY_DELAY, TargetFailure, ensure_is_mounted, job_rules, lock};
+use crate::cluster::mesh::gossip::{GOSSIP_INTERVAL, sample_peers};
 use crate::state::registry::InstanceRecords;
 use crate::sys::clock::now;
-use crate::sys::periodic::Periodic;
-
-const GOSSIP_INTERVAL: Duration = Duration::from_secs(5);
-/// Number of random peers whose jobs are fetched in each round.
-const GOSSIP_FANOUT: usize = 2;
 
 fn with_jobs(jobs: Vec<BackupJob>) -> BackupJobSet {
     BackupJobSet {
@@ -33,7 +28,7 @@ fn with_jobs(jobs: Vec<BackupJob>) -> BackupJobSet {
 impl BackupManager {
     /// Returns this host's copy of the jobs.
     pub fn jobs(&self) -> BackupJobSet {
-        self.job_registry.get()
+        self.job_registry.shared()
     }
 
     /// Returns this host's part of a job's runs, newest first.
@@ -53,6 +48,9 @@ impl BackupManager {
                 field: "id",
                 rule: rule.to_owned(),
             });
+        }
+        if self.job_registry.tombstones().contains(id) {
+            return Err(BackupError::NoSuchJob { id });
         }
         self.ensure_target_is_known(&request.spec.target)?;
         let target_guard = self.target_lock.lock().await;
@@ -119,8 +117,9 @@ impl BackupManager {
         };
         self.follow_pool_with_catalog(&pool);
         let is_alone = pool.is_alone(self.replication.host_id());
-        if let Err(error) = self.targets.follow_pool(pool.id, is_alone) {
-            tracing::warn!(%error, "cannot record the pool of the backup targets");
+        let targets = self.targets.follow_pool(pool.id, is_alone);
+        if let Err(error) = targets.and(self.restore_tests.schedules.follow_pool(pool.id, is_alone)) {
+            tracing::warn!(%error, "cannot record the pool of the backup targets and test schedules");
         }
         match self.job_registry.follow_pool(pool.id, is_alone) {
             Ok(true) => self.wake_backups.notify_one(),
@@ -245,14 +244,15 @@ impl BackupManager {
 
     /// Fetches the jobs of random peers until `cancel` is triggered.
     pub(super) async fn run_job_gossip(&self, cancel: &CancellationToken) {
-        let mut schedule = Periodic::fixed_delay(GOSSIP_INTERVAL, cancel);
-        while schedule.next_pass().await {
-            self.follow_pool();
-            let mut peers = self.peers();
-            peers.shuffle(&mut rand::rng());
-            peers.truncate(GOSSIP_FANOUT);
-            self.fetch_jobs(peers).await;
-        }
+        let merge = |copies| async move {
+            self.merge_fetched_jobs(copies).await;
+            // Also from peers that are down, so that they stop counting as answering.
+            Box::pin(self.fetch_catalogs(&sample_peers(self.peers()))).await;
+        };
+        let fetch = |client, context| self.fetch_jobs_of(client, context);
+        (self.replication.cluster_network())
+            .run_gossip(GOSSIP_INTERVAL, cancel, fetch, merge)
+            .await;
     }
 
     /// Returns the other hosts on the cluster network.
@@ -267,14 +267,30 @@ impl BackupManager {
 
     /// Merges the remote targets, the jobs and the catalogs of those peers that respond.
     pub(super) async fn fetch_jobs(&self, peers: Vec<Uuid>) {
-        let requests = peers.iter().map(|&peer| async move {
-            // The targets go first, because the jobs refer to them.
-            Box::pin(self.gossip_targets(peer)).await;
-            let client = self.replication.client(peer).ok()?;
-            client.backup_jobs(&RequestContext::generate()).await.ok()
-        });
+        let clients = peers
+            .iter()
+            .filter_map(|peer| self.replication.client(*peer).ok());
+        let requests: Vec<_> = clients
+            .map(|client| self.fetch_jobs_of(client, RequestContext::generate()))
+            .collect();
         let (fetched, ()) = tokio::join!(join_all(requests), Box::pin(self.fetch_catalogs(&peers)));
-        for jobs in fetched.into_iter().flatten() {
+        self.merge_fetched_jobs(fetched.into_iter().flatten().collect())
+            .await;
+    }
+
+    async fn fetch_jobs_of(
+        &self,
+        client: Client,
+        context: RequestContext,
+    ) -> Result<BackupJobSet, ClientError> {
+        // The targets go first, because the jobs refer to them.
+        Box::pin(self.gossip_targets(&client, &context)).await;
+        client.backup_jobs(&context).await
+    }
+
+    async fn merge_fetched_jobs(&self, copies: Vec<BackupJobSet>) {
+        self.follow_pool();
+        for jobs in copies {
             if let Err(error) = self.store_jobs(jobs).await {
                 tracing::warn!(
                     error = &error as &dyn std::error::Error,

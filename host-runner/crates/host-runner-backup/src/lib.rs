@@ -92,7 +92,7 @@ use self::cluster_metadata::TemplateStore;
 use self::hosted::HostedRepositories;
 use self::integrity::LastCheck;
 use self::integrity_state::IntegrityState;
-use self::job_registry::JobRegistry;
+use self::job_registry::StoredJobs;
 use self::job_rules::Schedules;
 use self::offsite::OffsiteCopies;
 use self::remote::{RemoteFolder, TargetRegistry};
@@ -104,6 +104,7 @@ use self::settings::{BackupSettings, InstanceBackupState, TargetConfig};
 use self::settings_file::SettingsFile;
 use self::target::{BackupTarget, OWNER_FILE, PASSWORD_FILE, RepositoryOwner, TargetState};
 use self::unpack::RestoreProgress;
+use crate::cluster::replicated::Replicated;
 use crate::compute::error::InstanceError;
 use crate::compute::fencing::LeaseManager;
 use crate::compute::manager::InstanceManager;
@@ -141,7 +142,7 @@ pub struct BackupManager {
     /// Repositories that this host stores for other hosts.
     pub hosted: HostedRepositories,
     templates: TemplateStore,
-    job_registry: JobRegistry,
+    job_registry: Replicated<StoredJobs>,
     catalog: BackupCatalog,
     targets: Arc<TargetRegistry>,
     offsite: OffsiteCopies,
@@ -202,6 +203,7 @@ impl BackupManager {
     ) -> Self {
         restore::remove_partial_restores(state_dir, &instances.files);
         scratch::remove_leftovers(state_dir);
+        let tombstones = instances.admission.facts.tombstones();
         let manager = Self {
             state_dir: state_dir.to_owned(),
             instances: Arc::clone(instances),
@@ -212,9 +214,9 @@ impl BackupManager {
             started_at: Instant::now(),
             hosted: HostedRepositories::open(state_dir),
             templates: TemplateStore::open(state_dir),
-            job_registry: JobRegistry::open(state_dir),
+            job_registry: Replicated::open(state_dir, tombstones),
             catalog: BackupCatalog::open(state_dir),
-            targets: Arc::new(TargetRegistry::open(state_dir)),
+            targets: Arc::new(TargetRegistry::open(state_dir, tombstones)),
             offsite: OffsiteCopies::open(state_dir),
             run_store: RunStore::open(state_dir),
             restore_tests: RestoreTests::open(state_dir, instances),

@@ -30,7 +30,7 @@ use crate::storage::disks::PIN_DIR_PREFIX;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock::now;
 use crate::sys::fs::{FileError, file_error, remove_dir_if_exists, write_json};
-use crate::sys::periodic::Periodic;
+use crate::sys::periodic::{BackgroundTask, Periodic};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
 const PRUNE_INTERVAL_MS: i64 = 24 * 60 * 60 * 1000;
@@ -47,23 +47,25 @@ struct CompletedBackup {
 
 impl BackupManager {
     /// Runs the backup loop, the gossip of jobs and the restore queue until `cancel` is triggered.
-    pub async fn run(self: Arc<Self>, cancel: CancellationToken) {
-        let backup_loop = async {
-            let mut schedule = Periodic::fixed_delay(POLL_INTERVAL, &cancel);
-            while schedule.next_pass_or(self.wake_backups.notified()).await {
-                Box::pin(self.run_once()).await;
-                if self.ensure_settings_are_readable().is_ok() {
-                    Box::pin(self.maintain_repositories()).await;
+    pub fn run(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
+        Box::pin(async move {
+            let backup_loop = async {
+                let mut schedule = Periodic::fixed_delay(POLL_INTERVAL, &cancel);
+                while schedule.next_pass_or(self.wake_backups.notified()).await {
+                    Box::pin(self.run_once()).await;
+                    if self.ensure_settings_are_readable().is_ok() {
+                        Box::pin(self.maintain_repositories()).await;
+                    }
                 }
+            };
+            tokio::select! {
+                () = cancel.cancelled() => {}
+                () = backup_loop => {}
+                () = self.run_job_gossip(&cancel) => {}
+                () = self.run_offsite_copies(&cancel) => {}
+                () = self.run_restore_queue() => {}
             }
-        };
-        tokio::select! {
-            () = cancel.cancelled() => {}
-            () = backup_loop => {}
-            () = self.run_job_gossip(&cancel) => {}
-            () = self.run_offsite_copies(&cancel) => {}
-            () = self.run_restore_queue() => {}
-        }
+        })
     }
 
     async fn run_once(&self) {

@@ -5,5 +5,5 @@ pub mod commands;
 pub mod schedule;
 
 use host_runner_base::{images, state, sys};
-use host_runner_cluster::{cluster, notifications, updates};
+use host_runner_cluster::{notifications, updates};
 use host_runner_compute::{compute, host, hypervisor};

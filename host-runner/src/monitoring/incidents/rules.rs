@@ -9,9 +9,8 @@ use api::{
     SyncState, Timestamp,
 };
 use planner::ha::{ClusterState, FAILOVER_DELAY, HaInstance, is_failover_suspended};
+use pool_ops::inventory::deduplicate_instances;
 use uuid::Uuid;
-
-use crate::cluster::view::deduplicate_instances;
 
 /// Limit on an instance's entries in a timeline, which one that keeps failing to start would otherwise fill.
 const EVENTS_PER_INSTANCE_MAX: usize = 12;

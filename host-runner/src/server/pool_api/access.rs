@@ -1,80 +1,15 @@
 //! Which routes of the pool API each caller may use. Performs no I/O.
 //!
-//! [`RULES`] is the only place that grants a role a route. Which instances a route then reaches is up to
+//! The table of operations is the only place that grants a role a route. Which instances a route then reaches is up to
 //! [`Principal::covers`](super::principal::Principal::covers).
 
-use api::UserRole::{self, Admin, Operator, Owner, Viewer};
-use api::{ApiError, ErrorCode, PoolToken, TokenRight};
+use api::{ApiError, ErrorCode, PoolToken, TokenRight, UserRole, operations};
 use axum::http::Method;
-
-const EVERYONE: &[UserRole] = &[Viewer, Operator, Owner, Admin];
-/// For reading what is not tied to one's own instances.
-const STAFF: &[UserRole] = &[Viewer, Operator, Admin];
-/// For power, consoles and snapshots.
-const OPERATE: &[UserRole] = &[Operator, Owner, Admin];
-/// For creating, changing and deleting instances.
-const MANAGE: &[UserRole] = &[Owner, Admin];
-/// For snapshots that no quota bounds.
-const SCHEDULE: &[UserRole] = &[Operator, Admin];
-const ADMIN: &[UserRole] = &[Admin];
-
-/// The roles that may use each route. A route that is not listed is denied to all.
-const RULES: &[(&str, &str, &[UserRole])] = &[
-    ("GET", "/v1/me", EVERYONE),
-    ("GET", "/v1/openapi.json", EVERYONE),
-    ("GET", "/v1/events", EVERYONE),
-    ("GET", "/v1/machines", STAFF),
-    ("GET", "/v1/instances", EVERYONE),
-    ("GET", "/v1/instances/{id}", EVERYONE),
-    ("PUT", "/v1/instances/{id}", MANAGE),
-    ("DELETE", "/v1/instances/{id}", MANAGE),
-    ("POST", "/v1/instances/{id}/reset", MANAGE),
-    ("PUT", "/v1/instances/{id}/hardware", MANAGE),
-    ("DELETE", "/v1/instances/{id}/pending-hardware", MANAGE),
-    ("GET", "/v1/instances/{id}/firewall", EVERYONE),
-    ("PUT", "/v1/instances/{id}/firewall", MANAGE),
-    ("POST", "/v1/instances/{id}/start", OPERATE),
-    ("POST", "/v1/instances/{id}/stop", OPERATE),
-    ("POST", "/v1/instances/{id}/restart", OPERATE),
-    ("GET", "/v1/instances/{id}/console", OPERATE),
-    ("GET", "/v1/instances/{id}/console-login", OPERATE),
-    ("GET", "/v1/instances/{id}/screen", OPERATE),
-    ("PUT", "/v1/instances/{id}/snapshots/{snapshot}", OPERATE),
-    ("DELETE", "/v1/instances/{id}/snapshots/{snapshot}", OPERATE),
-    ("POST", "/v1/instances/{id}/snapshots/{snapshot}/revert", OPERATE),
-    ("POST", "/v1/instances/{id}/snapshots/{snapshot}/clone", MANAGE),
-    ("PUT", "/v1/instances/{id}/snapshot-schedule", SCHEDULE),
-    ("DELETE", "/v1/instances/{id}/snapshot-schedule", SCHEDULE),
-    ("POST", "/v1/instances/{id}/disk-move", ADMIN),
-    ("PUT", "/v1/instances/{id}/copy", ADMIN),
-    ("DELETE", "/v1/instances/{id}/copy", ADMIN),
-    ("PUT", "/v1/instances/{id}/move", ADMIN),
-    ("DELETE", "/v1/instances/{id}/move", ADMIN),
-    ("PUT", "/v1/instances/{id}/exports/{export}", ADMIN),
-    ("GET", "/v1/instances/{id}/exports/{export}", ADMIN),
-    ("DELETE", "/v1/instances/{id}/exports/{export}", ADMIN),
-    ("GET", "/v1/instances/{id}/exports/{export}/content", ADMIN),
-    ("GET", "/v1/tasks", EVERYONE),
-    ("GET", "/v1/tasks/{id}", EVERYONE),
-    ("DELETE", "/v1/tasks/{id}", ADMIN),
-    ("POST", "/v1/tasks/{id}/retry", ADMIN),
-    ("GET", "/v1/services", STAFF),
-    ("PUT", "/v1/services/{id}", ADMIN),
-    ("PATCH", "/v1/services/{id}", ADMIN),
-    ("DELETE", "/v1/services/{id}", ADMIN),
-    ("PUT", "/v1/stacks/{name}", ADMIN),
-    ("DELETE", "/v1/stacks/{name}", ADMIN),
-    ("POST", "/v1/stacks/{name}/plan", ADMIN),
-    ("GET", "/v1/users", STAFF),
-    ("POST", "/v1/users", ADMIN),
-    ("DELETE", "/v1/users/{id}", ADMIN),
-    ("POST", "/v1/users/{id}/secret", ADMIN),
-];
 
 /// Checks that a role may use a route. `path` has the segments of the request's path.
 pub fn check_role(role: UserRole, method: &Method, path: &[&str]) -> Result<(), ApiError> {
-    let is_allowed = RULES.iter().any(|(rule_method, route, roles)| {
-        method.as_str() == *rule_method && is_match(route, path) && roles.contains(&role)
+    let is_allowed = (operations::POOL.iter().chain(operations::ADMINISTRATOR)).any(|operation| {
+        operation.roles.contains(&role) && operation.method == method && is_match(operation.path, path)
     });
     if is_allowed {
         return Ok(());
@@ -142,26 +77,9 @@ fn right_name(right: TokenRight) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+    use api::UserRole::{Admin, Owner};
 
     use super::*;
-
-    #[test]
-    fn every_documented_route_has_exactly_one_rule() {
-        let document = serde_json::to_value(super::super::openapi::document()).unwrap();
-        let mut documented = BTreeSet::new();
-        for (route, operations) in document["paths"].as_object().unwrap() {
-            let methods = operations.as_object().unwrap().keys();
-            documented.extend(methods.map(|method| format!("{} {route}", method.to_uppercase())));
-        }
-        let ruled: BTreeSet<String> = RULES
-            .iter()
-            .map(|(method, route, _)| format!("{method} {route}"))
-            .collect();
-        let unmatched: Vec<&String> = documented.symmetric_difference(&ruled).collect();
-        assert!(unmatched.is_empty(), "add or remove the rules for {unmatched:?}");
-        assert_eq!(ruled.len(), RULES.len(), "a route has two rules");
-    }
 
     #[test]
     fn unlisted_routes_and_unknown_roles_are_denied() {

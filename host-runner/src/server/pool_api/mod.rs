@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::client::{Client, ForwardedRequest, RequestContext};
+use api::operations::InstanceFilter;
 use api::{
     ApiError, CONSOLE_PROTOCOL, CONTRACT, CONTRACT_HEADER, ErrorCode, HostSnapshot, Instance, InstanceSpec,
     ON_BEHALF_HEADER, POOL_API_PREFIX, PooledHost, PooledInstance, SCREEN_PROTOCOL,
@@ -29,19 +30,20 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Router, extract};
 use hyper_util::rt::TokioIo;
+use pool_ops::inventory::deduplicate_instances;
 use tower::ServiceExt as _;
 use uuid::Uuid;
 
 use self::principal::Principal;
 use super::caller::Caller;
 use super::error::ErrorResponse;
-use super::extract::{InstanceFilter, parse_json};
+use super::extract::{Filter, parse_json};
 use super::instance_change::InstanceChange;
 use super::query::check_parameters;
 use super::tokens::{bearer_secret, find_token};
 use super::upgrade::{self, AccessEnd};
 use super::{ApiState, quotas};
-use crate::cluster::view::{deduplicate_instances, place_instance};
+use crate::cluster::view::place_instance;
 use crate::cluster::wake_on_lan;
 use crate::compute::error::InstanceError;
 use crate::sys::steady_clock::trusted_now;
@@ -148,7 +150,7 @@ impl PoolApi {
             }
             (&Method::GET, ["v1", "instances"], _) => {
                 check_parameters(&parts.uri, &["name", "state", "group"])?;
-                let filter = InstanceFilter::from_request_parts(&mut parts, &()).await?;
+                let Filter(filter) = Filter::from_request_parts(&mut parts, &()).await?;
                 Ok(Json(self.list_instances(principal, &filter).await).into_response())
             }
             (&Method::GET, ["v1", "events"], _) => {

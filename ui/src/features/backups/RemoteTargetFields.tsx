@@ -80,7 +80,7 @@ function PublicKey({ hostId, targetId }: { hostId: string; targetId: string }) {
   const { platform } = useSession();
   const [{ key, error }, setResult] = useState<{ key?: string | undefined; error?: ApiError }>({});
   useEffect(() => {
-    platform.call('machine_backups', { machine: hostId, action: { kind: 'get_target_key', id: targetId } }).then(
+    platform.call('host_backups', { machine: hostId, action: { kind: 'get_target_key', id: targetId } }).then(
       (result) => setResult({ key: result.target_key?.public_key }),
       (thrown: unknown) => setResult({ error: toCommandRefused(thrown, '').error }),
     );

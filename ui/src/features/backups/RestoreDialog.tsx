@@ -67,7 +67,7 @@ function RestoreFormLoader({ hostId, ...shared }: SharedProps & { hostId: string
   const i18n = useI18n();
   const host = useSession().pool((state) => state.pool.hosts.get(hostId));
   const report = useInitialReport(hostId);
-  const { data, error } = useQuery('machine_backups', { machine: hostId, action: { kind: 'list_restore_points' } });
+  const { data, error } = useQuery('host_backups', { machine: hostId, action: { kind: 'list_restore_points' } });
   const close = useCloseDialog();
   if (!host) return null;
   if (report && (data ?? error)) return <RestoreForm host={host} report={report} points={data?.restore_points?.points} {...shared} />;

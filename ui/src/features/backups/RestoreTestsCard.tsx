@@ -29,7 +29,7 @@ export function RestoreTestsCard({ coverage: { host, instance }, record, reports
   const i18n = useI18n();
   const { openDialog } = useSession().view.getState();
   const tests = record.restore_test;
-  const { data, error, reload } = useQuery('machine_backups', tests && { machine: host.id, action: { kind: 'list_restore_tests', instance: instance.id } });
+  const { data, error, reload } = useQuery('host_backups', tests && { machine: host.id, action: { kind: 'list_restore_tests', instance: instance.id } });
   const lastStartedAt = tests?.last?.started_at;
   const listedFor = useRef(lastStartedAt);
   useEffect(() => {

@@ -30,7 +30,7 @@ export function ExpiryDialog({ request: { hosts, expiry, unconfirmed } }: { requ
     if (isBusy || problem !== undefined) return;
     setBusy(true);
     const action = { kind: 'set_expiry', expiry: { manual_days: Number(manual), deleted_days: Number(deleted) } } as const;
-    Promise.all(hosts.map((machine) => platform.call('machine_backups', { machine, action }))).then(close, (thrown: unknown) => {
+    Promise.all(hosts.map((machine) => platform.call('host_backups', { machine, action }))).then(close, (thrown: unknown) => {
       setError(toCommandRefused(thrown, '').error);
       setBusy(false);
     });

@@ -27,7 +27,7 @@ function useRunParts(jobId: string): ReadonlyMap<string, readonly BackupRun[]> |
   useEffect(() => {
     let isCurrent = true;
     const requests = listJobHosts(session.pool.getState().pool, reports).map(({ id }) =>
-      session.platform.call('machine_backups', { machine: id, action: { kind: 'list_runs', id: jobId } }).then(
+      session.platform.call('host_backups', { machine: id, action: { kind: 'list_runs', id: jobId } }).then(
         ({ runs = [] }) => [[id, runs] as const],
         () => [],
       ),

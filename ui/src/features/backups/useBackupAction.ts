@@ -23,7 +23,7 @@ export function useBackupAction(hostId: string, errorDisplay: 'inline' | 'toast'
     setBusy(true);
     setError(undefined);
     try {
-      const result = await session.platform.call('machine_backups', { machine: hostId, action });
+      const result = await session.platform.call('host_backups', { machine: hostId, action });
       const { new_key: key, problem, restored, others = [] } = result;
       if ((action.kind === 'keep' || action.kind === 'save_job') && problem && isDefiniteRejection(problem)) {
         // Backups were not enabled, so the newly generated key decrypts nothing and is not shown.

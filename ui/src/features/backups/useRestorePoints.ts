@@ -50,7 +50,7 @@ export function useRestorePoints(reports: BackupReports): RestorePoints {
     let timer: ReturnType<typeof setTimeout> | undefined;
     let isActive = true;
     const fetchListing = async (hostId: string, version: string): Promise<Listing> => {
-      const { restore_points: list } = await session.platform.call('machine_backups', { machine: hostId, action: { kind: 'list_restore_points' } });
+      const { restore_points: list } = await session.platform.call('host_backups', { machine: hostId, action: { kind: 'list_restore_points' } });
       if (list) return { list };
       if (version === '') return {};
       const cached = olderAgents.current.get(hostId);

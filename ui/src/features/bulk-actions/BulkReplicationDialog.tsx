@@ -91,7 +91,7 @@ export function BulkReplicationDialog({ ids, to, intervalMinutes }: { ids: reado
     const count = instances.length;
     setStage({ kind: 'working', done: 0, count });
     const enableReplication = ({ host, instance }: BulkTarget) =>
-      session.platform.call('instance_travel', {
+      session.platform.call('instance_migrate', {
         machine: host,
         instance: instance.id,
         action: { kind: 'copy', to: targetByInstance.get(instance.id) ?? '', ...toReplicationRequest(settings, haAvailability) },

@@ -21,7 +21,7 @@ export function RecycleBinDialog() {
   const { platform, toasts } = session;
   const reload = useCallback(
     () =>
-      platform.call('deleted_list', {}).then(setItems, (thrown: unknown) => {
+      platform.call('recycle_bin_list', {}).then(setItems, (thrown: unknown) => {
         showCommandError(toasts, thrown);
         setItems([]);
       }),
@@ -43,7 +43,7 @@ export function RecycleBinDialog() {
     setBusy(true);
     for (const { machine: host, deleted } of targets) {
       // Continue after a failure: the deletions are independent, and the reloaded list shows what remains.
-      await platform.call('deleted_remove', { machine: host, instance: deleted.id }).catch((thrown: unknown) => showCommandError(toasts, thrown));
+      await platform.call('purge_deleted_instance', { host, id: deleted.id }).catch((thrown: unknown) => showCommandError(toasts, thrown));
     }
     await reload();
     setBusy(false);
@@ -94,7 +94,7 @@ function RecycleBinRow({ item, onChanged }: { item: RecycleBinItem; onChanged: (
     await onChanged();
     setBusy(false);
   };
-  const purge = () => session.platform.call('deleted_remove', { machine: item.machine, instance: deleted.id });
+  const purge = () => session.platform.call('purge_deleted_instance', { host: item.machine, id: deleted.id });
   const disabledReason = isBusy ? i18n.t('recycle_bin.busy') : undefined;
   return (
     <li>

@@ -20,7 +20,7 @@ export function StudentList({ plan: { students, skipped } }: { plan: ClassPlan }
     <section className={styles.review} aria-label={title}>
       <h3>{title}</h3>
       {/* A scrollable region must be focusable for keyboard users. */}
-      {/* eslint-disable-next-line jsx-a11y/no-noninteractive-tabindex */}
+      {/* oxlint-disable-next-line jsx-a11y/no-noninteractive-tabindex */}
       <ol tabIndex={0} aria-label={i18n.t('classes.students')}>
         {students.map((student) => (
           <li key={student.user_name}>

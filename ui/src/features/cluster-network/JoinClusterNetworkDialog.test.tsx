@@ -39,7 +39,7 @@ it('explains on the Network page why no host can join when all are blocked', asy
 it('shows the error and allows a retry if the whole request is rejected', async () => {
   const scene = buildPool([1, 2].map((number) => ({ number, name: `pc${String(number)}`, gib: 16, clusterPeers: [] })), []);
   const error = { code: 'port_taken', message: 'port 7766 is taken', details: {} } as const;
-  const app = openScene('one', { pool: scene, refuse: ({ name }) => (name === 'machines_link' ? error : undefined) });
+  const app = openScene('one', { pool: scene, refuse: ({ name }) => (name === 'cluster_network_join' ? error : undefined) });
   session = app.session;
   await waitFor(() => expect(session.pool.getState().read).toBe(true));
   act(() => session.view.getState().openDialog({ kind: 'join_cluster_network' }));
@@ -47,5 +47,5 @@ it('shows the error and allows a retry if the whole request is rejected', async 
   await app.user.click(dialog.getByRole('button', { name: 'Join hosts' }));
   expect(await screen.findByText(/Port 7766 is taken/)).toBeVisible();
   await app.user.click(dialog.getByRole('button', { name: 'Join hosts' }));
-  expect(app.platform.commands.filter(({ name }) => name === 'machines_link')).toHaveLength(2);
+  expect(app.platform.commands.filter(({ name }) => name === 'cluster_network_join')).toHaveLength(2);
 });

@@ -37,7 +37,7 @@ export function JoinClusterNetworkDialog({ returnTo }: { returnTo: OpenDialog | 
     setErrors(new Map());
     let outcomes: readonly HostOutcome[];
     try {
-      outcomes = await session.platform.call('machines_link', { machines: readyHosts.map(({ id }) => id) });
+      outcomes = await session.platform.call('cluster_network_join', { machines: readyHosts.map(({ id }) => id) });
     } catch (thrown) {
       showCommandError(session.toasts, thrown);
       return;

@@ -25,7 +25,7 @@ export function LeaveClusterNetworkDialog({ hostId }: { hostId: string }) {
     setBusy(true);
     setErrorMessage(undefined);
     try {
-      await session.platform.call('machine_unlink', { machine: hostId });
+      await session.platform.call('cluster_network_leave', { machine: hostId });
       close();
       session.toasts.getState().show({ kind: 'said', message: { key: 'cluster_network.left', values: { host: namer.title(host) } } });
     } catch (thrown) {

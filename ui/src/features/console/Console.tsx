@@ -153,7 +153,7 @@ function StreamTerminal({ hostId, instanceId, label, isRunning, onOpened }: Stre
     return () => connection.close();
     // `onOpened` is omitted: it only sets a flag, so a new callback must not reopen the stream. `label` and
     // `screenReaderMode` recreate the terminal, which then needs the replay.
-    // eslint-disable-next-line react-hooks/exhaustive-deps
+    // oxlint-disable-next-line react-hooks/exhaustive-deps
   }, [services, hostId, instanceId, label, attempt, screenReaderMode, onConnected, onOutput, onClosed]);
 
   const hasNoOutput = useSustained(isRunning && (state.status === 'connecting' || (state.status === 'open' && isBlank)), NO_OUTPUT_HINT_DELAY_MS);

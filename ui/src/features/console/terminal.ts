@@ -133,7 +133,7 @@ export function openTerminal(container: HTMLElement, options: TerminalOptions): 
       case 'KeyC':
         event.preventDefault();
         // The Clipboard API would ask for permission. xterm.js handles this command by copying its selection.
-        // eslint-disable-next-line @typescript-eslint/no-deprecated
+        // oxlint-disable-next-line typescript/no-deprecated
         if (isKeyDown) document.execCommand('copy');
         return false;
       // The web view pastes natively, and xterm.js receives the paste event.

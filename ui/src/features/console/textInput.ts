@@ -27,7 +27,7 @@ export function attachTextInput(
     keydown: (event: KeyboardEvent) => {
       isHandledByKey = false;
       // The only advance signal that a composition may start.
-      // eslint-disable-next-line @typescript-eslint/no-deprecated
+      // oxlint-disable-next-line typescript/no-deprecated
       if (event.keyCode === IME_KEY_CODE) clearTextarea();
     },
     keypress: () => {

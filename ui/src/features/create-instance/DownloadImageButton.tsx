@@ -29,7 +29,7 @@ export function DownloadImageButton({ name, title, origin, hosts, selectedHostId
     if (!host) return;
     const request = { address: origin.address, digest: origin.digest, title };
     session.platform
-      .call('image_download', { machine: host.id, image: name, order: request })
+      .call('download_image', { host: host.id, image: name, request })
       .catch((thrown: unknown) => showCommandError(session.toasts, thrown));
   };
   return (

@@ -81,7 +81,7 @@ export function NewInstanceDialog({ template, initialImage }: { template: Templa
     const prefillLogin = ({ user, ssh_keys: keys }: DefaultLogin) =>
       setForm((current) => (current.user === '' && current.sshKeys === '' ? { ...current, user, sshKeys: keys.join('\n') } : current));
     // Ignore a failure: the user can still paste keys.
-    session.platform.call('own_login_get', {}).then(prefillLogin, () => undefined);
+    session.platform.call('default_login_get', {}).then(prefillLogin, () => undefined);
   }, [session, hasCloudInit]);
 
   const setField = (field: keyof InstanceForm) => (value: string) => setForm((current) => ({ ...current, [field]: value }));

@@ -22,7 +22,7 @@ export function FirewallTab({ host, instance }: { host: PoolHost; instance: Inst
   const isConnected = host.link.state === 'connected';
   const isSupported = host.host?.supports_firewall === true;
   const canAskHost = isConnected && isSupported;
-  const own = useQuery('firewall_get', canAskHost ? { machine: host.id, instance: id } : undefined, REFRESH_INTERVAL_MS);
+  const own = useQuery('get_firewall', canAskHost ? { host: host.id, id } : undefined, REFRESH_INTERVAL_MS);
   // The other hosts know the group's rules even if this one does not.
   const groups = useQuery('group_firewalls_list', canAskHost || group === undefined ? undefined : {}, REFRESH_INTERVAL_MS);
   const { reload } = canAskHost ? own : groups;

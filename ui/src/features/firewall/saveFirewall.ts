@@ -10,7 +10,7 @@ export async function saveFirewall(session: Session, subject: FirewallSubject, b
   if (subject.kind === 'instance') {
     const host = findInstance(session.pool.getState().pool, subject.id)?.host;
     if (!host) throw new CommandRefused({ error: { code: 'instance_not_found', message: 'the instance no longer exists', details: { id: subject.id } }, machine: null, request_id: '' });
-    await session.platform.call('firewall_set', { machine: host.id, instance: subject.id, request });
+    await session.platform.call('set_firewall', { host: host.id, id: subject.id, request });
     return;
   }
   const { unconfirmed_hosts: hosts } = await session.platform.call('group_firewall_set', { group: subject.name, request });

@@ -22,7 +22,7 @@ export function DisableHaDialog() {
       busyLabel={isBusy ? i18n.t('dialog.working') : undefined}
       onClose={close}
       onSubmit={() => {
-        if (!isBusy) void submit(session.platform.call('failover_end', {}), { key: 'ha.disabled' });
+        if (!isBusy) void submit(session.platform.call('ha_disable', {}), { key: 'ha.disabled' });
       }}
     >
       {joinedCount < HA_MIN_HOSTS && <Notice tone="warn">{i18n.t('ha.disable.few', { count: HA_MIN_HOSTS })}</Notice>}

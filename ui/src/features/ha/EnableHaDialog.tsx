@@ -19,7 +19,7 @@ export function EnableHaDialog() {
   const submit = async () => {
     setBusy(true);
     try {
-      await session.platform.call('failover_begin', {});
+      await session.platform.call('ha_enable', {});
       const { show, dismiss } = session.toasts.getState();
       const selectInstances = () => {
         dismiss(toast);

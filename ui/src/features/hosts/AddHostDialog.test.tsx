@@ -20,7 +20,7 @@ it('reuses a password for the next host only on request, and stops offering it o
   const added = { outcome: 'added', machine: buildHost({ number: 2, name: 'pc1', gib: 8 }) } as const;
   const { platform, user, ...scene } = openScene('one', { addHostResults: [passwordNeeded('pc1'), added, passwordNeeded('pc2'), passwordNeeded('pc2', true)] });
   session = scene.session;
-  const sentSecrets = () => platform.commands.flatMap((call) => (call.name === 'machine_add' ? [call.args.request.answers.secrets] : []));
+  const sentSecrets = () => platform.commands.flatMap((call) => (call.name === 'host_add' ? [call.args.request.answers.secrets] : []));
   await user.click(await screen.findByRole('button', { name: /^Add host/ }));
   await user.click(await screen.findByLabelText('Host'));
   await user.paste('pc1, pc2');
@@ -43,5 +43,5 @@ it('offers the other hosts of a pool as soon as one of them is added', async () 
   await user.type(await screen.findByLabelText('Host'), 'pc1{Enter}');
   await user.click(await within(screen.getByRole('dialog')).findByRole('button', { name: 'Add missing hosts…' }));
   await screen.findByLabelText('Password');
-  expect(scene.platform.commands.filter(({ name }) => name === 'machine_add').at(-1)).toMatchObject({ args: { request: { address: { host: 'cellar' } } } });
+  expect(scene.platform.commands.filter(({ name }) => name === 'host_add').at(-1)).toMatchObject({ args: { request: { address: { host: 'cellar' } } } });
 });

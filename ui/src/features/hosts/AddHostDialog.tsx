@@ -107,7 +107,7 @@ export function AddHostDialog({ retryAddress, upgradeHostId }: { retryAddress: H
   };
   const submitRequest = (request: AddHostRequest, step: AddHostStep) => {
     requestRef.current = request;
-    return connect(step, session.platform.call('machine_add', { request }));
+    return connect(step, session.platform.call('host_add', { request }));
   };
   const resubmit = (update: (credentials: LoginCredentials) => LoginCredentials, step: AddHostStep) => {
     if (requestRef.current) void submitRequest({ ...requestRef.current, answers: update(requestRef.current.answers) }, step);
@@ -118,11 +118,11 @@ export function AddHostDialog({ retryAddress, upgradeHostId }: { retryAddress: H
   };
   const install = async (proposal: InstallProposal, plan: number, password: string | null) => {
     setStage({ kind: 'installing', proposal });
-    await applyOutcome(session.platform.call('machine_install', { answer: { question: proposal.id, plan, password } }));
+    await applyOutcome(session.platform.call('agent_install', { answer: { question: proposal.id, plan, password } }));
   };
-  const cancelInstall = (proposalId: string) => void session.platform.call('machine_install_cancel', { question: proposalId }).catch(() => undefined);
+  const cancelInstall = (proposalId: string) => void session.platform.call('agent_install_cancel', { question: proposalId }).catch(() => undefined);
   const startRef = useRef(() => {
-    if (upgradeHostId !== undefined) void connect('look', session.platform.call('machine_upgrade', { machine: upgradeHostId }));
+    if (upgradeHostId !== undefined) void connect('look', session.platform.call('agent_upgrade', { machine: upgradeHostId }));
     else if (retryAddress && !requestRef.current) void submitRequest({ address: retryAddress, name: null, answers: NO_CREDENTIALS }, 'address');
   });
   useEffect(() => {
@@ -395,7 +395,7 @@ function useSuggestions(): readonly HostSuggestion[] {
   const [suggestions, setSuggestions] = useState<readonly HostSuggestion[]>([]);
   useEffect(() => {
     platform
-      .call('machine_suggest', {})
+      .call('host_suggest', {})
       .then(setSuggestions)
       .catch(() => undefined);
   }, [platform, missingCount]);

@@ -87,7 +87,7 @@ export function ConnectionCard({ host }: { host: PoolHost }) {
   const fingerprint = connection.error.code === 'host_key_unknown' ? connection.error.details['fingerprint'] : undefined;
   const foundAgent = connection.error.code === 'another_agent' ? connection.error.details['found'] : undefined;
   const reconnect = async () => {
-    const nextChallenge = await session.platform.call('machine_reconnect', {
+    const nextChallenge = await session.platform.call('host_reconnect', {
       machine: host.id,
       answers: {
         ...(required && secret !== '' ? withSecret(NO_CREDENTIALS, required.subject, secret) : NO_CREDENTIALS),

@@ -28,7 +28,7 @@ export function HostLog({ hostId, connectedSince }: { hostId: string; connectedS
     let lastLineNumber = 0;
     const poll = async () => {
       try {
-        const newLines = await platform.call('machine_log', { machine: hostId, after: lastLineNumber });
+        const newLines = await platform.call('host_log', { machine: hostId, after: lastLineNumber });
         if (!isActive) return;
         const isFirstBatch = lastLineNumber === 0;
         lastLineNumber = newLines.at(-1)?.number ?? lastLineNumber;
@@ -51,6 +51,7 @@ export function HostLog({ hostId, connectedSince }: { hostId: string; connectedS
   useLayoutEffect(() => {
     if (listRef.current && isFollowingRef.current) listRef.current.scrollTop = listRef.current.scrollHeight;
   }, [lines]);
+  // oxlint-disable-next-line react/purity -- it only decides whether a line's time is shown with its date
   const now = new Date();
   return (
     <div className={styles.log}>
@@ -59,7 +60,7 @@ export function HostLog({ hostId, connectedSince }: { hostId: string; connectedS
       <ol
         ref={listRef}
         // A scrollable log must be focusable for keyboard users.
-        // eslint-disable-next-line jsx-a11y/no-noninteractive-tabindex
+        // oxlint-disable-next-line jsx-a11y/no-noninteractive-tabindex
         tabIndex={0}
         aria-label={i18n.t('log.title')}
         onScroll={({ currentTarget: { scrollHeight, scrollTop, clientHeight } }) => {

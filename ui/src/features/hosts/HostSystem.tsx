@@ -87,7 +87,7 @@ function SiteFact({ hostId, site, delayMs }: { hostId: string; site: string; del
   const save = async () => {
     if (draft === undefined || draft.trim() === site) return;
     try {
-      await session.platform.call('machine_site_set', { machine: hostId, site: draft });
+      await session.platform.call('host_site_set', { machine: hostId, site: draft });
     } catch (thrown) {
       showCommandError(session.toasts, thrown);
       setDraft(undefined);

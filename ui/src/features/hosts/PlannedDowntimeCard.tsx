@@ -14,7 +14,7 @@ export function PlannedDowntimeCard({ host }: { host: PoolHost }) {
   const i18n = useI18n();
   const { wake } = useHostActions(host);
   const reconnect = () =>
-    session.platform.call('machine_reconnect', { machine: host.id, answers: NO_CREDENTIALS }).catch((thrown: unknown) => showCommandError(session.toasts, thrown));
+    session.platform.call('host_reconnect', { machine: host.id, answers: NO_CREDENTIALS }).catch((thrown: unknown) => showCommandError(session.toasts, thrown));
   const actions = (
     <>
       <Button kind="primary" icon="power" disabledReason={wake.disabledReason} onClick={wake.run}>

@@ -29,7 +29,7 @@ export function PowerDialog({ id, action }: { id: string; action: PowerAction })
     setBusy(true);
     setErrorMessage(undefined);
     try {
-      await session.platform.call('machine_switch', { machine: id, action });
+      await session.platform.call('host_power_set', { machine: id, action });
       session.toasts.getState().show({ kind: 'said', message: { key: `power.${action}.asked`, values } });
       close();
     } catch (thrown) {

@@ -37,7 +37,7 @@ export function RemoveHostDialog({ id }: { id: string }) {
     setBusy(true);
     setErrorMessage(undefined);
     try {
-      await session.platform.call('machine_remove', { machine: id });
+      await session.platform.call('host_remove', { machine: id });
       close();
       session.view.getState().navigate({ page: 'hosts' }, { replace: true });
       session.toasts.getState().show({ kind: 'said', message: { key: 'host.removed', values: { host: name } } });

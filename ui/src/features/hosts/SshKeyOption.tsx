@@ -16,7 +16,7 @@ export function SshKeyOption({ checked, onCheck }: { checked: boolean; onCheck: 
  */
 export async function authorizeKey({ platform, toasts, pool }: Session, hostId: string): Promise<void> {
   try {
-    await platform.call('machine_key_authorize', { machine: hostId });
+    await platform.call('user_key_authorize', { machine: hostId });
   } catch (thrown) {
     const isConnected = pool.getState().pool.hosts.get(hostId)?.link.state === 'connected';
     if (isConnected || !(thrown instanceof CommandRefused)) showCommandError(toasts, thrown);

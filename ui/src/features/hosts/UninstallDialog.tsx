@@ -36,7 +36,7 @@ export function UninstallDialog({ id }: { id: string }) {
         delete_disks: deleteData && !hasInstances,
         password: needsPassword ? password : null,
       };
-      const outcome = await session.platform.call('machine_leave', { request });
+      const outcome = await session.platform.call('agent_uninstall', { request });
       if (outcome.outcome === 'password_needed') {
         setNeedsPassword(true);
         setPassword('');

@@ -53,7 +53,7 @@ export function useHostActions(host: PoolHost) {
   const action = (label: MessageKey, blocker: Blocker, run: () => void): MenuAction => ({ label: i18n.t(label), disabledReason: blocker && i18n.t(blocker), run });
   const sendWakePacket = async () => {
     try {
-      await session.platform.call('machine_wake', { machine: id });
+      await session.platform.call('host_wake', { machine: id });
       session.toasts.getState().show({ kind: 'said', message: { key: 'power.woken', values: { host: createHostNamer(i18n).title(host) } } });
     } catch (thrown) {
       showCommandError(session.toasts, thrown);

@@ -39,8 +39,8 @@ export function AddImageDialog({ source: initialSource }: { source: string }) {
   const add = async () => {
     const request = { address: source.trim(), ...(digest === '' ? {} : { digest: digest.trim() }) };
     const addToHost = async ({ id }: PoolHost) => {
-      if (sourceType === 'file') await session.platform.call('image_send', { machine: id, image: name, path: source.trim() });
-      else await session.platform.call('image_download', { machine: id, image: name, order: request });
+      if (sourceType === 'file') await session.platform.call('image_upload', { machine: id, image: name, path: source.trim() });
+      else await session.platform.call('download_image', { host: id, image: name, request });
     };
     await Promise.all(targets.map(addToHost));
     // That page shows the progress.

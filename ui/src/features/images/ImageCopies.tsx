@@ -63,7 +63,7 @@ function CopyActions({ copy: { image, host, usedBy } }: { copy: StoredImage }) {
           disabledReason={disconnectedReason}
           title={disconnectedReason === undefined ? i18n.t('images.newest.title') : undefined}
           aria-label={i18n.t('images.newest.label', values)}
-          onClick={() => void platform.call('image_download', { machine: host.id, image: image.name, order: {} }).catch(showError)}
+          onClick={() => void platform.call('download_image', { host: host.id, image: image.name, request: {} }).catch(showError)}
         >
           {i18n.t('images.newest')}
         </Button>
@@ -73,7 +73,7 @@ function CopyActions({ copy: { image, host, usedBy } }: { copy: StoredImage }) {
         confirmLabel={i18n.t('images.delete.sure')}
         description={i18n.t('images.delete.label', values)}
         disabledReason={disconnectedReason ?? (usedBy.length > 0 ? i18n.t('error.image_in_use', { instances: usedBy.join(', '), image: image.title }) : undefined)}
-        onConfirm={() => void platform.call('image_remove', { machine: host.id, image: image.name }).catch(showError)}
+        onConfirm={() => void platform.call('remove_image', { host: host.id, name: image.name }).catch(showError)}
       />
     </div>
   );
@@ -88,7 +88,7 @@ function MissingImageNote({ image: { name, title, origin }, hosts }: { image: Im
   const values = { name, hosts: formatNameList(missingOn.map(createHostNamer(i18n).within), i18n) };
   if (!origin) return <p className={styles.footnote}>{i18n.t('images.lacking', values)}</p>;
   const downloadToAll = () =>
-    Promise.all(missingOn.map(({ id }) => session.platform.call('image_download', { machine: id, image: name, order: { ...origin, title } }))).catch(
+    Promise.all(missingOn.map(({ id }) => session.platform.call('download_image', { host: id, image: name, request: { ...origin, title } }))).catch(
       (thrown: unknown) => showCommandError(session.toasts, thrown),
     );
   return (

@@ -14,7 +14,7 @@ export function EnableIngressDialog({ hostId: id }: { hostId: string }) {
   if (!host) return null;
   const name = hostDisplayName(host, i18n.t('host.this_computer'));
   const handleSubmit = async () => {
-    await submit(session.platform.call('door_open', { machine: id }), { key: 'ingress.done', values: { name } });
+    await submit(session.platform.call('ingress_enable', { machine: id }), { key: 'ingress.done', values: { name } });
   };
   return (
     <FormDialog

@@ -48,7 +48,7 @@ function ExposePortForm({ id, name, defaultPort, isService, gateways, defaultGat
   const isTaken = gateway.ports.some((forward) => forward.port === publicPort);
   const publicPortError = rangeError(publicPort) ?? (isTaken ? i18n.t('ingress.taken', { port: publicPort ?? 0 }) : undefined);
   const handleSubmit = async (port: number, guest: number) => {
-    await submit(session.platform.call('door_ports_set', { door: gateway.machine, ports: [...gateway.ports, { port, leads_to: id, guest }] }), { key: 'ingress.exposed', values: { name, place: publicEndpoint(gateway, port) } });
+    await submit(session.platform.call('ingress_ports_set', { door: gateway.machine, ports: [...gateway.ports, { port, leads_to: id, guest }] }), { key: 'ingress.exposed', values: { name, place: publicEndpoint(gateway, port) } });
   };
   return (
     <FormDialog

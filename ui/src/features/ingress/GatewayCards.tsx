@@ -79,7 +79,7 @@ function GatewayItem({ agentId, name, host }: { agentId: string; name: string; h
   const i18n = useI18n();
   const disable = async () => {
     try {
-      await session.platform.call('door_close', { door: agentId });
+      await session.platform.call('ingress_disable', { door: agentId });
       session.toasts.getState().show({ kind: 'said', message: { key: 'ingress.disabled', values: { name } } });
     } catch (thrown) {
       showCommandError(session.toasts, thrown);

@@ -14,7 +14,7 @@ export function ConsolePassword({ host, instance, caveat }: { host: PoolHost; in
   const [login, setLogin] = useState<ConsoleLogin | null | undefined>(undefined);
   const reveal = async () => {
     try {
-      setLogin(await session.platform.call('console_login_get', { machine: host.id, instance: instance.id }));
+      setLogin(await session.platform.call('get_console_login', { host: host.id, id: instance.id }));
     } catch (thrown) {
       showCommandError(session.toasts, thrown);
     }

@@ -39,7 +39,7 @@ async function openDialog() {
     dialog,
     choose: (storage: string) => scene.user.selectOptions(dialog.getByLabelText('Target storage'), storage),
     submit: () => scene.user.click(dialog.getByRole('button', { name: 'Move disk' })),
-    requests: () => scene.platform.commands.flatMap((command) => (command.name === 'disk_move' ? [command.args.request] : [])),
+    requests: () => scene.platform.commands.flatMap((command) => (command.name === 'move_disk' ? [command.args.request] : [])),
   };
 }
 

@@ -37,7 +37,7 @@ function MoveDiskForm({ host, instance, disk, index }: InstanceProps & { disk: D
   const move = () => {
     if (isBusy || blocker || !target) return;
     const request = { disk: index, ...(target.name !== '' && { storage: target.name }), ...(losesSnapshots && { delete_snapshots: true }) };
-    void submit(platform.call('disk_move', { machine: host.id, instance: instance.id, request }));
+    void submit(platform.call('move_disk', { host: host.id, id: instance.id, request }));
   };
   const hint = i18n.t('disk_move.hint', { size: disk.size_mib, storage: describe(source) });
   return (

@@ -137,7 +137,7 @@ function OpenPortButton({ instanceId, row: { guest, transport, address, via } }:
   if (address === undefined || guest === SSH_PORT || transport === 'udp') return null;
   const openInBrowser = async () => {
     try {
-      const tunnel = await session.platform.call('port_open', { instance: instanceId, guest });
+      const tunnel = await session.platform.call('port_tunnel_open', { instance: instanceId, guest });
       await session.platform.openInBrowser(tunnel.address);
       // The browser shows the address of this app's tunnel, which other clients cannot use.
       if (via !== 'loopback') {

@@ -44,7 +44,7 @@ export function SaveImageDialog({ id, snapshot: snapshotId }: { id: string; snap
       const sourceSnapshot = snapshot ?? (isRunning ? await takeSnapshot(session, target, i18n.t('save.snapshot', { image: name }), canRemoveIdentity && removeIdentity) : undefined);
       if (isRunning && !sourceSnapshot) return;
       const request = { instance: id, title, ...(sourceSnapshot && { snapshot: sourceSnapshot.id }) };
-      await session.platform.call('image_download', { machine: host.id, image: name, order: request });
+      await session.platform.call('download_image', { host: host.id, image: name, request });
       // Show the progress on the Images page, unless the user has moved on meanwhile.
       const { dialog, route, navigate } = session.view.getState();
       if (!dialog && route === startRoute) navigate({ page: 'images' });

@@ -20,7 +20,7 @@ export function SnapshotScheduleCard({ host, instance }: InstanceProps) {
   const blocker = snapshotActionsDisabledReason(instance, host.link);
   const disable = () => {
     session.platform
-      .call('snapshot_schedule_set', { machine: host.id, instance: id, policy: null })
+      .call('disable_snapshot_schedule', { host: host.id, id })
       .then(() => session.toasts.getState().show({ kind: 'said', message: { key: 'snapshot_schedule.disabled', values: { name: instance.spec.name } } }))
       .catch((thrown: unknown) => showCommandError(session.toasts, thrown));
   };

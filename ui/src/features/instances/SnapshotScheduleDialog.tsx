@@ -35,7 +35,7 @@ function ScheduleForm({ host, instance }: InstanceProps) {
   const disabledReason = blocker ? i18n.format(blocker) : invalidReason;
   const save = () => {
     if (isBusy || disabledReason !== undefined) return;
-    void submit(platform.call('snapshot_schedule_set', { machine: host.id, instance: instance.id, policy: { schedule, keep } }));
+    void submit(platform.call('set_snapshot_schedule', { host: host.id, id: instance.id, request: { schedule, keep } }));
   };
   return (
     <FormDialog

@@ -19,7 +19,7 @@ export async function applyChange(session: Session, instance: Instance, change: 
   // The call returns only after the instance has stopped, and its page shows no change until then.
   if (willRestart) toasts.show({ kind: 'said', message: { key: 'change.restarts', values } });
   try {
-    await session.platform.call('instance_change', { machine: host.id, instance: instance.id, change });
+    await session.platform.call('instance_update', { machine: host.id, instance: instance.id, change });
   } catch (thrown) {
     // An older agent rejects new port forwards for a running instance. No restart was announced, so let the user decide.
     if (!willRestart && change.ports && isRefusedWhileRunning(thrown)) {

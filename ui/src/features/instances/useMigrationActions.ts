@@ -13,7 +13,7 @@ export function useMigrationActions({ host, instance }: InstanceProps) {
   const hosts = session.pool(({ pool }) => pool.hosts);
   const act = (action: MigrationAction) =>
     void session.platform
-      .call('instance_travel', { machine: host.id, instance: instance.id, action })
+      .call('instance_migrate', { machine: host.id, instance: instance.id, action })
       .catch((thrown: unknown) => showCommandError(session.toasts, thrown));
   const nameOf = (agentId: string) => {
     const peer = findHostByAgentId({ hosts }, agentId);

@@ -25,7 +25,7 @@ export function ExplainStep({ lesson, evaluation, predictions, next, onClose }: 
   return (
     <div>
       {/* It scrolls and has no control, so it must be focusable for keyboard users. */}
-      {/* eslint-disable-next-line jsx-a11y/no-noninteractive-tabindex */}
+      {/* oxlint-disable-next-line jsx-a11y/no-noninteractive-tabindex */}
       <div className={styles.body} tabIndex={0}>
         <h3 tabIndex={-1} data-passed={isPassed}>
           {i18n.t(isPassed ? 'lessons.passed' : 'lessons.not_passed')}

@@ -1,3 +1,5 @@
+import { useState } from 'react';
+
 import { formatTimestamp } from '../../domain/format';
 import { listEndpoints } from '../../domain/endpoints';
 import type { InstanceRowData } from '../../domain/instanceTable';
@@ -8,7 +10,7 @@ import { useSession } from '../../session';
 /** Print-only handout that lists each instance with its address and space for notes. */
 export function InstanceHandout({ rows, onDone }: { rows: readonly InstanceRowData[]; onDone: () => void }) {
   const i18n = useI18n();
-  const now = new Date();
+  const [now] = useState(() => new Date());
   const { pool } = useSession().pool.getState();
   const entries = rows.map((row) => ({ ...row, at: listEndpoints(pool, row.instance, row.host) }));
   return (

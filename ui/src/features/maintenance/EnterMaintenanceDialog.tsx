@@ -31,7 +31,7 @@ export function EnterMaintenanceDialog({ hostId }: { hostId: string }) {
   const [excluded, setExcluded] = useState<readonly string[]>([]);
   const [overcommitsCpu, setOvercommitsCpu] = useState(false);
   const request = { ask: 'drain', machine: hostId, excluded: [...excluded], overcommit_cpu: overcommitsCpu } satisfies PlanRequest;
-  const { data: plan, error, reload: reloadPlan } = useQuery('plan_make', { ask: request });
+  const { data: plan, error, reload: reloadPlan } = useQuery('plan_generate', { ask: request });
   const { data: validity, reload: reloadValidity } = useQuery('plan_check', plan && { plan: plan.id }, PLAN_CHECK_INTERVAL_MS);
   const recalculate = () => {
     reloadPlan();

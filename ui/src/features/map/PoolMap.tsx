@@ -65,7 +65,7 @@ export function PoolMap() {
         </p>
         {isLoaded && hostIds.length === 0 && <EmptyPool />}
         {/* The list is a single tab stop; the arrow keys navigate within it. */}
-        {/* eslint-disable-next-line jsx-a11y/no-noninteractive-element-interactions */}
+        {/* oxlint-disable-next-line jsx-a11y/no-noninteractive-element-interactions */}
         <ul
           className={styles.row}
           aria-label={i18n.t('map.title')}

@@ -56,7 +56,7 @@ export function ManualFailoverDialog({ hostId: failedHostId }: { hostId: string 
       const { id: instance, spec } = candidate;
       try {
         // This sets `recovered` on the instance, which triggers the usual failover notification.
-        await session.platform.call('copy_start', { instance });
+        await session.platform.call('replica_promote', { instance });
       } catch (thrown) {
         if (!(thrown instanceof CommandRefused)) throw thrown;
         failures.push(`${spec.name}: ${formatError(thrown.error, i18n)}`);

@@ -53,7 +53,7 @@ export function MigrationDialog({ id, to }: { id: string; to: string | undefined
   const migrate = async (targetId: string) => {
     close();
     try {
-      await session.platform.call('instance_travel', { machine: host.id, instance: id, action: { kind: 'move', to: targetId } });
+      await session.platform.call('instance_migrate', { machine: host.id, instance: id, action: { kind: 'move', to: targetId } });
       if (target && addressList !== '') {
         const values = { name: instance.spec.name, host: namer.within(target), addresses: addressList };
         session.toasts.getState().show({ kind: 'said', message: { key: 'migration.begun.reached', values } }, { durationMs: NEW_ADDRESS_TOAST_MS });

@@ -66,7 +66,7 @@ export function CommandPalette() {
             <p aria-hidden="true">{i18n.t(`palette.group.${kind}`)}</p>
             {commands.map((command) => (
               // Keyboard events are handled by the input, as the combobox pattern requires.
-              // eslint-disable-next-line jsx-a11y/click-events-have-key-events
+              // oxlint-disable-next-line jsx-a11y/click-events-have-key-events
               <div
                 key={optionId(command)}
                 id={optionId(command)}

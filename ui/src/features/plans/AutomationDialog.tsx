@@ -20,7 +20,7 @@ export function AutomationDialog() {
   const automation = poolAutomationOf(pool);
   const setAutomation = async (change: Pick<SetPoolAutomation, 'balance' | 'save_power'>) => {
     try {
-      await session.platform.call('upkeep_set', { change });
+      await session.platform.call('automation_set', { change });
       const isEnabled = change.balance ?? change.save_power ?? false;
       session.toasts.getState().show({ kind: 'said', message: { key: isEnabled ? 'plan.auto_balance.on' : 'plan.auto_balance.off' } });
     } catch (thrown) {

@@ -28,7 +28,7 @@ export function PlanExecutionSection({ execution }: { execution: HostPlanExecuti
   const { migrations, done } = planMigrations(plan);
   const control = (action: PlanAction) =>
     void session.platform
-      .call('plan_steer', { machine: host, plan: plan.id, action })
+      .call('plan_control', { machine: host, plan: plan.id, action })
       .catch((thrown: unknown) => showCommandError(session.toasts, thrown));
   const remainingCount = session.pool((state) => remainingMigrations(state.pool, plan).length);
   const simulateRemaining = () => {

@@ -44,7 +44,7 @@ export function PracticeBar() {
       </div>
       {drawer && (
         // A scrollable region must be focusable for keyboard users.
-        // eslint-disable-next-line jsx-a11y/no-noninteractive-tabindex
+        // oxlint-disable-next-line jsx-a11y/no-noninteractive-tabindex
         <div id={drawerId} className={styles.drawer} role="region" tabIndex={0} aria-label={i18n.t(`practice.${drawer}`)}>
           {drawer === 'events' ? <EventList /> : <Charts />}
         </div>

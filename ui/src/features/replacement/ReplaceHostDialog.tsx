@@ -36,8 +36,8 @@ export function ReplaceHostDialog({ id }: { id: string | undefined }) {
   const successors = listSuccessors(members, connected, old?.machine);
   const successor = successors.find((host) => host.id === choice.successor) ?? successors[0];
   // The checkbox below stands for `force`, so the preview does not report it as missing.
-  const request = old && successor && { machine: successor.id, request: { host: old.machine, force: true } };
-  const { data: preview, error } = useQuery('host_replacement_preview', request, PREVIEW_INTERVAL_MS);
+  const request = old && successor && { host: successor.id, request: { host: old.machine, force: true } };
+  const { data: preview, error } = useQuery('preview_host_replacement', request, PREVIEW_INTERVAL_MS);
 
   const isConfirmed = old !== undefined && confirmedOff === old.machine;
   const cause = error ?? preview?.obstacle;
@@ -51,7 +51,7 @@ export function ReplaceHostDialog({ id }: { id: string | undefined }) {
   const disabledReason = obstacle ?? findBlocker();
   const start = async () => {
     if (!request) return;
-    await session.platform.call('host_replacement_start', { ...request, request: { ...request.request, force: isConfirmed } });
+    await session.platform.call('replace_host', { ...request, request: { ...request.request, force: isConfirmed } });
     session.view.getState().navigate({ page: 'ha' });
   };
   const namer = createHostNamer(i18n);

@@ -50,7 +50,7 @@ export function ReplicationDialog({ id }: { id: string }) {
   const enableReplication = async (targetId: string) => {
     close();
     try {
-      await session.platform.call('instance_travel', {
+      await session.platform.call('instance_migrate', {
         machine: host.id,
         instance: id,
         action: { kind: 'copy', to: targetId, ...toReplicationRequest(settings, haAvailability) },

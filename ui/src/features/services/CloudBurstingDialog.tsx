@@ -33,7 +33,7 @@ function BudgetForm({ reported: { service, host }, sites }: { reported: Reported
   const handleSubmit = async () => {
     const prices = Object.fromEntries(pricedSites.map(([site, text]) => [site, parseAmount(text) ?? 0]));
     const newBudget = pricedSites.length > 0 ? { prices, cost_max: maxCost ?? 0 } : null;
-    await submit(session.platform.call('service_rent_set', { machine: host.id, service: service.id, rent: newBudget }));
+    await submit(session.platform.call('service_budget_set', { machine: host.id, service: service.id, rent: newBudget }));
   };
   return (
     <FormDialog

@@ -16,7 +16,7 @@ export function DeleteServiceDialog({ id }: { id: string }) {
   const { service, host } = reported;
   const { name, port, keeps_data: isStateful = false } = service;
   const handleSubmit = async () => {
-    await submit(session.platform.call('service_end', { machine: host.id, service: id }), { key: 'services.deleted', values: { name } });
+    await submit(session.platform.call('delete_service', { host: host.id, id }), { key: 'services.deleted', values: { name } });
   };
   return (
     <FormDialog

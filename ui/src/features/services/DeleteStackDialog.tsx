@@ -20,7 +20,7 @@ export function DeleteStackDialog({ id }: { id: string }) {
   const { name, roles } = stack;
   const services = roles.map(({ service }) => service);
   const hasRestorableMembers = services.some(({ keeps_data: isStateful, members }) => isStateful === true && members.length > 0);
-  const handleSubmit = () => submit(session.platform.call('stack_end', { machine: roles[0].host.id, stack: name }), { key: 'stacks.deleted', values: { name } });
+  const handleSubmit = () => submit(session.platform.call('delete_stack', { host: roles[0].host.id, name }), { key: 'stacks.deleted', values: { name } });
   return (
     <FormDialog
       title={i18n.t('stacks.delete.ask', { name })}

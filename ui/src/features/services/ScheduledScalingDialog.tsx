@@ -38,7 +38,7 @@ function ScheduleForm({ reported: { service, host } }: { reported: ReportedServi
   const disabledReason = isEnabled ? (timeError(from) ?? timeError(until) ?? countError) : undefined;
   const handleSubmit = async () => {
     const hours = isEnabled ? [{ days: isWorkdaysOnly ? WORKDAYS : [], from, until, members_min: count ?? min }] : [];
-    await submit(session.platform.call('service_hours_set', { machine: host.id, service: service.id, hours }));
+    await submit(session.platform.call('service_schedule_set', { machine: host.id, service: service.id, hours }));
   };
   return (
     <FormDialog

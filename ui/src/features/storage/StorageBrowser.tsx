@@ -106,7 +106,7 @@ function RowMenu({ location }: { location: StorageLocation }) {
   const i18n = useI18n();
   const remove = async (hostId: string, hostName: string, name: string) => {
     try {
-      await session.platform.call('machine_storage', { machine: hostId, action: { kind: 'remove', name } });
+      await session.platform.call('host_storage', { machine: hostId, action: { kind: 'remove', name } });
       session.toasts.getState().show({ kind: 'said', message: { key: 'storage.removed', values: { name, host: hostName } } });
     } catch (thrown) {
       showCommandError(session.toasts, thrown);

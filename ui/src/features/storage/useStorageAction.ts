@@ -24,7 +24,7 @@ export function useStorageAction() {
 
   const performOn = async (host: PoolHost, action: StorageAction) => {
     try {
-      return [{ host, name: await session.platform.call('machine_storage', { machine: host.id, action }) }];
+      return [{ host, name: await session.platform.call('host_storage', { machine: host.id, action }) }];
     } catch (thrown) {
       if (thrown instanceof CommandRefused) setRejections((earlier) => [...earlier, { host, error: thrown.error }]);
       else showCommandError(session.toasts, thrown);

@@ -30,6 +30,7 @@ export function useTaskRows({ instanceId, hostId }: TaskScope = {}, recorded?: r
   const { hosts } = useSampledPool();
   // The pool changes with every usage sample, but the rows depend only on these members.
   const hostsKey = [...hosts.values()].map(({ id, name, link, host }) => `${id} ${name} ${link.state} ${host?.id ?? ''}`).join();
+  /* oxlint-disable react-hooks/exhaustive-deps */
   return useMemo(() => {
     const namer = createHostNamer(i18n);
     const byAgentId = new Map([...hosts.values()].map((host) => [host.host?.id, host]));
@@ -52,4 +53,5 @@ export function useTaskRows({ instanceId, hostId }: TaskScope = {}, recorded?: r
       };
     });
   }, [tasks, recorded, hostsKey, instanceId, hostId, i18n]);
+  /* oxlint-enable react-hooks/exhaustive-deps */
 }

@@ -33,7 +33,8 @@ function UpdateProgress({ placed }: { placed: PlacedTask }) {
   const { machine, task } = placed;
   const coordinator = session.pool((state) => state.pool.hosts.get(machine));
   const isConnected = coordinator?.link.state === 'connected';
-  const { data: update } = useQuery('rolling_update_get', { machine }, isRunning(task) ? REFRESH_INTERVAL_MS : undefined);
+  const { data: updates } = useQuery('list_rolling_updates', { host: machine }, isRunning(task) ? REFRESH_INTERVAL_MS : undefined);
+  const update = updates?.at(-1);
   // A host reports only its latest update, and nothing while it reboots.
   if (!coordinator || (update && update.task !== task.id)) return null;
   const button = (action: TaskAction, label: string, disabledReason?: string) => (

@@ -36,8 +36,8 @@ export function UpdateHostsDialog() {
   const coordinator = listCoordinators(hosts, selected).find((host) => !outdatedIds.includes(host.id));
   const options: RollingUpdateOptions = { ...work, hosts: selected.flatMap(({ host }) => host?.id ?? []) };
   // Without hosts, the agent would update all of them.
-  const request = coordinator && selected.length > 0 ? { machine: coordinator.id, options } : undefined;
-  const { data: preview, error } = useQuery('rolling_update_preview', request, PREVIEW_INTERVAL_MS);
+  const request = coordinator && selected.length > 0 ? { host: coordinator.id, request: options } : undefined;
+  const { data: preview, error } = useQuery('preview_rolling_update', request, PREVIEW_INTERVAL_MS);
   if (coordinator && error?.code === 'no_such_endpoint') setOutdatedIds([...outdatedIds, coordinator.id]);
 
   const listObstacles = (): readonly string[] => {
@@ -52,7 +52,7 @@ export function UpdateHostsDialog() {
     setBusy(true);
     setRefusal(undefined);
     try {
-      await session.platform.call('rolling_update_start', { ...request, id });
+      await session.platform.call('start_rolling_update', { ...request, id });
       close();
       session.view.getState().navigate({ page: 'hosts' });
     } catch (thrown) {

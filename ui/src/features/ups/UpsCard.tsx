@@ -18,7 +18,7 @@ export function UpsCard({ host }: { host: PoolHost }) {
   const session = useSession();
   const i18n = useI18n();
   const isConnected = host.link.state === 'connected';
-  const { data: status, error, reload } = useQuery('ups_get', isConnected ? { machine: host.id } : undefined, REFRESH_INTERVAL_MS);
+  const { data: status, error, reload } = useQuery('get_ups', isConnected ? { host: host.id } : undefined, REFRESH_INTERVAL_MS);
   const settings = status?.settings ?? undefined;
   const describeMissingStatus = () => {
     if (!isConnected) return i18n.t('blocked.link');
@@ -26,7 +26,7 @@ export function UpsCard({ host }: { host: PoolHost }) {
     return error.code === 'no_such_endpoint' ? i18n.t('ups.outdated') : formatError(error, i18n);
   };
   const disabledReason = status && !error ? undefined : describeMissingStatus();
-  const disable = () => session.platform.call('ups_set', { machine: host.id, ups: null }).then(reload, (thrown: unknown) => showCommandError(session.toasts, thrown));
+  const disable = () => session.platform.call('disable_ups', { host: host.id }).then(reload, (thrown: unknown) => showCommandError(session.toasts, thrown));
   const actions = (
     <>
       <Button small disabledReason={disabledReason} onClick={() => session.view.getState().openDialog({ kind: 'ups', host: host.id, settings })}>

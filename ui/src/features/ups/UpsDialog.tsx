@@ -46,7 +46,7 @@ export function UpsDialog({ hostId, settings }: { hostId: string; settings: UpsS
     setBusy(true);
     setRefusal(undefined);
     try {
-      await session.platform.call('ups_set', { machine: hostId, ups });
+      await session.platform.call('set_ups', { host: hostId, request: ups });
       close();
     } catch (thrown) {
       if (!(thrown instanceof CommandRefused)) throw thrown;

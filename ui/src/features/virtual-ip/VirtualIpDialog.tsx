@@ -22,7 +22,7 @@ export function VirtualIpDialog() {
   const validationError = address === '' || IPV4_PATTERN.test(address) ? undefined : i18n.t('virtual_ip.bad', { example });
   const disabledReason = validationError ?? (address === currentAddress ? i18n.t('virtual_ip.same') : undefined);
   const handleSubmit = async () => {
-    await submit(session.platform.call('upkeep_set', { change: { address } }));
+    await submit(session.platform.call('automation_set', { change: { address } }));
   };
   return (
     <FormDialog

@@ -62,6 +62,8 @@ export const errors = {
   'error.events_lost': 'Some updates were missed, so the pool state was reloaded.',
   'error.timed_out': 'The operation timed out.',
   'error.timed_out.remedy': 'The host may be busy. Try again.',
+  'error.timed_out.login_shell': 'The login shell on {{address}} is too slow to start.',
+  'error.timed_out.login_shell.remedy': 'Make its startup files, such as ~/.bashrc, return early when the shell is not interactive.',
   'error.internal': 'Internal error in host-runner on that host.',
   'error.internal.remedy': 'Search the host’s log for this request ID.',
   'error.unreachable': '{{address}} is unreachable.',

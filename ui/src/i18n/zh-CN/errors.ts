@@ -65,6 +65,8 @@ export const errors: InWords<typeof english> = {
   'error.events_lost': '部分更新未收到，已重新加载资源池状态。',
   'error.timed_out': '操作超时。',
   'error.timed_out.remedy': '主机可能繁忙，请重试。',
+  'error.timed_out.login_shell': '{{address}} 上的登录 shell 启动太慢。',
+  'error.timed_out.login_shell.remedy': '请让其启动文件（如 ~/.bashrc）在非交互式 shell 中尽早返回。',
   'error.internal': '该主机上的 host-runner 发生内部错误。',
   'error.internal.remedy': '请在主机日志中搜索此请求 ID。',
   'error.unreachable': '{{address}} 不可达。',

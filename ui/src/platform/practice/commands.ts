@@ -72,25 +72,25 @@ export function createCommandHandlers(practice: PracticeController, plans: PlanT
       const kind = SIMULATED_ACTIONS[action];
       return kind && apply({ kind, instance: instanceOf(instance).name });
     },
-    instance_travel: ({ instance: id, action }) => {
+    instance_migrate: ({ instance: id, action }) => {
       const instance = instanceOf(id).name;
       if (action.kind === 'stay') return undefined;
       if (action.kind === 'move') apply({ kind: 'migrate_instance', instance, host: hostName(action.to) });
       else apply({ kind: 'set_replication', instance, replication: action.kind === 'copy' ? { host: hostName(action.to), every_minutes: action.every_minutes } : null });
       return viewOf(id);
     },
-    copy_start: ({ instance }) => apply({ kind: 'promote_replica', instance: instanceOf(instance).name }),
+    replica_promote: ({ instance }) => apply({ kind: 'promote_replica', instance: instanceOf(instance).name }),
 
     service_scale: ({ service, scale }) =>
       apply({ kind: 'set_service', service: { ...serviceOf(service), members_min: scale.members_min, members_max: scale.members_max, cpu_percent: scale.cpu_percent ?? null } }),
-    service_end: ({ service }) => apply({ kind: 'delete_service', service: serviceOf(service).name }),
+    delete_service: ({ id: service }) => apply({ kind: 'delete_service', service: serviceOf(service).name }),
 
-    failover_begin: () => setAutomation({ high_availability: true }),
-    failover_end: () => setAutomation({ high_availability: false }),
-    upkeep_set: ({ change: { balance, save_power: savePower } }) =>
+    ha_enable: () => setAutomation({ high_availability: true }),
+    ha_disable: () => setAutomation({ high_availability: false }),
+    automation_set: ({ change: { balance, save_power: savePower } }) =>
       setAutomation({ ...(balance !== undefined && { rebalancing: balance }), ...(savePower !== undefined && { power_saving: savePower }) }),
 
-    plan_make: ({ ask }) => {
+    plan_generate: ({ ask }) => {
       const startedAt = performance.now();
       latestPlan = request('plan_make', { ask });
       latestPlan.report.took_ms = performance.now() - startedAt;
@@ -98,11 +98,11 @@ export function createCommandHandlers(practice: PracticeController, plans: PlanT
     },
     plan_check: (args) => request('plan_check', args),
     plan_apply: ({ plan }) => executePlan(plan),
-    moves_apply: ({ steps }) => {
+    migrations_apply: ({ steps }) => {
       const migrations = steps.map((step) => step.map(({ instance, to }) => ({ instance, name: instanceOf(instance).name, from: hostId(instanceOf(instance).host), to })));
       return executeSteps({ purpose: 'chosen', steps: migrations });
     },
-    plan_steer: ({ plan, action }) => {
+    plan_control: ({ plan, action }) => {
       if (action === 'undo') undoPlan(plan);
       else if (action === 'end') plans.forget(plan);
       else return undefined;
@@ -113,7 +113,7 @@ export function createCommandHandlers(practice: PracticeController, plans: PlanT
       return null;
     },
     maintenance_exit: ({ host }) => apply({ kind: 'set_draining', host: hostName(host), draining: false }),
-    machine_drain_set: ({ machine, draining }) => {
+    host_drain_set: ({ machine, draining }) => {
       apply({ kind: 'set_draining', host: hostName(machine), draining });
       return toPoolView(state()).machines.find(({ id }) => id === machine);
     },

@@ -24,7 +24,7 @@ export interface PracticeOptions {
 export type PracticePlatform = Platform & { readonly practice: PracticeController };
 
 /** Commands after which the list of plans may differ although the simulator's state does not. */
-const PLAN_COMMANDS: readonly CommandName[] = ['plan_apply', 'moves_apply', 'plan_steer', 'maintenance_enter'];
+const PLAN_COMMANDS: readonly CommandName[] = ['plan_apply', 'migrations_apply', 'plan_control', 'maintenance_enter'];
 
 function notModelled(what: string): CommandRefused {
   return new CommandRefused({ error: { code: 'no_such_endpoint', message: `the practice pool does not model ${what}`, details: {} }, machine: null, request_id: '' });

@@ -48,7 +48,7 @@ describe('commands', () => {
 
   it('drains a host by the planner’s plan, reports the progress and reverts it', async () => {
     const { platform, practice, hostId, instance, executions } = await openPool();
-    const plan = await platform.call('plan_make', { ask: { ask: 'drain', machine: hostId('borea') } });
+    const plan = await platform.call('plan_generate', { ask: { ask: 'drain', machine: hostId('borea') } });
     await platform.call('maintenance_enter', { host: hostId('borea'), plan: plan.id });
     expect(await executions()).toMatchObject([{ id: plan.id, progress: 'running' }]);
     practice.advanceTo(START_S + 120);
@@ -56,7 +56,7 @@ describe('commands', () => {
     expect(instance('app')?.host).not.toBe('borea');
 
     await platform.call('maintenance_exit', { host: hostId('borea') });
-    await platform.call('plan_steer', { machine: '', plan: plan.id, action: 'undo' });
+    await platform.call('plan_control', { machine: '', plan: plan.id, action: 'undo' });
     practice.advanceTo(START_S + 240);
     expect(instance('app')?.host).toBe('borea');
     practice.rewindTo(START_S);
@@ -65,7 +65,7 @@ describe('commands', () => {
 
   it('refuses a plan that a later change has invalidated', async () => {
     const { platform, practice, hostId, snapshot } = await openPool();
-    const plan = await platform.call('plan_make', { ask: { ask: 'drain', machine: hostId('borea') } });
+    const plan = await platform.call('plan_generate', { ask: { ask: 'drain', machine: hostId('borea') } });
     practice.apply({ kind: 'delete_instance', instance: 'app' });
     await expect(platform.call('maintenance_enter', { host: hostId('borea'), plan: plan.id })).rejects.toThrow();
     expect(snapshot().hosts.some(({ draining }) => draining)).toBe(false);

@@ -11,7 +11,7 @@ export function listMembers({ machines }: PoolSnapshot): PoolMember[] {
   );
 }
 
-export function previewReplacement({ machines, instances }: PoolSnapshot, { machine, request }: CommandArgs<'host_replacement_preview'>): ReplacementPreview {
+export function previewReplacement({ machines, instances }: PoolSnapshot, { host: machine, request }: CommandArgs<'preview_host_replacement'>): ReplacementPreview {
   const old = machines.find(({ host }) => host?.id === request.host);
   const successor = machines.find(({ id }) => id === machine)?.host;
   const isReachable = old?.link.state === 'connected';

@@ -14,7 +14,7 @@ export class ScriptedHostUpdates {
   private readonly upses = new Map<string, SetUps>();
 
   /** Running instances are live-migrated, unless there is no other host. */
-  preview({ machines, instances }: PoolSnapshot, { options }: CommandArgs<'rolling_update_preview'>): UpdatePreview {
+  preview({ machines, instances }: PoolSnapshot, { request: options }: CommandArgs<'preview_rolling_update'>): UpdatePreview {
     const steps = stepsOf(options);
     const hosts = machines.flatMap(({ id, name, host }) => {
       if (!host || !options.hosts.includes(host.id)) return [];
@@ -29,7 +29,7 @@ export class ScriptedHostUpdates {
   }
 
   /** Starts an update that has finished all hosts but the last two, and is draining the next. */
-  start(pool: PoolSnapshot, args: CommandArgs<'rolling_update_start'>): { update: RollingUpdate; placed: PlacedTask } {
+  start(pool: PoolSnapshot, args: CommandArgs<'start_rolling_update'>): { update: RollingUpdate; placed: PlacedTask } {
     const planned = this.preview(pool, args).hosts;
     const current = Math.max(0, planned.length - 2);
     const task = buildTask(2000, { kind: 'rolling_update', target: { name: planned.map(({ name }) => name).join(', '), instance: null, destination: null } }, 0);
@@ -37,17 +37,17 @@ export class ScriptedHostUpdates {
       const state = index < current ? 'succeeded' : index === current ? 'running' : 'pending';
       return { host, name, steps, state, step: index === current ? 'drain' : null } as const;
     });
-    this.update = { id: args.id, task: task.id, options: args.options, state: 'running', is_cancelling: false, started_at: task.started_at, hosts, error: null };
-    return { update: this.update, placed: { machine: args.machine, task } };
+    this.update = { id: args.id, task: task.id, options: args.request, state: 'running', is_cancelling: false, started_at: task.started_at, hosts, error: null };
+    return { update: this.update, placed: { machine: args.host, task } };
   }
 
   /** Returns the update in the state of its task. */
-  latest(tasks: readonly PlacedTask[]): RollingUpdate | null {
+  list(tasks: readonly PlacedTask[]): RollingUpdate[] {
     const { update } = this;
     const task = tasks.find((placed) => placed.task.id === update?.task)?.task;
-    if (!update || !task) return null;
+    if (!update || !task) return [];
     const hosts = update.hosts.map((host) => (host.state === 'running' ? { ...host, state: task.state, step: task.state === 'cancelled' ? null : host.step } : host));
-    return { ...update, state: task.state, error: task.error, hosts };
+    return [{ ...update, state: task.state, error: task.error, hosts }];
   }
 
   ups(machine: string): UpsStatus {
@@ -55,9 +55,13 @@ export class ScriptedHostUpdates {
     return { settings, state: settings && 'online', charge_percent: settings && 100, runtime_s: settings && 1860, error: null };
   }
 
-  setUps({ machine, ups }: CommandArgs<'ups_set'>): null {
-    if (ups) this.upses.set(machine, ups);
-    else this.upses.delete(machine);
+  setUps({ host, request }: CommandArgs<'set_ups'>): UpsStatus {
+    this.upses.set(host, request);
+    return this.ups(host);
+  }
+
+  disableUps(host: string): null {
+    this.upses.delete(host);
     return null;
   }
 }

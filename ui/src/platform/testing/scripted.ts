@@ -96,7 +96,7 @@ export interface Script {
   readonly pools?: PoolMembership;
   /** Initial contents of the recycle bin. */
   readonly recycleBin?: readonly RecycleBinItem[];
-  /** Results of successive `machine_add` calls. An `ApiError` fails the call. */
+  /** Results of successive `host_add` calls. An `ApiError` fails the call. */
   readonly addHostResults?: readonly (AddHostOutcome | ApiError)[];
 }
 
@@ -178,12 +178,12 @@ export class ScriptedPlatform implements Platform {
   /** The last factor passed to `zoom`. */
   zoomFactor = 1;
   private readonly listeners = new Set<UiEventListener>();
-  /** Rejects the pending `machine_install` call. */
+  /** Rejects the pending `agent_install` call. */
   private cancelInstall: () => void = () => undefined;
   private readonly activity: ActivityEntry[] = [];
   private pool: PoolSnapshot;
   private settings: Settings;
-  /** Remaining results for `machine_add`. */
+  /** Remaining results for `host_add`. */
   readonly addHostResults: (AddHostOutcome | ApiError)[];
 
   constructor(private readonly script: Script) {
@@ -329,47 +329,49 @@ export class ScriptedPlatform implements Platform {
         return this.handleInstanceAction(command.args);
       case 'instance_snapshot':
         return this.handleSnapshotAction(command.args);
-      case 'snapshot_schedule_set':
-        return this.changeInstance(command.args, (instance) => applySnapshotPolicy(instance, command.args.policy));
+      case 'set_snapshot_schedule':
+        return this.changeInstance(command.args, (instance) => applySnapshotPolicy(instance, command.args.request));
+      case 'disable_snapshot_schedule':
+        return this.changeInstance(command.args, (instance) => applySnapshotPolicy(instance, null));
       case 'hardware_set':
-        return this.changeInstance(command.args, (instance) => applyHardware(instance, command.args.config));
-      case 'disk_move':
+        return this.changeInstance({ host: command.args.machine, id: command.args.instance }, (instance) => applyHardware(instance, command.args.config));
+      case 'move_disk':
         return this.changeInstance(command.args, (instance) => ({ ...instance, disk_move: command.args.request }));
-      case 'hardware_discard':
+      case 'discard_pending_hardware':
         return this.changeInstance(command.args, withoutPendingHardware);
-      case 'machine_install':
+      case 'agent_install':
         // Without a scripted result, the installation stays pending until it is cancelled.
         if (this.addHostResults.length > 0) return this.nextAddHostOutcome();
         return new Promise((_, reject) => {
           this.cancelInstall = () => reject(this.toError({ code: 'cancelled', message: 'the installation was given up', details: {} }));
         });
-      case 'machine_install_cancel':
+      case 'agent_install_cancel':
         this.cancelInstall();
         return true;
-      case 'machine_upgrade':
+      case 'agent_upgrade':
         return this.nextAddHostOutcome();
-      case 'machine_site_set':
-      case 'machine_key_authorize':
+      case 'host_site_set':
+      case 'user_key_authorize':
         return null;
-      case 'machine_suggest':
+      case 'host_suggest':
         return [
           { host: 'admin@cellar', name: 'cellar', source: 'pool' },
           { host: 'gate.example', name: 'gate.example', source: 'ssh_config' },
         ];
-      case 'machine_switch':
-      case 'machine_wake':
-      case 'machine_unlink':
+      case 'host_power_set':
+      case 'host_wake':
+      case 'cluster_network_leave':
       case 'service_set':
       case 'service_scale':
-      case 'service_end':
-      case 'service_hours_set':
-      case 'service_rent_set':
+      case 'delete_service':
+      case 'service_schedule_set':
+      case 'service_budget_set':
       case 'service_certificate_set':
       case 'service_roll_out':
       case 'service_roll_back':
-      case 'door_open':
-      case 'door_ports_set':
-      case 'door_close':
+      case 'ingress_enable':
+      case 'ingress_ports_set':
+      case 'ingress_disable':
         return null;
       case 'tokens_list':
         return this.tokens;
@@ -388,22 +390,22 @@ export class ScriptedPlatform implements Platform {
         return buildStackSecrets(command.args.stack);
       case 'stack_kubeconfig':
         return `server: https://${command.args.server}:6443`;
-      case 'stack_end':
+      case 'delete_stack':
         return this.deleteStack(command.args);
-      case 'upkeep_set':
-      case 'failover_begin':
-      case 'failover_end':
-      case 'copy_start':
-      case 'plan_steer':
+      case 'automation_set':
+      case 'ha_enable':
+      case 'ha_disable':
+      case 'replica_promote':
+      case 'plan_control':
         return null;
       case 'plan_apply':
-      case 'moves_apply':
+      case 'migrations_apply':
         return this.pool.machines[0]?.id ?? '';
-      case 'instance_travel':
+      case 'instance_migrate':
         return this.handleMigrationAction(command.args);
-      case 'machine_log':
+      case 'host_log':
         return command.args.after === 0 ? AGENT_LOG : [];
-      case 'machines_link':
+      case 'cluster_network_join':
         return command.args.machines.map((host) => ({ machine: host, error: null }));
       case 'notifications_set':
       case 'notifications_test':
@@ -416,9 +418,9 @@ export class ScriptedPlatform implements Platform {
         const connected = this.pool.machines.filter(({ link }) => link.state === 'connected').map(({ id }) => id);
         return { tasks: this.tasks.filter(({ machine }) => connected.includes(machine)), machines: connected.map((machine) => ({ machine, error: null })) };
       }
-      case 'rolling_update_preview':
+      case 'preview_rolling_update':
         return this.hostUpdates.preview(this.pool, command.args);
-      case 'rolling_update_start': {
+      case 'start_rolling_update': {
         const { update, placed } = this.hostUpdates.start(this.pool, command.args);
         this.tasks = [...this.tasks, placed];
         this.emit({ kind: 'task', placed });
@@ -426,50 +428,51 @@ export class ScriptedPlatform implements Platform {
       }
       case 'pool_members_list':
         return listMembers(this.pool);
-      case 'host_replacement_preview':
+      case 'preview_host_replacement':
         return previewReplacement(this.pool, command.args);
-      case 'host_replacement_start':
+      case 'replace_host':
       case 'quorum_recover': {
-        const { machine } = command.args;
         const placed =
           command.name === 'quorum_recover'
-            ? startReplacement(this.pool, machine, 'quorum_recovery', command.args.failed)
-            : startReplacement(this.pool, machine, 'host_replacement', [command.args.request.host]);
+            ? startReplacement(this.pool, command.args.machine, 'quorum_recovery', command.args.failed)
+            : startReplacement(this.pool, command.args.host, 'host_replacement', [command.args.request.host]);
         this.tasks = [...this.tasks, placed];
         this.emit({ kind: 'task', placed });
         return placed.task;
       }
-      case 'rolling_update_get':
-        return this.hostUpdates.latest(this.tasks);
-      case 'ups_get':
-        return this.hostUpdates.ups(command.args.machine);
-      case 'ups_set':
+      case 'list_rolling_updates':
+        return this.hostUpdates.list(this.tasks);
+      case 'get_ups':
+        return this.hostUpdates.ups(command.args.host);
+      case 'set_ups':
         return this.hostUpdates.setUps(command.args);
+      case 'disable_ups':
+        return this.hostUpdates.disableUps(command.args.host);
       case 'task_control':
         return this.controlTask(command.args);
-      case 'machine_audit':
+      case 'host_audit':
         return AUDIT_LOG;
-      case 'versions_look':
+      case 'release_check':
         return { newest: '0.2.0', page: command.args.source.replace(/\.git$/, '') };
-      case 'machine_leave':
+      case 'agent_uninstall':
         return { outcome: 'password_needed', refused: null };
-      case 'machine_add':
+      case 'host_add':
         return this.nextAddHostOutcome();
       case 'activity_list':
         return { entries: [...this.activity].reverse().slice(0, command.args.limit), more: false };
-      case 'own_login_get':
+      case 'default_login_get':
         return { user: 'ada', ssh_keys: ['ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAA ada@laptop'] };
-      case 'console_login_get':
+      case 'get_console_login':
         return { user: 'ada', password: 'k7mpx3rq9tdw' };
-      case 'instance_change':
+      case 'instance_update':
         return this.updateInstance(command.args);
       case 'settings_set':
         this.settings = command.args.settings;
         return this.settings;
-      case 'firewall_get':
-        return this.firewalls.status(this.pool, command.args.instance);
-      case 'firewall_set':
-        return this.firewalls.set(this.pool, command.args.instance, command.args.request);
+      case 'get_firewall':
+        return this.firewalls.status(this.pool, command.args.id);
+      case 'set_firewall':
+        return this.firewalls.set(this.pool, command.args.id, command.args.request);
       case 'group_firewalls_list':
         return this.firewalls.listGroups();
       case 'group_firewall_set':
@@ -480,19 +483,19 @@ export class ScriptedPlatform implements Platform {
         return this.metricsListeners.set(this.pool, command.args.address);
       case 'metrics_charts':
         return buildMetricsCharts(this.pool, command.args);
-      case 'machine_drain_set':
+      case 'host_drain_set':
         return this.setDraining(command.args);
       case 'maintenance_enter':
       case 'maintenance_exit':
         this.setDraining({ machine: command.args.host, draining: command.name === 'maintenance_enter' });
         return null;
-      case 'machine_backups':
+      case 'host_backups':
         return this.restoreTests.handle(this.pool, command.args.action) ?? this.backupTargets.handle(command.args.action) ?? this.backupTargets.extend(this.restoreTests.extend(this.handleBackupAction(command.args)));
       case 'backups_find':
         return this.findBackups(command.args);
-      case 'machine_storage':
+      case 'host_storage':
         return this.handleStorageAction(command.args);
-      case 'plan_make':
+      case 'plan_generate':
         return generatePlan(command.args.ask, this.pool);
       case 'plan_check':
         return this.script.planValidity?.() ?? { standing: 'holds' };
@@ -502,23 +505,23 @@ export class ScriptedPlatform implements Platform {
         return predictRecovery(this.pool);
       case 'inventory_save':
         return { path: '/home/admin/Downloads/millpond-inventory.json' };
-      case 'file_send':
+      case 'file_upload':
         return { id: 'sending-1', instance: command.args.instance, name: command.args.path.split('/').at(-1) ?? '', percent: 0, end: null };
-      case 'file_send_cancel':
+      case 'file_upload_cancel':
         return true;
-      case 'port_open':
+      case 'port_tunnel_open':
         return { address: '127.0.0.1:20080' };
-      case 'deleted_list':
+      case 'recycle_bin_list':
         return this.recycleBin;
-      case 'deleted_restore':
+      case 'recycle_bin_restore':
         return this.restoreInstance(command.args);
-      case 'deleted_remove':
-        this.removeFromRecycleBin(command.args.instance);
+      case 'purge_deleted_instance':
+        this.removeFromRecycleBin(command.args.id);
         return null;
       case 'login_answer':
         return this.nextAddHostOutcome();
-      case 'machine_remove':
-      case 'machine_reconnect':
+      case 'host_remove':
+      case 'host_reconnect':
         return null;
     }
   }
@@ -536,7 +539,7 @@ export class ScriptedPlatform implements Platform {
     return plan;
   }
 
-  private deleteStack({ machine: host, stack }: CommandArgs<'stack_end'>): null {
+  private deleteStack({ host, name: stack }: CommandArgs<'delete_stack'>): null {
     this.updatePool({ removed: listStackMemberIds(this.pool.instances, stack) });
     this.updatePool({ hosts: withServices(findHostGroup(this.pool, host), (services) => services.filter(({ role }) => role?.stack !== stack)) });
     return null;
@@ -583,7 +586,7 @@ export class ScriptedPlatform implements Platform {
     return created;
   }
 
-  private updateInstance({ instance, change }: CommandArgs<'instance_change'>): Instance {
+  private updateInstance({ instance, change }: CommandArgs<'instance_update'>): Instance {
     const placed = this.pool.instances.find((candidate) => candidate.instance.id === instance);
     if (!placed) throw this.toError({ code: 'instance_not_found', message: 'there is no such instance', details: {} });
     const { generation, spec } = placed.instance;
@@ -594,7 +597,7 @@ export class ScriptedPlatform implements Platform {
     return updated;
   }
 
-  private setDraining({ machine: host, draining }: CommandArgs<'machine_drain_set'>): PoolHost {
+  private setDraining({ machine: host, draining }: CommandArgs<'host_drain_set'>): PoolHost {
     const current = this.pool.machines.find(({ id }) => id === host);
     if (!current) throw this.toError({ code: 'machine_not_found', message: 'no such machine', details: { id: host } });
     const updated = { ...current, draining };
@@ -602,7 +605,7 @@ export class ScriptedPlatform implements Platform {
     return updated;
   }
 
-  private handleBackupAction({ machine: host, action }: CommandArgs<'machine_backups'>): BackupActionResult {
+  private handleBackupAction({ machine: host, action }: CommandArgs<'host_backups'>): BackupActionResult {
     if ((action.kind === 'keep' && action.folder === MISSING_DIRECTORY) || (action.kind === 'save_job' && action.spec.target.folder === MISSING_DIRECTORY)) {
       return { new_key: RECOVERY_KEY, problem: { code: 'backup_failed', message: `there is no folder ${MISSING_DIRECTORY} on this machine`, details: {} } };
     }
@@ -632,7 +635,7 @@ export class ScriptedPlatform implements Platform {
     return Object.keys(place).length === 0 ? listStoredBackups(this.pool, host) : LOST_HOST_BACKUPS;
   }
 
-  private handleStorageAction({ machine: host, action }: CommandArgs<'machine_storage'>): string | null {
+  private handleStorageAction({ machine: host, action }: CommandArgs<'host_storage'>): string | null {
     const current = this.pool.machines.find(({ id }) => id === host);
     if (!current?.usage) return null;
     if (action.kind === 'replace_ceph_key') return action.name;
@@ -680,7 +683,7 @@ export class ScriptedPlatform implements Platform {
     return pending;
   }
 
-  private changeInstance({ machine: host, instance: id }: { machine: string; instance: string }, change: (instance: Instance) => Instance): Instance {
+  private changeInstance({ host, id }: { host: string; id: string }, change: (instance: Instance) => Instance): Instance {
     const current = this.pool.instances.find((placed) => placed.instance.id === id)?.instance;
     if (!current) throw this.toError({ code: 'instance_not_found', message: 'no such instance', details: { id } });
     const instance = change(current);
@@ -688,7 +691,7 @@ export class ScriptedPlatform implements Platform {
     return instance;
   }
 
-  private handleMigrationAction({ machine: host, instance: id, action }: CommandArgs<'instance_travel'>): Instance {
+  private handleMigrationAction({ machine: host, instance: id, action }: CommandArgs<'instance_migrate'>): Instance {
     const current = this.pool.instances.find((placed) => placed.instance.id === id)?.instance;
     if (!current) throw this.toError({ code: 'instance_not_found', message: 'no such instance', details: { id } });
     const { copy: replication, moving: migration, ...rest } = current;
@@ -708,7 +711,7 @@ export class ScriptedPlatform implements Platform {
     this.recycleBin = this.recycleBin.filter((item) => item.deleted.id !== id);
   }
 
-  private restoreInstance({ machine: host, instance: id, new_name: name }: CommandArgs<'deleted_restore'>): Instance {
+  private restoreInstance({ machine: host, instance: id, new_name: name }: CommandArgs<'recycle_bin_restore'>): Instance {
     const item = this.recycleBin.find((candidate) => candidate.deleted.id === id);
     if (!item) throw this.toError({ code: 'instance_not_found', message: 'not kept', details: { id } });
     this.removeFromRecycleBin(id);

@@ -2,70 +2,22 @@
 
 use std::io::{self, SeekFrom};
 use std::path::PathBuf;
-use std::time::Duration;
 
 use bytes::Bytes;
-use hyper::Method;
 use tokio::fs;
 use tokio::io::{AsyncSeekExt as _, AsyncWriteExt as _};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::http::ApiCall;
+use super::call::ApiCall;
 use super::vm_export::{STEP_DURATION, is_transient, local_error, retry};
-use super::{
-    Client, ClientError, ITEM_BYTES_MAX, LIST_BYTES_MAX, RequestContext, build_call, get, percent_encode,
-};
-use crate::{
-    ApiError, BACKUP_CHUNK_BYTES, BackupDownload, BackupListing, BackupListingQuery, BackupSaveProgress,
-    BackupSession, OpenBackup, StartBackupDownload,
-};
+use super::{Client, ClientError, RequestContext};
+use crate::{ApiError, BackupDownload, BackupListing, BackupListingQuery, BackupSaveProgress, operations};
 
-/// Allows for a slow backup target, and for an appliance on an emulated CPU.
-const SESSION_TIMEOUT: Duration = Duration::from_secs(120);
 /// Highest number that is appended to a file name that is taken.
 const NAME_SUFFIX_MAX: u32 = 1000;
 
 impl Client {
-    /// Starts opening a backup for browsing: `PUT /v1/backup-sessions/{id}`. Idempotent.
-    pub async fn open_backup_session(
-        &self,
-        context: &RequestContext,
-        session: Uuid,
-        request: &OpenBackup,
-    ) -> Result<BackupSession, ClientError> {
-        let call = ApiCall {
-            timeout: SESSION_TIMEOUT,
-            ..build_call("open a backup", Method::PUT, session_path(session), Some(request))?
-        };
-        self.call_json(context, call).await
-    }
-
-    /// Returns the state of a session: `GET /v1/backup-sessions/{id}`.
-    pub async fn backup_session(
-        &self,
-        context: &RequestContext,
-        session: Uuid,
-    ) -> Result<BackupSession, ClientError> {
-        let call = get("read an open backup", session_path(session), ITEM_BYTES_MAX);
-        self.call_json(context, call).await
-    }
-
-    /// Closes a session: `DELETE /v1/backup-sessions/{id}`. Succeeds if it does not exist.
-    pub async fn close_backup_session(
-        &self,
-        context: &RequestContext,
-        session: Uuid,
-    ) -> Result<(), ClientError> {
-        let call = build_call(
-            "close a backup",
-            Method::DELETE,
-            session_path(session),
-            None::<&()>,
-        )?;
-        self.http.call(context, call).await.map(drop)
-    }
-
     /// Returns a page of a directory: `GET /v1/backup-sessions/{id}/entries`.
     pub async fn list_backup_directory(
         &self,
@@ -73,32 +25,14 @@ impl Client {
         session: Uuid,
         query: &BackupListingQuery,
     ) -> Result<BackupListing, ClientError> {
-        let path = format!(
-            "{}/entries?volume={}&path={}&offset={}",
-            session_path(session),
-            percent_encode(&query.volume),
-            percent_encode(&query.path),
-            query.offset
-        );
-        let call = ApiCall {
-            timeout: SESSION_TIMEOUT,
-            ..get("list a folder of a backup", path, LIST_BYTES_MAX)
-        };
-        self.call_json(context, call).await
-    }
-
-    /// Starts downloading a file or a directory: `POST /v1/backup-sessions/{id}/downloads`.
-    pub async fn start_backup_download(
-        &self,
-        context: &RequestContext,
-        session: Uuid,
-        request: &StartBackupDownload,
-    ) -> Result<BackupDownload, ClientError> {
-        let path = format!("{}/downloads", session_path(session));
-        let call = ApiCall {
-            timeout: SESSION_TIMEOUT,
-            ..build_call("download from a backup", Method::POST, path, Some(request))?
-        };
+        let call = ApiCall::new(
+            &operations::LIST_BACKUP_DIRECTORY,
+            "list a folder of a backup",
+            &[&session],
+        )
+        .with_query("volume", Some(&query.volume))
+        .with_query("path", Some(&query.path))
+        .with_query("offset", Some(query.offset));
         self.call_json(context, call).await
     }
 
@@ -113,12 +47,12 @@ impl Client {
     ) -> Result<Bytes, ClientError> {
         let operation = "download from a backup";
         let fetch = || {
-            let path = format!("{}?at={at}", download_path(session, download.id));
-            let call = ApiCall {
-                timeout: SESSION_TIMEOUT,
-                ..get(operation, path, BACKUP_CHUNK_BYTES)
-            };
-            self.http.call(context, call)
+            let call = ApiCall::new(
+                &operations::READ_BACKUP_CHUNK,
+                operation,
+                &[&session, &download.id],
+            );
+            self.http.call(context, call.with_query("at", Some(at)))
         };
         let bytes = retry().run(fetch, is_transient).await?;
         let remaining = download.size_bytes.map(|size| size.saturating_sub(at));
@@ -131,29 +65,6 @@ impl Client {
         }
         Ok(bytes)
     }
-
-    /// Ends a download: `DELETE /v1/backup-sessions/{id}/downloads/{download}`. Succeeds if it does not exist.
-    pub async fn end_backup_download(
-        &self,
-        context: &RequestContext,
-        session: Uuid,
-        download: Uuid,
-    ) -> Result<(), ClientError> {
-        let path = download_path(session, download);
-        let call = ApiCall {
-            timeout: SESSION_TIMEOUT,
-            ..build_call("end a download", Method::DELETE, path, None::<&()>)?
-        };
-        self.http.call(context, call).await.map(drop)
-    }
-}
-
-fn session_path(session: Uuid) -> String {
-    format!("/v1/backup-sessions/{session}")
-}
-
-fn download_path(session: Uuid, download: Uuid) -> String {
-    format!("{}/downloads/{download}", session_path(session))
 }
 
 /// A download from a backup, and the local folder that it is saved to.

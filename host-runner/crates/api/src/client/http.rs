@@ -13,9 +13,9 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
-use hyper::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, HOST, HeaderName, HeaderValue, UPGRADE};
+use hyper::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, HOST, HeaderValue, UPGRADE};
 use hyper::upgrade::Upgraded;
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Semaphore;
@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
+use super::call::ApiCall;
 use super::error_text::sanitize;
 use super::ssh::{SshError, WrappedSshError};
 use super::{BoxedStream, BrokenConnection, ClientError, Connector, RequestContext};
@@ -42,21 +43,6 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 const ERROR_BODY_BYTES_MAX: usize = 64 * 1024;
 /// Error messages from the agent are truncated to this length.
 const MESSAGE_CHARS_MAX: usize = 2_000;
-
-/// An API request with its timeout and response size limit.
-pub(super) struct ApiCall {
-    /// Description for error messages, such as `start an instance`.
-    pub operation: &'static str,
-    pub method: Method,
-    pub path: String,
-    /// JSON, unless `headers` sets another content type. Empty if there is no body.
-    pub body: Bytes,
-    pub headers: Vec<(HeaderName, HeaderValue)>,
-    /// Runs from waiting for a free connection to the last byte of the response (for streams, of the response
-    /// head).
-    pub timeout: Duration,
-    pub response_bytes_max: usize,
-}
 
 #[derive(Debug)]
 pub(super) struct HttpTransport {

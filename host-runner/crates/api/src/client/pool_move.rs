@@ -1,25 +1,14 @@
-//! Client methods for moving an instance to another pool: those for the two hosts' administrators, and those that
-//! the source host calls on the destination.
+//! Starts the move of an instance to another pool, with the administrators of both hosts.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyper::Method;
 use uuid::Uuid;
 
-use super::http::ApiCall;
-use super::replication::REPLICA_TIMEOUT;
 use super::ssh::{self, SshSession};
-use super::{
-    Client, ClientError, GuestStream, ITEM_BYTES_MAX, LIST_BYTES_MAX, RequestContext, build_call, get,
-};
-use crate::{
-    ARRIVAL_PROTOCOL, ApiError, CommitArrival, ErrorCode, Instance, OpenArrival, PoolArrival, SshEndpoint,
-    StartPoolMove, Task,
-};
+use super::{Client, ClientError, RequestContext};
+use crate::{ApiError, ErrorCode, Instance, OpenArrival, SshEndpoint, StartPoolMove, Task};
 
-/// The source logs in to the destination before it answers. Longer than the agent's own limit for a request.
-const START_TIMEOUT: Duration = Duration::from_secs(40);
 const AUTHORIZE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Client {
@@ -64,126 +53,6 @@ impl Client {
             let _removed = run_receive(destination, &format!("{arrival} --revoke"), String::new()).await;
         }
         result
-    }
-
-    /// Starts sending an instance to an arrival in another pool: `PUT /v1/instances/{id}/pool-move`. Idempotent.
-    /// [`move_to_pool`](Self::move_to_pool) also prepares the destination.
-    pub async fn start_pool_move(
-        &self,
-        context: &RequestContext,
-        instance: Uuid,
-        request: &StartPoolMove,
-    ) -> Result<Task, ClientError> {
-        let path = format!("/v1/instances/{instance}/pool-move");
-        let call = ApiCall {
-            timeout: START_TIMEOUT,
-            ..build_call(
-                "move an instance to another pool",
-                Method::PUT,
-                path,
-                Some(request),
-            )?
-        };
-        self.call_json(context, call).await
-    }
-
-    /// Gives up a move whose destination does not say whether it has taken the instance over:
-    /// `DELETE /v1/instances/{id}/pool-move`. The instance stays stopped.
-    pub async fn abandon_pool_move(
-        &self,
-        context: &RequestContext,
-        instance: Uuid,
-    ) -> Result<Instance, ClientError> {
-        let path = format!("/v1/instances/{instance}/pool-move");
-        let call = build_call(
-            "abandon a move to another pool",
-            Method::DELETE,
-            path,
-            None::<&()>,
-        )?;
-        self.call_json(context, call).await
-    }
-
-    /// Lists the arrivals whose source may still log in: `GET /v1/pool-arrivals`.
-    pub async fn arrivals(&self, context: &RequestContext) -> Result<Vec<PoolArrival>, ClientError> {
-        let call = get("list arrivals", "/v1/pool-arrivals".into(), LIST_BYTES_MAX);
-        self.call_json(context, call).await
-    }
-
-    /// Lets another pool deliver an instance to this host: `PUT /v1/pool-arrivals/{id}`. Idempotent.
-    pub async fn open_arrival(
-        &self,
-        context: &RequestContext,
-        id: Uuid,
-        request: &OpenArrival,
-    ) -> Result<PoolArrival, ClientError> {
-        let path = format!("/v1/pool-arrivals/{id}");
-        let call = build_call("open an arrival", Method::PUT, path, Some(request))?;
-        self.call_json(context, call).await
-    }
-
-    /// Aborts an arrival unless it is committed: `DELETE /v1/pool-arrivals/{id}`.
-    pub async fn abort_arrival(
-        &self,
-        context: &RequestContext,
-        id: Uuid,
-    ) -> Result<PoolArrival, ClientError> {
-        let path = format!("/v1/pool-arrivals/{id}");
-        let call = build_call("abort an arrival", Method::DELETE, path, None::<&()>)?;
-        self.call_json(context, call).await
-    }
-
-    /// Opens an HTTP connection that reaches only one arrival: `GET /v1/pool-arrivals/{id}/connection`.
-    pub async fn connect_to_arrival(
-        &self,
-        context: &RequestContext,
-        id: Uuid,
-    ) -> Result<GuestStream, ClientError> {
-        let path = format!("/v1/pool-arrivals/{id}/connection");
-        let call = get("connect to an arrival", path, ITEM_BYTES_MAX);
-        self.http.upgrade(context, call, ARRIVAL_PROTOCOL).await
-    }
-
-    /// On an arrival's connection, returns the arrival: `GET /v1/arrival`.
-    pub async fn own_arrival(&self, context: &RequestContext) -> Result<PoolArrival, ClientError> {
-        self.call_json(
-            context,
-            get("get the arrival", "/v1/arrival".into(), ITEM_BYTES_MAX),
-        )
-        .await
-    }
-
-    /// On an arrival's connection, asks the destination to take the instance over: `POST /v1/arrival`. Idempotent.
-    ///
-    /// # Errors
-    /// No error proves that the destination has refused. Only the returned state does.
-    pub async fn commit_arrival(
-        &self,
-        context: &RequestContext,
-        request: CommitArrival,
-    ) -> Result<PoolArrival, ClientError> {
-        let call = ApiCall {
-            timeout: REPLICA_TIMEOUT,
-            ..build_call(
-                "commit the arrival",
-                Method::POST,
-                "/v1/arrival".into(),
-                Some(&request),
-            )?
-        };
-        self.call_json(context, call).await
-    }
-
-    /// On an arrival's connection, says that the source will not log in again: `DELETE /v1/arrival`. An open
-    /// arrival is aborted.
-    pub async fn release_arrival(&self, context: &RequestContext) -> Result<PoolArrival, ClientError> {
-        let call = build_call(
-            "release the arrival",
-            Method::DELETE,
-            "/v1/arrival".into(),
-            None::<&()>,
-        )?;
-        self.call_json(context, call).await
     }
 }
 

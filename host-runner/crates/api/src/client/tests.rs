@@ -3,12 +3,16 @@
 use std::collections::VecDeque;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use futures::StreamExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
 use super::*;
-use crate::{ApiError, BackupInfo, BackupLocation, ErrorCode, EventBody, Timestamp};
+use crate::operations::limits::{DEFAULT_TIMEOUT, ITEM_BYTES_MAX};
+use crate::{
+    ApiError, BackupInfo, BackupLocation, ErrorCode, EventBody, EventCursor, StopInstance, Timestamp,
+};
 
 /// Mock agent that replies to each request on a connection with the next scripted response, and closes the
 /// connection after the last.

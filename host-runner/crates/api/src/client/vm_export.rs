@@ -5,20 +5,16 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyper::Method;
 use tokio::fs;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::http::ApiCall;
-use super::{
-    CREATE_TIMEOUT, Client, ClientError, ITEM_BYTES_MAX, RequestContext, Retry, TRANSFER_TIMEOUT, build_call,
-    get, percent_encode,
-};
+use super::call::ApiCall;
+use super::{Client, ClientError, RequestContext, Retry};
 use crate::{
-    ApiError, EXPORT_CHUNK_BYTES, ErrorCode, ExportChunk, ExportFile, ExportProgress, ExportStage,
-    InstanceExport, StartExport, TaskState,
+    ApiError, ErrorCode, ExportChunk, ExportFile, ExportProgress, ExportStage, InstanceExport, StartExport,
+    TaskState, operations,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -39,40 +35,6 @@ pub struct ExportDownload {
 }
 
 impl Client {
-    /// Starts writing an instance to files on its host: `PUT /v1/instances/{id}/exports/{export}`. Idempotent.
-    ///
-    /// # Errors
-    /// Fails with [`WrongState`](ErrorCode::WrongState) if the instance is running and no snapshot is given.
-    pub async fn start_export(
-        &self,
-        context: &RequestContext,
-        instance: Uuid,
-        export: Uuid,
-        request: &StartExport,
-    ) -> Result<InstanceExport, ClientError> {
-        let call = ApiCall {
-            timeout: CREATE_TIMEOUT,
-            ..build_call(
-                "export an instance",
-                Method::PUT,
-                export_path(instance, export),
-                Some(request),
-            )?
-        };
-        self.call_json(context, call).await
-    }
-
-    /// Returns the state of an export: `GET /v1/instances/{id}/exports/{export}`.
-    pub async fn export(
-        &self,
-        context: &RequestContext,
-        instance: Uuid,
-        export: Uuid,
-    ) -> Result<InstanceExport, ClientError> {
-        let call = get("read an export", export_path(instance, export), ITEM_BYTES_MAX);
-        self.call_json(context, call).await
-    }
-
     /// Returns one chunk of an exported file: `GET /v1/instances/{id}/exports/{export}/content`.
     pub async fn export_chunk(
         &self,
@@ -81,35 +43,15 @@ impl Client {
         export: Uuid,
         chunk: &ExportChunk,
     ) -> Result<Bytes, ClientError> {
-        let (file, at) = (percent_encode(&chunk.file), chunk.at);
-        let path = format!("{}/content?file={file}&at={at}", export_path(instance, export));
-        let call = ApiCall {
-            timeout: TRANSFER_TIMEOUT,
-            ..get("download an exported file", path, EXPORT_CHUNK_BYTES)
-        };
+        let call = ApiCall::new(
+            &operations::READ_EXPORT_CHUNK,
+            "download an exported file",
+            &[&instance, &export],
+        )
+        .with_query("file", Some(&chunk.file))
+        .with_query("at", Some(chunk.at));
         self.http.call(context, call).await
     }
-
-    /// Cancels an export and deletes its files from the host: `DELETE /v1/instances/{id}/exports/{export}`.
-    /// Succeeds if it does not exist.
-    pub async fn delete_export(
-        &self,
-        context: &RequestContext,
-        instance: Uuid,
-        export: Uuid,
-    ) -> Result<(), ClientError> {
-        let call = build_call(
-            "delete an export",
-            Method::DELETE,
-            export_path(instance, export),
-            None::<&()>,
-        )?;
-        self.http.call(context, call).await.map(drop)
-    }
-}
-
-fn export_path(instance: Uuid, export: Uuid) -> String {
-    format!("/v1/instances/{instance}/exports/{export}")
 }
 
 impl ExportDownload {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::client::RequestContext;
+use api::client::{Client, RequestContext};
 use api::{
     BackupDestination, OffsiteCopy, OffsiteCopyRecord, REMOTE_TARGETS_MAX, RemoteTarget, RemoteTargetKey,
     RemoteTargetList, RemoteTargetRecord, RemoteTargetSet, RemoteTargetTest, SetRemoteTarget, Timestamp,
@@ -41,7 +41,7 @@ impl BackupManager {
             "must be given; a connection test reports the server's key",
         )?;
         let current = self.targets.set();
-        if current.deleted.iter().any(|deleted| deleted.id == id) {
+        if self.targets.was_deleted(id) {
             return Err(BackupError::NoSuchTarget { id });
         }
         let old = current
@@ -198,12 +198,8 @@ impl BackupManager {
     }
 
     /// Exchanges the targets with a peer if they differ. A peer that is unreachable or predates them is skipped.
-    pub(crate) async fn gossip_targets(&self, peer: Uuid) {
-        let Ok(client) = self.replication.client(peer) else {
-            return;
-        };
-        let context = RequestContext::generate();
-        let theirs = client.remote_targets(&context).await;
+    pub(crate) async fn gossip_targets(&self, client: &Client, context: &RequestContext) {
+        let theirs = client.remote_targets(context).await;
         if theirs
             .ok()
             .is_none_or(|theirs| theirs.revision == self.targets.list().revision)
@@ -212,7 +208,7 @@ impl BackupManager {
         }
         self.follow_pool();
         let ours = self.targets.set();
-        if let Ok(merged) = client.exchange_remote_targets(&context, &ours).await
+        if let Ok(merged) = client.exchange_remote_targets(context, &ours).await
             && let Err(error) = self.store_targets(merged)
         {
             tracing::warn!(%error, "cannot store the backup targets of a peer");

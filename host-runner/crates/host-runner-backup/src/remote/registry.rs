@@ -1,8 +1,7 @@
 //! This host's persistent copy of the pool's remote targets and off-site copies.
 
-use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+use std::sync::Arc;
 
 use api::{DeletedBackupJob, OffsiteCopy, RemoteTargetList, RemoteTargetRecord, RemoteTargetSet};
 use serde::{Deserialize, Serialize};
@@ -10,19 +9,17 @@ use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
 use super::{RemoteStore, rules};
+use crate::BackupError;
 use crate::cluster::pool_scope::PoolScope;
+use crate::cluster::replicated::{Replicated, ReplicatedState};
 use crate::host::revision;
+use crate::state::tombstones::Tombstones;
 use crate::sys::fs::{FileError, remove_dir_if_exists};
-use crate::sys::state_file::{OnCorruption, StateFile};
-use crate::{BackupError, lock};
 
-const FILE: &str = "backups-targets.json";
-const VERSION: u32 = 1;
 const ACCESS_DIR: &str = "backups-access";
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct StoredTargets {
-    version: u32,
     #[serde(flatten)]
     scope: PoolScope,
     /// Known only to this host. See [`TargetRegistry::key_seed`].
@@ -32,30 +29,50 @@ struct StoredTargets {
     set: RemoteTargetSet,
 }
 
-pub struct TargetRegistry {
-    file: StateFile<StoredTargets>,
-    stored: Mutex<StoredTargets>,
-    access_dir: PathBuf,
+impl ReplicatedState for StoredTargets {
+    type Shared = RemoteTargetSet;
+
+    const FILE_NAME: &str = "backups-targets.json";
+
+    fn shared(&self) -> RemoteTargetSet {
+        self.set.clone()
+    }
+
+    fn merge(&mut self, incoming: RemoteTargetSet, tombstones: &Tombstones) -> Result<(), FileError> {
+        let deletions = self.set.deleted.iter().chain(&incoming.deleted);
+        let known = deletions.map(|deleted| deleted.id).collect();
+        rules::merge(&mut self.set, incoming);
+        tombstones.record_unlisted(known, self.set.deleted.iter().map(|deleted| deleted.id))
+    }
+
+    fn settle(&mut self, _: &Self, tombstones: &Tombstones) -> Result<(), FileError> {
+        (self.set.targets).retain(|record| !tombstones.contains(record.target.id));
+        (self.set.offsite_copies).retain(|record| !tombstones.contains(record.job));
+        Ok(())
+    }
+
+    fn follow_pool(&mut self, pool: Uuid, is_alone: bool) {
+        if self.scope.follow(pool, is_alone) {
+            self.set = RemoteTargetSet::default();
+        }
+    }
 }
 
-impl fmt::Debug for TargetRegistry {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TargetRegistry").finish_non_exhaustive()
-    }
+#[derive(Debug)]
+pub struct TargetRegistry {
+    store: Replicated<StoredTargets>,
+    access_dir: PathBuf,
 }
 
 impl TargetRegistry {
     /// Loads the registry, and removes the keys that the processes of a killed agent have left behind.
-    pub fn open(state_dir: &Path) -> Self {
+    pub fn open(state_dir: &Path, tombstones: &Arc<Tombstones>) -> Self {
         let access_dir = state_dir.join(ACCESS_DIR);
         if let Err(error) = remove_dir_if_exists(&access_dir) {
             tracing::warn!(%error, "cannot remove the key files of earlier backup processes");
         }
-        // A corrupt file can be set aside, because the other hosts have the targets too.
-        let file = StateFile::<StoredTargets>::new(state_dir.join(FILE), VERSION, OnCorruption::SetAside);
         Self {
-            stored: Mutex::new(file.load_or_log().unwrap_or_default()),
-            file,
+            store: Replicated::open(state_dir, tombstones),
             access_dir,
         }
     }
@@ -66,7 +83,18 @@ impl TargetRegistry {
 
     /// Returns everything, including the secrets.
     pub(super) fn set(&self) -> RemoteTargetSet {
-        lock(&self.stored).set.clone()
+        self.store.shared()
+    }
+
+    pub(super) fn was_deleted(&self, id: Uuid) -> bool {
+        let is_listed = self
+            .store
+            .state()
+            .set
+            .deleted
+            .iter()
+            .any(|deleted| deleted.id == id);
+        is_listed || self.store.tombstones().contains(id)
     }
 
     /// Returns the targets without their secrets. The revision does not depend on those, but a new secret changes
@@ -81,7 +109,7 @@ impl TargetRegistry {
     }
 
     pub(super) fn record(&self, id: Uuid) -> Result<RemoteTargetRecord, BackupError> {
-        let stored = lock(&self.stored);
+        let stored = self.store.state();
         let record = stored.set.targets.iter().find(|record| record.target.id == id);
         record.cloned().ok_or(BackupError::NoSuchTarget { id })
     }
@@ -97,7 +125,7 @@ impl TargetRegistry {
     }
 
     pub fn offsite_copy(&self, job: Uuid) -> Option<OffsiteCopy> {
-        let stored = lock(&self.stored);
+        let stored = self.store.state();
         let record = stored.set.offsite_copies.iter().find(|record| record.job == job);
         record?.copy.clone()
     }
@@ -106,7 +134,10 @@ impl TargetRegistry {
     /// user can install it before the target is saved, with nothing to store or expire for an abandoned draft.
     pub(super) fn key_seed(&self, target: Uuid) -> Result<[u8; 32], FileError> {
         let mut secret: [u8; 32] = rand::random();
-        self.update(|stored| secret = *stored.key_secret.get_or_insert(secret))?;
+        self.store.update(|stored| {
+            secret = *stored.key_secret.get_or_insert(secret);
+            Ok(())
+        })?;
         Ok(Sha256::new()
             .chain_update(secret)
             .chain_update(target.as_bytes())
@@ -121,35 +152,62 @@ impl TargetRegistry {
         mut incoming: RemoteTargetSet,
         deleted_jobs: &[DeletedBackupJob],
     ) -> Result<bool, FileError> {
-        self.update(|stored| {
+        self.store.update(|stored| {
             // Before the merge, so that they cannot push the copies of other jobs over its limit.
             for copies in [&mut stored.set.offsite_copies, &mut incoming.offsite_copies] {
                 copies.retain(|record| deleted_jobs.iter().all(|deleted| deleted.id != record.job));
             }
-            rules::merge(&mut stored.set, incoming);
+            stored.merge(incoming, self.store.tombstones())
         })
     }
 
     /// Records the host's current pool. Like the jobs, the targets of a pool that the host has left are discarded
     /// before they can spread to another one.
     pub fn follow_pool(&self, pool: Uuid, is_alone: bool) -> Result<bool, FileError> {
-        self.update(|stored| {
-            if stored.scope.follow(pool, is_alone) {
-                stored.set = RemoteTargetSet::default();
+        self.store.follow_pool(pool, is_alone)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::{DeletedRemoteTarget, RemoteTarget, RemoteTargetSpec};
+
+    use super::*;
+    use crate::cluster::replicated::testing::{Sample, check_replication, time_of};
+
+    impl Sample for StoredTargets {
+        const MANY_DELETIONS: u32 = 1_001;
+
+        fn entry(id: Uuid, version: u32, content: u32) -> RemoteTargetSet {
+            let spec = RemoteTargetSpec {
+                name: format!("vault {content}"),
+                s3: Some(rules::tests::bucket()),
+                sftp: None,
+            };
+            let changed_at = time_of(version);
+            let (target, secret) = (RemoteTarget { id, spec, changed_at }, "secret".to_owned());
+            RemoteTargetSet {
+                targets: vec![RemoteTargetRecord { target, secret }],
+                ..RemoteTargetSet::default()
             }
-        })
+        }
+
+        fn deletions(ids: &[Uuid], version: u32) -> RemoteTargetSet {
+            let deleted_at = time_of(version);
+            let deleted = ids.iter().map(|&id| DeletedRemoteTarget { id, deleted_at });
+            RemoteTargetSet {
+                deleted: deleted.collect(),
+                ..RemoteTargetSet::default()
+            }
+        }
+
+        fn has_entry(&self, id: Uuid) -> bool {
+            self.set.targets.iter().any(|record| record.target.id == id)
+        }
     }
 
-    fn update(&self, change: impl FnOnce(&mut StoredTargets)) -> Result<bool, FileError> {
-        let mut stored = lock(&self.stored);
-        let mut changed = stored.clone();
-        change(&mut changed);
-        if changed == *stored {
-            return Ok(false);
-        }
-        changed.version = VERSION;
-        self.file.save(&changed)?;
-        *stored = changed;
-        Ok(true)
+    #[test]
+    fn targets_are_replicated() {
+        check_replication::<StoredTargets>();
     }
 }

@@ -32,24 +32,25 @@ use uuid::Uuid;
 
 use self::history::{HistoryStore, ScheduledInstance, TestHistory};
 use self::sandbox::Sandbox;
-use self::schedules::ScheduleRegistry;
+use self::schedules::StoredSchedules;
 use super::history::RecordedTest;
 use super::restic::StoredBackup;
 use super::{BackupError, BackupManager, RETRY_DELAY, lock, sequence};
+use crate::cluster::replicated::Replicated;
 use crate::compute::error::InstanceError;
 use crate::compute::manager::InstanceManager;
 use crate::state::db::InstanceRecord;
 use crate::state::registry::InstanceRecords;
 use crate::state::tasks::{TaskKey, TaskOutcome, TaskSpec};
 use crate::sys::clock::now;
-use crate::sys::periodic::Periodic;
+use crate::sys::periodic::{BackgroundTask, Periodic};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The state of this host's restore tests.
 #[derive(Debug)]
 pub struct RestoreTests {
-    schedules: ScheduleRegistry,
+    pub(super) schedules: Replicated<StoredSchedules>,
     history: HistoryStore,
     sandbox: Sandbox,
     /// The single permit to use the sandbox.
@@ -91,7 +92,7 @@ impl From<ApiError> for TestError {
 impl RestoreTests {
     pub fn open(state_dir: &Path, instances: &InstanceManager) -> Self {
         Self {
-            schedules: ScheduleRegistry::open(state_dir),
+            schedules: Replicated::open(state_dir, instances.admission.facts.tombstones()),
             history: HistoryStore::open(state_dir),
             sandbox: Sandbox::new(state_dir, instances),
             turn: Semaphore::new(1),
@@ -110,23 +111,25 @@ fn task_key(instance: Uuid) -> TaskKey {
 impl BackupManager {
     /// Starts the scheduled tests and exchanges their schedules until `cancel` is triggered, and then discards the
     /// running test's guest.
-    pub async fn run_restore_tests(self: Arc<Self>, cancel: CancellationToken) {
-        let tests = &self.restore_tests;
-        let scheduler = async {
-            // The guest of a killed agent is still running.
-            if let Ok(_turn) = tests.turn.acquire().await {
-                tests.sandbox.clear_or_log().await;
-            }
-            let mut schedule = Periodic::fixed_delay(POLL_INTERVAL, &cancel);
-            while schedule.next_pass_or(tests.wake.notified()).await {
-                self.start_due_test().await;
-            }
-        };
-        let gossip = cancel.run_until_cancelled(self.run_test_schedule_gossip(&cancel));
-        tokio::join!(scheduler, gossip);
-        tests.stop.cancel();
-        tests.workers.close();
-        tests.workers.wait().await;
+    pub fn run_restore_tests(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
+        Box::pin(async move {
+            let tests = &self.restore_tests;
+            let scheduler = async {
+                // The guest of a killed agent is still running.
+                if let Ok(_turn) = tests.turn.acquire().await {
+                    tests.sandbox.clear_or_log().await;
+                }
+                let mut schedule = Periodic::fixed_delay(POLL_INTERVAL, &cancel);
+                while schedule.next_pass_or(tests.wake.notified()).await {
+                    self.start_due_test().await;
+                }
+            };
+            let gossip = cancel.run_until_cancelled(self.run_test_schedule_gossip(&cancel));
+            tokio::join!(scheduler, gossip);
+            tests.stop.cancel();
+            tests.workers.close();
+            tests.workers.wait().await;
+        })
     }
 
     /// Queues a test of an instance's newest backup, and returns its task. If the instance has an open test already,

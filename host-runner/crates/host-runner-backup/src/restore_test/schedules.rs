@@ -1,74 +1,71 @@
 //! This host's copy of the pool's restore test schedules, and its exchange with the other hosts.
-//!
-//! A schedule has an effect only together with its job, so the schedules of a former pool need no cleanup.
 
-use std::path::Path;
-use std::sync::Mutex;
-use std::time::Duration;
-
-use api::client::RequestContext;
+use api::client::Client;
 use api::{
     BACKUP_JOBS_MAX, BackupJob, BackupJobSet, JobRestoreTests, RestoreTestSchedule, RestoreTestScheduleSet,
     Schedule, Timestamp,
 };
-use rand::seq::IndexedRandom as _;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use crate::cluster::mesh::gossip::GOSSIP_INTERVAL;
+use crate::cluster::pool_scope::PoolScope;
+use crate::cluster::replicated::{Replicated, ReplicatedState};
 use crate::job_rules::CLOCK_SKEW_MAX_MS;
 use crate::state::db::InstanceRecord;
+use crate::state::tombstones::Tombstones;
 use crate::sys::clock::now;
 use crate::sys::fs::FileError;
-use crate::sys::periodic::Periodic;
-use crate::sys::state_file::{OnCorruption, StateFile};
-use crate::{BackupError, BackupManager, lock};
+use crate::{BackupError, BackupManager};
 
-const FILE: &str = "backups-test-schedules.json";
-const VERSION: u32 = 1;
-const GOSSIP_INTERVAL: Duration = Duration::from_secs(10);
-
-#[derive(Debug, Serialize, Deserialize)]
-struct StoredSchedules {
-    version: u32,
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct StoredSchedules {
+    #[serde(default)]
+    scope: PoolScope,
     #[serde(flatten)]
     set: RestoreTestScheduleSet,
 }
 
-#[derive(Debug)]
-pub struct ScheduleRegistry {
-    file: StateFile<StoredSchedules>,
-    set: Mutex<RestoreTestScheduleSet>,
-}
+impl ReplicatedState for StoredSchedules {
+    type Shared = RestoreTestScheduleSet;
 
-impl ScheduleRegistry {
-    pub fn open(state_dir: &Path) -> Self {
-        let file = StateFile::<StoredSchedules>::new(state_dir.join(FILE), VERSION, OnCorruption::SetAside);
-        Self {
-            set: Mutex::new(file.load_or_log().map(|stored| stored.set).unwrap_or_default()),
-            file,
-        }
+    const FILE_NAME: &str = "backups-test-schedules.json";
+
+    fn shared(&self) -> Self::Shared {
+        self.set.clone()
     }
 
-    /// Changes the schedules and persists them. If that fails, they are left unchanged.
-    fn update(
-        &self,
-        jobs: &BackupJobSet,
-        change: impl FnOnce(&mut RestoreTestScheduleSet),
-    ) -> Result<(), FileError> {
-        let mut current = lock(&self.set);
-        let mut changed = StoredSchedules {
-            version: VERSION,
-            set: current.clone(),
-        };
-        drop_deleted(&mut changed.set, jobs);
-        change(&mut changed.set);
-        if changed.set != *current {
-            self.file.save(&changed)?;
-            *current = changed.set;
-        }
+    fn merge(&mut self, mut incoming: Self::Shared, _: &Tombstones) -> Result<(), FileError> {
+        let is_valid = |schedule: &Schedule| schedule.validate().is_ok();
+        (incoming.schedules).retain(|entry| entry.schedule.as_ref().is_none_or(is_valid));
+        self.set.merge(incoming);
         Ok(())
     }
+
+    fn settle(&mut self, _: &Self, tombstones: &Tombstones) -> Result<(), FileError> {
+        self.set.schedules.retain(|entry| !tombstones.contains(entry.job));
+        Ok(())
+    }
+
+    fn follow_pool(&mut self, pool: Uuid, is_alone: bool) {
+        if self.scope.follow(pool, is_alone) {
+            self.set = RestoreTestScheduleSet::default();
+        }
+    }
+}
+
+fn set_schedule(
+    store: &Replicated<StoredSchedules>,
+    jobs: &BackupJobSet,
+    job: Uuid,
+    schedule: Option<Schedule>,
+) -> Result<bool, FileError> {
+    store.update(|stored| {
+        drop_deleted(&mut stored.set, jobs);
+        stored.set.set(job, schedule, now());
+        Ok(())
+    })
 }
 
 /// Drops the schedules of deleted jobs, which would otherwise push that of a long-lived job over the limit.
@@ -91,7 +88,7 @@ pub fn latest_start(entry: &RestoreTestSchedule, now: Timestamp) -> Option<Times
 impl BackupManager {
     /// Returns this host's copy of the schedules.
     pub fn restore_test_schedules(&self) -> RestoreTestScheduleSet {
-        lock(&self.restore_tests.schedules.set).clone()
+        self.restore_tests.schedules.shared()
     }
 
     /// Sets the schedule of a job's restore tests, or disables them.
@@ -112,29 +109,26 @@ impl BackupManager {
         if self.jobs().jobs.iter().all(|known| known.id != job) {
             return Err(BackupError::NoSuchJob { id: job });
         }
-        Ok(self
-            .restore_tests
-            .schedules
-            .update(&self.jobs(), |set| set.set(job, schedule, now()))?)
+        set_schedule(&self.restore_tests.schedules, &self.jobs(), job, schedule)?;
+        Ok(())
     }
 
     /// Merges the valid entries of another copy of the schedules.
     pub fn merge_restore_test_schedules(&self, mut other: RestoreTestScheduleSet) -> Result<(), BackupError> {
-        let is_valid = |schedule: &Schedule| schedule.validate().is_ok();
-        other
-            .schedules
-            .retain(|entry| entry.schedule.as_ref().is_none_or(is_valid));
-        let jobs = self.jobs();
+        let (jobs, store) = (self.jobs(), &self.restore_tests.schedules);
         drop_deleted(&mut other, &jobs);
-        self.restore_tests
-            .schedules
-            .update(&jobs, |set| set.merge(other))?;
-        self.restore_tests.wake.notify_one();
+        let has_changed = store.update(|stored| {
+            drop_deleted(&mut stored.set, &jobs);
+            stored.merge(other, store.tombstones())
+        })?;
+        if has_changed {
+            self.restore_tests.wake.notify_one();
+        }
         Ok(())
     }
 
     pub(crate) fn job_restore_tests(&self, job: &BackupJob) -> Option<JobRestoreTests> {
-        let set = lock(&self.restore_tests.schedules.set);
+        let set = &self.restore_tests.schedules.state().set;
         let schedule = set.get(job.id)?.schedule.clone()?;
         Some(JobRestoreTests {
             next_run_at: schedule.next_after(now()).filter(|_| !job.spec.is_paused),
@@ -145,7 +139,7 @@ impl BackupManager {
     /// Returns the schedules of the jobs that back up an instance on this host and are not paused.
     pub(super) fn test_schedules_of(&self, record: &InstanceRecord) -> Vec<RestoreTestSchedule> {
         let backups = self.schedules();
-        let set = lock(&self.restore_tests.schedules.set);
+        let set = &self.restore_tests.schedules.state().set;
         let entries = backups.active_jobs(record).filter_map(|job| set.get(job.id));
         entries
             .filter(|entry| entry.schedule.is_some())
@@ -153,27 +147,28 @@ impl BackupManager {
             .collect()
     }
 
-    /// Fetches the schedules of one random peer after another until `cancel` is triggered.
+    /// Fetches the schedules of random peers until `cancel` is triggered.
     pub(super) async fn run_test_schedule_gossip(&self, cancel: &CancellationToken) {
-        let mut schedule = Periodic::fixed_delay(GOSSIP_INTERVAL, cancel);
-        while schedule.next_pass().await {
-            let peer = self.peers().choose(&mut rand::rng()).copied();
-            let Some(client) = peer.and_then(|peer| self.replication.client(peer).ok()) else {
-                continue;
-            };
-            // The peer may be down, or predate restore tests.
-            if let Ok(other) = client.restore_test_schedules(&RequestContext::generate()).await
-                && let Err(error) = self.merge_restore_test_schedules(other)
-            {
-                tracing::warn!(%error, "cannot store the restore test schedules of a peer");
+        let fetch = |client: Client, context| async move { client.restore_test_schedules(&context).await };
+        let merge = |copies: Vec<RestoreTestScheduleSet>| async move {
+            for other in copies {
+                if let Err(error) = self.merge_restore_test_schedules(other) {
+                    tracing::warn!(%error, "cannot store the restore test schedules of a peer");
+                }
             }
-        }
+        };
+        (self.replication.cluster_network())
+            .run_gossip(GOSSIP_INTERVAL, cancel, fetch, merge)
+            .await;
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
+    use crate::cluster::replicated::testing::{Sample, check_replication, time_of};
 
     fn hour(hours: i64) -> Timestamp {
         Timestamp::from_unix_ms(hours * 3_600_000).unwrap()
@@ -202,7 +197,10 @@ mod tests {
     #[test]
     fn schedule_of_an_old_job_outlasts_those_of_many_deleted_ones() {
         let dir = tempfile::tempdir().unwrap();
-        let (registry, mut jobs) = (ScheduleRegistry::open(dir.path()), BackupJobSet::default());
+        let (registry, mut jobs) = (
+            Replicated::<StoredSchedules>::open(dir.path(), &Arc::new(Tombstones::open(dir.path()))),
+            BackupJobSet::default(),
+        );
         // Fills all but one of the 256 places, as an older agent does.
         let mut full = vec![daily_since(1)];
         for job in (1..256).map(Uuid::from_u128) {
@@ -212,9 +210,46 @@ mod tests {
             });
             jobs.deleted.push(jobs.deletion(job, hour(3)));
         }
-        lock(&registry.set).schedules = full;
-        let add = |set: &mut RestoreTestScheduleSet| set.set(Uuid::max(), daily_since(4).schedule, hour(4));
-        registry.update(&jobs, add).unwrap();
-        assert_eq!(lock(&registry.set).get(Uuid::nil()), Some(&daily_since(1)));
+        registry
+            .merge(RestoreTestScheduleSet { schedules: full })
+            .unwrap();
+        set_schedule(&registry, &jobs, Uuid::max(), daily_since(4).schedule).unwrap();
+        assert_eq!(registry.shared().get(Uuid::nil()), Some(&daily_since(1)));
+    }
+
+    impl Sample for StoredSchedules {
+        /// A disabled schedule stays until its job is deleted, and then has no effect.
+        const MANY_DELETIONS: u32 = 0;
+
+        fn entry(job: Uuid, version: u32, content: u32) -> Self::Shared {
+            let (schedule, changed_at) = (Some(Schedule::every_hours(24 * (content + 1))), time_of(version));
+            RestoreTestScheduleSet {
+                schedules: vec![RestoreTestSchedule {
+                    job,
+                    schedule,
+                    changed_at,
+                }],
+            }
+        }
+
+        fn deletions(jobs: &[Uuid], version: u32) -> Self::Shared {
+            let disable = |&job| RestoreTestSchedule {
+                job,
+                schedule: None,
+                changed_at: time_of(version),
+            };
+            RestoreTestScheduleSet {
+                schedules: jobs.iter().map(disable).collect(),
+            }
+        }
+
+        fn has_entry(&self, job: Uuid) -> bool {
+            self.set.get(job).is_some_and(|entry| entry.schedule.is_some())
+        }
+    }
+
+    #[test]
+    fn schedules_are_replicated() {
+        check_replication::<StoredSchedules>();
     }
 }

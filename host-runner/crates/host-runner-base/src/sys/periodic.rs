@@ -17,6 +17,10 @@ use std::time::Duration;
 use tokio::time::{Interval, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
+/// A loop that runs until the agent stops. An `async fn` is compiled in the crate that polls it, so a loop is boxed to
+/// keep its code in its own crate.
+pub type BackgroundTask = std::pin::Pin<Box<dyn Future<Output = ()> + Send>>;
+
 /// Decides when a job runs its next pass. The first pass is due immediately.
 #[derive(Debug)]
 pub struct Periodic {

@@ -155,6 +155,18 @@ impl<T: Serialize> StateFile<T> {
         }
         write_json(&self.path, content)
     }
+
+    /// Like [`save`](Self::save), for content that has no `version` member of its own.
+    pub fn save_with_version(&self, content: &T) -> Result<(), FileError> {
+        #[derive(Serialize)]
+        struct Versioned<'a, T> {
+            version: u32,
+            #[serde(flatten)]
+            content: &'a T,
+        }
+        let version = self.version;
+        StateFile::new(self.path.clone(), version, self.on_corruption).save(&Versioned { version, content })
+    }
 }
 
 /// Lists the files in `dir` that were [set aside](OnCorruption::SetAside), sorted by name.

@@ -112,7 +112,7 @@ pub enum MemoryModeChoice {
 /// Options of `simulate SCENARIO`.
 #[derive(Debug, Args)]
 pub struct ScenarioArgs {
-    /// Scenario file (see host-runner/docs/planning.md), or a recording saved from the practice pool
+    /// Scenario file (see host-runner/docs/planning-reference.md), or a recording saved from the practice pool
     #[arg(value_name = "SCENARIO", required = true)]
     pub scenario: Option<PathBuf>,
 

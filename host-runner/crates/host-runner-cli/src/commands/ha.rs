@@ -1,10 +1,9 @@
 //! `ha`: enables, disables and recovers high availability, and shows its state.
 
 use std::process::ExitCode;
-use std::time::Duration;
 
 use api::{ApiError, ErrorCode, HaState, HaStatus, HostInfo, STORE_HOSTS_MIN};
-use planner::ha::voting_host_count;
+use pool_ops::ha::Candidate;
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -17,16 +16,14 @@ use super::wait::Waiter;
 use super::{CommandError, print, print_notice};
 use crate::args::{CommonArgs, ConfirmArgs, HaCommand, JsonArgs, WaitArgs};
 
-/// Time for the etcd certificate of a host that has just joined to reach the others.
-const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(30);
-
 /// Runs an `ha` subcommand.
 pub async fn run(common: &CommonArgs, command: HaCommand) -> Result<ExitCode, CommandError> {
     match command {
         HaCommand::Enable { target, voters, wait } => {
             let agent = AgentClient::connect(common, &target).await?;
             let voters = choose_voters(&agent, &voters).await?;
-            enable(&agent, &voters).await?;
+            let enabled = pool_ops::ha::enable(&agent.client, &agent.context, voters.clone()).await;
+            enabled.map_err(|err| agent.wrap_error(err))?;
             if let Some(waiter) = Waiter::if_requested(wait) {
                 let is_ready = |host: &HostInfo| {
                     host.failover
@@ -95,41 +92,20 @@ async fn choose_voters(agent: &AgentClient, names: &[String]) -> Result<Vec<Uuid
         return Ok(current);
     }
     let entry = agent.entry_host();
-    let mut hosts = entry
-        .on_each_host(async |host| host.client.host(&host.context).await)
-        .await?;
-    hosts.retain(|(_, info)| info.links.is_some());
-    if hosts.len() < STORE_HOSTS_MIN {
+    let hosts = entry.on_each_host(async |host| host.client.host(&host.context).await);
+    let peers = hosts.await?.into_iter().filter(|(_, info)| info.links.is_some());
+    let candidates = peers.map(|(host, info)| Candidate {
+        is_portable: info.portable,
+        is_local: false,
+        name: host.host_name().to_owned(),
+        id: info.id,
+    });
+    pool_ops::ha::choose_voters(candidates.collect()).map_err(|found| {
         let message = format!(
-            "cannot enable HA: it needs {STORE_HOSTS_MIN} reachable hosts on the cluster network, and the pool has {}; add hosts with `host-runner host add`",
-            hosts.len()
+            "cannot enable HA: it needs {STORE_HOSTS_MIN} reachable hosts on the cluster network, and the pool has {found}; add hosts with `host-runner host add`"
         );
-        return Err(RequestError::Failed(ApiError::new(
-            ErrorCode::WrongState,
-            message,
-        )));
-    }
-    // A laptop may leave the network.
-    hosts.sort_by_key(|(_, info)| info.portable);
-    hosts.truncate(voting_host_count(hosts.len()));
-    Ok(hosts.iter().map(|(host, _)| host.host_id()).collect())
-}
-
-async fn enable(agent: &AgentClient, voters: &[Uuid]) -> Result<(), RequestError> {
-    let have_certificates = async || {
-        let pool = agent.fetch_pool().await?;
-        let mut links = voters
-            .iter()
-            .filter_map(|voter| pool.member(*voter)?.link.as_ref());
-        Ok(links.all(|link| link.store_certificate.is_some()).then_some(()))
-    };
-    // If a certificate does not arrive, the agent's refusal names the host.
-    let waiter = Waiter::new(Some(CERTIFICATE_TIMEOUT));
-    if let Err(error) = waiter.until("the hosts' certificates", have_certificates).await {
-        tracing::debug!(%error, "a host has no etcd certificate");
-    }
-    let enabled = agent.client.enable_ha(&agent.context, voters.to_vec()).await;
-    enabled.map(drop).map_err(|err| agent.wrap_error(err))
+        RequestError::Failed(ApiError::new(ErrorCode::WrongState, message))
+    })
 }
 
 async fn recover(

@@ -1,16 +1,11 @@
 //! Changes to the cluster configuration that several commands make.
 
-use std::time::Duration;
-
-use api::client::{ClientError, Retry};
-use api::{ApiError, ClusterConfig, ErrorCode, JoinClusterNetwork, PoolMember};
+use api::{ApiError, ClusterConfig, ErrorCode, PoolMember};
+use pool_ops::membership::{change_member, join_cluster_network};
 use uuid::Uuid;
 
 use super::client::{AgentClient, RequestError};
 use crate::args::SshAddress;
-
-/// For requests that time out while the host installs wireguard-go.
-pub(super) const WIREGUARD_RETRY: Retry = Retry::attempts(6, Duration::ZERO);
 
 impl AgentClient {
     /// Merges a cluster configuration into this host's copy, and returns the result.
@@ -26,16 +21,14 @@ impl AgentClient {
         change: impl FnOnce(&mut PoolMember),
     ) -> Result<(), RequestError> {
         let pool = self.fetch_pool().await?;
-        let Some(mut member) = pool.member(host).cloned() else {
+        let Some(changed) = change_member(&pool, host, change) else {
             let message = format!("host {} has left the pool", self.name_of(host));
             return Err(RequestError::Failed(ApiError::new(
                 ErrorCode::MachineNotFound,
                 message,
             )));
         };
-        member.generation = member.generation.saturating_add(1);
-        change(&mut member);
-        self.push_pool(pool.with_member(member)).await.map(drop)
+        self.push_pool(changed).await.map(drop)
     }
 
     /// Joins this host to the cluster network.
@@ -43,11 +36,8 @@ impl AgentClient {
         &self,
         endpoints: Vec<String>,
     ) -> Result<ClusterConfig, RequestError> {
-        let request = JoinClusterNetwork {
-            hosts: self.endpoints(endpoints, &self.fetch_pool().await?),
-        };
-        let join = || self.client.join_cluster_network(&self.context, &request);
-        let joined = WIREGUARD_RETRY.run(join, ClientError::is_timeout).await;
+        let endpoints = self.endpoints(endpoints, &self.fetch_pool().await?);
+        let joined = join_cluster_network(&self.client, &self.context, endpoints).await;
         joined.map_err(|err| self.wrap_error(err))
     }
 

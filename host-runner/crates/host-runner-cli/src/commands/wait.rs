@@ -1,6 +1,6 @@
 //! Waits for tasks and other conditions, with a time limit and a progress display.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::{ApiError, ErrorCode, Task, TaskState};
@@ -20,7 +20,7 @@ const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The tasks of a host that had already finished at some time.
 #[derive(Debug)]
-pub(super) struct KnownTasks(BTreeSet<(Uuid, api::Timestamp)>);
+pub(super) struct KnownTasks(BTreeMap<Uuid, Task>);
 
 impl KnownTasks {
     /// Records the finished tasks. Call it before a request that starts a task without returning it.
@@ -29,14 +29,21 @@ impl KnownTasks {
         let tasks = tasks.map_err(|err| agent.wrap_error(err))?.into_iter();
         Ok(Self(
             tasks
-                .filter_map(|task| Some((task.id, task.finished_at?)))
+                .filter(|task| task.finished_at.is_some())
+                .map(|task| (task.id, task))
                 .collect(),
         ))
     }
 
-    /// A retried task may keep its ID, so the time is compared too.
+    /// A retried task may keep its ID, so the time is compared too. After a clock was set back, that time is an
+    /// estimate which differs between responses.
     fn contains(&self, task: &Task) -> bool {
-        (task.finished_at).is_some_and(|finished_at| self.0.contains(&(task.id, finished_at)))
+        let known = self.0.get(&task.id).filter(|_| task.finished_at.is_some());
+        known.is_some_and(|known| {
+            known.finished_at == task.finished_at
+                || known.updated_at == task.updated_at
+                || (task.dismissed && !known.dismissed)
+        })
     }
 }
 
@@ -190,5 +197,28 @@ mod tests {
             };
             assert_eq!(Waiter::new(None).until("the host", poll).await.is_ok(), survives);
         }
+    }
+
+    #[test]
+    fn old_task_is_not_taken_for_a_new_one_when_its_time_is_an_estimate() {
+        let at = |seconds: i64| api::Timestamp::from_unix_ms(seconds * 1000).unwrap();
+        let old: Task = serde_json::from_value(serde_json::json!({
+            "id": Uuid::nil(), "kind": "restore", "target": {"name": "db"}, "state": "failed", "steps": [],
+            "started_at": at(1), "updated_at": at(900), "finished_at": at(2),
+            "dismissed": false, "can_cancel": false, "can_retry": true,
+        }))
+        .unwrap();
+        let known = KnownTasks([(old.id, old.clone())].into());
+        let is_known = |finished: Option<i64>, updated, dismissed| {
+            known.contains(&Task {
+                finished_at: finished.map(at),
+                updated_at: at(updated),
+                dismissed,
+                ..old.clone()
+            })
+        };
+        assert!(is_known(Some(3), 900, false) && is_known(Some(3), 901, true));
+        assert!(!is_known(None, 901, false), "a retry is running");
+        assert!(!is_known(Some(3), 901, false), "a retry has ended");
     }
 }

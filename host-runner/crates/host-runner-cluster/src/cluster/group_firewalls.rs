@@ -5,27 +5,25 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use api::{ApiError, ErrorCode, FIREWALL_GROUPS_MAX, Firewall, GroupFirewall, SetFirewall, Timestamp};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::cluster::pool_scope::PoolScope;
+use crate::cluster::replicated::{Replicated, ReplicatedState};
 use crate::network::PoolNetwork;
 use crate::state::tombstones::{Tombstones, key_for_name, to_timestamp};
 use crate::state::validation::{ValidationError, check_firewall, check_label};
 use crate::sys::fs::FileError;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::state_file::OnCorruption;
 
-const FILE_NAME: &str = "firewall-groups.json";
-const FORMAT_VERSION: u32 = 1;
 /// Bounds the removed versions, and what other hosts can add.
 const STORED_GROUPS_MAX: usize = 4 * FIREWALL_GROUPS_MAX;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 struct StoredGroups {
-    version: u32,
     scope: PoolScope,
     /// Ordered by name.
     groups: Vec<GroupFirewall>,
@@ -62,11 +60,11 @@ impl StoredGroups {
             // This version must win even if the clock is behind.
             changed_at: current.map_or(now, |current| now.max(current.changed_at.next())),
         };
-        self.merge(vec![saved.clone()]);
+        self.add_versions(vec![saved.clone()]);
         Ok(saved)
     }
 
-    fn follow_pool(&mut self, pool: Uuid, is_alone: bool, in_use: &BTreeSet<String>) {
+    fn keep_in_pool(&mut self, pool: Uuid, is_alone: bool, in_use: &BTreeSet<String>) {
         if !self.scope.follow(pool, is_alone) || self.groups.is_empty() {
             return;
         }
@@ -80,7 +78,7 @@ impl StoredGroups {
         }
     }
 
-    fn merge(&mut self, incoming: Vec<GroupFirewall>) {
+    fn add_versions(&mut self, incoming: Vec<GroupFirewall>) {
         // The contents break a tie, so that all hosts choose the same version.
         let rank = |group: &GroupFirewall| (group.changed_at, serde_json::to_string(&group.firewall).ok());
         for group in incoming {
@@ -93,6 +91,30 @@ impl StoredGroups {
         self.groups.sort_by(|a, b| a.group.cmp(&b.group));
     }
 
+    /// Returns `now`, or a time after the group's dropped removal if the clock is behind that.
+    fn after_removal(&self, group: &str, now: Timestamp, tombstones: &Tombstones) -> Timestamp {
+        let removal = tombstones.version(key_for_name(self.scope.pool(), group));
+        removal.map_or(now, |version| now.max(to_timestamp(version).next()))
+    }
+}
+
+impl ReplicatedState for StoredGroups {
+    type Shared = Vec<GroupFirewall>;
+
+    const FILE_NAME: &str = "firewall-groups.json";
+    const ON_CORRUPTION: OnCorruption = OnCorruption::Fail {
+        remedy: "copy it from another host of the pool, or delete it and set the groups' firewall rules again",
+    };
+
+    fn shared(&self) -> Self::Shared {
+        self.groups.clone()
+    }
+
+    fn merge(&mut self, incoming: Self::Shared, _: &Tombstones) -> Result<(), FileError> {
+        self.add_versions(incoming);
+        Ok(())
+    }
+
     /// Applies the recorded removals after a change, and drops removed versions from a full list.
     fn settle(&mut self, before: &Self, tombstones: &Tombstones) -> Result<(), FileError> {
         let pool = self.scope.pool();
@@ -101,22 +123,11 @@ impl StoredGroups {
         self.groups.truncate(STORED_GROUPS_MAX);
         Ok(())
     }
-
-    /// Returns `now`, or a time after the group's dropped removal if the clock is behind that.
-    fn after_removal(&self, group: &str, now: Timestamp, tombstones: &Tombstones) -> Timestamp {
-        let removal = tombstones.version(key_for_name(self.scope.pool(), group));
-        removal.map_or(now, |version| now.max(to_timestamp(version).next()))
-    }
 }
 
 /// Stores the groups' rules, and passes every change on to the network.
 #[derive(Debug)]
-pub struct GroupFirewalls {
-    file: StateFile<StoredGroups>,
-    stored: Mutex<StoredGroups>,
-    network: Arc<PoolNetwork>,
-    tombstones: Arc<Tombstones>,
-}
+pub struct GroupFirewalls(Replicated<StoredGroups>);
 
 impl GroupFirewalls {
     /// Loads the rules from `state_dir`.
@@ -128,38 +139,32 @@ impl GroupFirewalls {
         network: &Arc<PoolNetwork>,
         tombstones: &Arc<Tombstones>,
     ) -> Result<Self, FileError> {
-        let remedy =
-            "copy it from another host of the pool, or delete it and set the groups' firewall rules again";
-        let on_corruption = OnCorruption::Fail { remedy };
-        let file = StateFile::<StoredGroups>::new(state_dir.join(FILE_NAME), FORMAT_VERSION, on_corruption);
-        let stored = file.load()?.unwrap_or_default();
-        network.set_group_firewalls(&stored.groups);
-        Ok(Self {
-            file,
-            stored: Mutex::new(stored),
-            network: Arc::clone(network),
-            tombstones: Arc::clone(tombstones),
-        })
-    }
-
-    fn stored(&self) -> MutexGuard<'_, StoredGroups> {
-        self.stored.lock().unwrap_or_else(PoisonError::into_inner)
+        let (store, network) = (Replicated::try_open(state_dir, tombstones)?, Arc::clone(network));
+        Ok(Self(store.with_listener(move |stored: &StoredGroups| {
+            network.set_group_firewalls(&stored.groups);
+        })))
     }
 
     /// Returns all versions, including removed ones, ordered by group.
     pub fn list(&self) -> Vec<GroupFirewall> {
-        self.stored().groups.clone()
+        self.0.shared()
     }
 
     /// Returns a group's version, even a removed one.
     pub fn get(&self, group: &str) -> Option<GroupFirewall> {
-        self.stored().find(group).cloned()
+        self.0.state().find(group).cloned()
     }
 
     /// Replaces a group's rules.
     pub fn set(&self, group: &str, request: SetFirewall, now: Timestamp) -> Result<GroupFirewall, ApiError> {
         check_group(group, &request.firewall).map_err(|error| error.to_api())?;
-        self.update(|stored| stored.set(group, request, stored.after_removal(group, now, &self.tombstones)))
+        self.0.edit(|stored| {
+            stored.set(
+                group,
+                request,
+                stored.after_removal(group, now, self.0.tombstones()),
+            )
+        })
     }
 
     /// Merges other hosts' versions. Invalid ones are reported after the others are stored.
@@ -170,10 +175,7 @@ impl GroupFirewalls {
             let checked = check_group(&group.group, &group.firewall);
             checked.map_err(|error| invalid = Some(error.to_api())).is_ok()
         });
-        self.update(|stored| {
-            stored.merge(incoming);
-            Ok(())
-        })?;
+        self.0.merge(incoming).map_err(|error| error.to_api())?;
         invalid.map_or(Ok(()), Err)
     }
 
@@ -181,28 +183,10 @@ impl GroupFirewalls {
     /// left, which would otherwise replace those of groups with the same names. The groups `in_use` by its instances
     /// keep theirs, unless the new pool has its own version.
     pub fn follow_pool(&self, pool: Uuid, is_alone: bool, in_use: &BTreeSet<String>) -> Result<(), ApiError> {
-        self.update(|stored| {
-            stored.follow_pool(pool, is_alone, in_use);
+        self.0.edit(|stored| {
+            stored.keep_in_pool(pool, is_alone, in_use);
             Ok(())
         })
-    }
-
-    /// Applies and saves a change. If either fails, nothing changes.
-    fn update<T>(
-        &self,
-        change: impl FnOnce(&mut StoredGroups) -> Result<T, ApiError>,
-    ) -> Result<T, ApiError> {
-        let mut stored = self.stored();
-        let mut changed = stored.clone();
-        let result = change(&mut changed)?;
-        (changed.settle(&stored, &self.tombstones)).map_err(|error| error.to_api())?;
-        if changed != *stored {
-            changed.version = FORMAT_VERSION;
-            self.file.save(&changed).map_err(|error| error.to_api())?;
-            self.network.set_group_firewalls(&changed.groups);
-            *stored = changed;
-        }
-        Ok(result)
     }
 }
 
@@ -216,6 +200,8 @@ mod tests {
     use api::FirewallAction;
 
     use super::*;
+    use crate::cluster::replicated::testing::{Sample, check_replication, time_of};
+    use crate::state::tombstones::Deletable as _;
 
     fn at(ms: i64) -> Timestamp {
         Timestamp::from_unix_ms(ms).unwrap()
@@ -236,7 +222,7 @@ mod tests {
         let mut stored = StoredGroups::default();
         let stale = stored.set("web", request(FirewallAction::Drop), at(900)).unwrap();
         stored.set("web", SetFirewall::default(), at(100)).unwrap();
-        stored.merge(vec![stale]);
+        stored.add_versions(vec![stale]);
         assert!(stored.find("web").unwrap().firewall.is_default());
     }
 
@@ -248,10 +234,10 @@ mod tests {
         }
         let in_use = ["db", "web"].map(str::to_owned).into();
         for (pool, is_alone) in [(1, false), (2, true), (3, false)] {
-            stored.follow_pool(Uuid::from_u128(pool), is_alone, &in_use);
+            stored.keep_in_pool(Uuid::from_u128(pool), is_alone, &in_use);
         }
         let of_new_pool = StoredGroups::default().set("web", request(FirewallAction::Reject), at(100));
-        stored.merge(vec![of_new_pool.unwrap()]);
+        stored.add_versions(vec![of_new_pool.unwrap()]);
         let policies = ["db", "unused", "web"].map(|group| Some(stored.find(group)?.firewall.inbound_policy));
         assert_eq!(
             policies,
@@ -259,17 +245,47 @@ mod tests {
         );
     }
 
+    impl Sample for StoredGroups {
+        const MANY_DELETIONS: u32 = 900;
+
+        fn entry(id: Uuid, version: u32, content: u32) -> Self::Shared {
+            let policy = [FirewallAction::Drop, FirewallAction::Reject][content as usize % 2];
+            vec![GroupFirewall {
+                group: id.to_string(),
+                firewall: request(policy).firewall,
+                changed_at: time_of(version),
+            }]
+        }
+
+        fn deletions(ids: &[Uuid], version: u32) -> Self::Shared {
+            let groups = ids.iter().flat_map(|id| Self::entry(*id, version, 0));
+            groups
+                .map(|group| GroupFirewall {
+                    firewall: Firewall::default(),
+                    ..group
+                })
+                .collect()
+        }
+
+        fn has_entry(&self, id: Uuid) -> bool {
+            self.find(&id.to_string())
+                .is_some_and(|group| !group.is_deleted())
+        }
+
+        fn change_pools(store: &Replicated<Self>) {
+            for (pool, is_alone) in [(1, false), (2, true), (3, false)] {
+                let follow = |stored: &mut Self| {
+                    stored.keep_in_pool(Uuid::from_u128(pool), is_alone, &BTreeSet::new());
+                    Ok(())
+                };
+                store.update(follow).unwrap();
+            }
+        }
+    }
+
     #[test]
-    fn simultaneous_changes_converge() {
-        let [mut first, mut second] = [FirewallAction::Drop, FirewallAction::Reject].map(|policy| {
-            let mut stored = StoredGroups::default();
-            stored.set("web", request(policy), at(1)).unwrap();
-            stored
-        });
-        let before = first.groups.clone();
-        first.merge(second.groups.clone());
-        second.merge(before);
-        assert_eq!(first, second);
+    fn rules_are_replicated() {
+        check_replication::<StoredGroups>();
     }
 
     #[test]
@@ -300,7 +316,7 @@ mod tests {
             group: format!("web-{number}"),
             ..removal.clone()
         };
-        stored.merge((0..STORED_GROUPS_MAX).map(other).collect());
+        stored.add_versions((0..STORED_GROUPS_MAX).map(other).collect());
         settle(&mut stored);
         assert_eq!(
             (stored.find("db"), stored.groups.len()),
@@ -308,11 +324,11 @@ mod tests {
         );
 
         let [mut returned, mut renewed, mut elsewhere] = [(); 3].map(|()| stored.clone());
-        returned.merge(vec![stale.clone()]);
+        returned.add_versions(vec![stale.clone()]);
         let now = renewed.after_removal("db", at(1), &tombstones);
         renewed.set("db", request(FirewallAction::Drop), now).unwrap();
-        elsewhere.follow_pool(Uuid::from_u128(2), false, &BTreeSet::new());
-        elsewhere.merge(vec![stale]);
+        elsewhere.keep_in_pool(Uuid::from_u128(2), false, &BTreeSet::new());
+        elsewhere.add_versions(vec![stale]);
         let kept = [returned, renewed, elsewhere].map(|mut stored| {
             settle(&mut stored);
             has_rules(&stored)

@@ -5,6 +5,7 @@ pub mod group_firewalls;
 pub mod mesh;
 pub mod pool_scope;
 pub mod removal;
+pub mod replicated;
 pub mod service_registry;
 pub mod view;
 pub mod wake_on_lan;

@@ -5,12 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::client::RequestContext;
-use api::planner_input::{
-    bind_to_ceph, needs_of, placed_instance, reachable_host, without_image_requirement,
-};
-use api::{ApiError, ErrorCode, HostSnapshot, Instance, InstanceSpec, PeerState, PoolMember};
-use planner::inventory::{HostState, INVENTORY_FORMAT, Inventory};
+use api::planner_input::needs_of;
+use api::{ApiError, ErrorCode, HostSnapshot, InstanceSpec, PeerState, PoolMember};
+use planner::inventory::{HostState, Inventory};
 use planner::placement::{PlacementRequest, Policy, choose};
+use pool_ops::inventory::{from_snapshots, host_ids};
 use uuid::Uuid;
 
 use crate::cluster::mesh::ClusterNetwork;
@@ -113,74 +112,18 @@ impl PoolView {
 /// Builds the planner's inventory. Hosts that fail `is_eligible` are marked as draining. Each host is named
 /// by its ID, because host names need not be unique.
 pub fn inventory(snapshots: &[HostSnapshot], is_eligible: impl Fn(&HostSnapshot) -> bool) -> Inventory {
-    let host_ids = host_id_map(snapshots);
-    let hosts = snapshots.iter().map(|snapshot| {
-        let catalogue = snapshot.catalogue.iter().map(|image| image.name.clone());
-        let obtainable_images: Vec<String> = catalogue.chain(snapshot.makes.iter().cloned()).collect();
-        let info = &snapshot.host;
-        let planner_host = reachable_host(
-            info.id,
-            &info.id.to_string(),
-            info,
-            Some(&snapshot.usage),
-            &snapshot.images,
-            &obtainable_images,
-        );
-        planner::inventory::Host {
-            state: if info.draining == Some(true) || !is_eligible(snapshot) {
-                HostState::Draining
-            } else {
-                HostState::Ready
-            },
-            site: site(snapshot).map(str::to_owned),
-            ..planner_host
-        }
-    });
-    let reported = snapshots.iter().flat_map(|snapshot| {
-        snapshot
-            .instances
-            .iter()
-            .map(|instance| (snapshot.host.id, instance))
-    });
-    let instances = deduplicate_instances(reported).map(|(host_id, instance)| {
-        let host = snapshots.iter().find(|snapshot| snapshot.host.id == host_id);
-        let storages = host.map(|snapshot| snapshot.usage.storages.as_slice());
-        let entry = placed_instance(instance, host_id, &host_ids, None);
-        without_image_requirement(bind_to_ceph(entry, storages.unwrap_or_default()))
-    });
-    Inventory {
-        format: INVENTORY_FORMAT,
-        version: 1,
-        taken_at_s: now().unix_ms().div_euclid(1000),
-        machines: hosts.collect(),
-        instances: instances.collect(),
-    }
-}
-
-/// Returns each instance once, with its host, ordered by ID. At the end of a migration both hosts report the
-/// instance; the one with the higher migration count wins.
-pub fn deduplicate_instances<'a, M: Copy>(
-    reported: impl Iterator<Item = (M, &'a Instance)>,
-) -> impl Iterator<Item = (M, &'a Instance)> {
-    let mut by_id = BTreeMap::new();
-    for (host, instance) in reported {
-        let latest = by_id.entry(instance.id).or_insert((host, instance));
-        if latest.1.moves < instance.moves {
-            *latest = (host, instance);
+    let mut inventory = from_snapshots(snapshots, now(), |snapshot| snapshot.host.id.to_string());
+    for (host, snapshot) in inventory.machines.iter_mut().zip(snapshots) {
+        if !is_eligible(snapshot) {
+            host.state = HostState::Draining;
         }
     }
-    by_id.into_values()
+    inventory
 }
 
 /// Returns the host's site, if one is configured.
 pub fn site(snapshot: &HostSnapshot) -> Option<&str> {
     snapshot.host.pool.as_ref()?.site.as_deref()
-}
-
-/// Maps each host ID to itself: the planner identifies hosts by the same IDs.
-fn host_id_map(snapshots: &[HostSnapshot]) -> BTreeMap<Uuid, Uuid> {
-    let ids = snapshots.iter().map(|snapshot| snapshot.host.id);
-    ids.map(|id| (id, id)).collect()
 }
 
 /// Chooses a host for an instance. `label` names the instance in the error message.
@@ -220,7 +163,7 @@ impl<'a> Placer<'a> {
 
     /// Chooses a host for an instance; see [`place_instance`].
     pub fn choose(&mut self, spec: &InstanceSpec, label: &str) -> Result<Uuid, ApiError> {
-        let requirements = self.pool.resolve(&needs_of(spec, &host_id_map(self.snapshots)));
+        let requirements = self.pool.resolve(&needs_of(spec, &host_ids(self.snapshots)));
         match choose(
             &PlacementRequest::new(&self.pool, &requirements),
             &Policy::default(),
@@ -266,38 +209,10 @@ impl<'a> Placer<'a> {
 
     /// Assigns an instance to a host in the model, so that later placements account for it.
     pub fn assign(&mut self, id: Uuid, spec: &InstanceSpec, host: Uuid) {
-        let requirements = self.pool.resolve(&needs_of(spec, &host_id_map(self.snapshots)));
+        let requirements = self.pool.resolve(&needs_of(spec, &host_ids(self.snapshots)));
         let instance = self.pool.add_instance(id, &spec.name, requirements);
         if let Some(host) = self.pool.host_by_id(host) {
             self.pool.assign(instance, host);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn instance_reported_twice_belongs_to_migration_destination() {
-        let instance = |id: u128, migration_count: u32| -> Instance {
-            serde_json::from_value(json!({
-                "id": Uuid::from_u128(id), "generation": 1, "state": "running", "wanted_running": true, "created_at": "2026-01-01T00:00:00Z", "ports": [],
-                "spec": {"name": "web-1", "image": "tiny-linux", "vcpus": 1, "memory_mib": 128}, "moves": migration_count,
-            }))
-            .unwrap()
-        };
-        let (atlas, borea) = (Uuid::nil(), Uuid::max());
-        let (on_source, on_destination, other) = (instance(1, 0), instance(1, 1), instance(2, 0));
-        let mut reported = [(atlas, &on_source), (borea, &on_destination), (atlas, &other)];
-        for _either_order in 0..2 {
-            let hosts: Vec<Uuid> = deduplicate_instances(reported.into_iter())
-                .map(|(host, _)| host)
-                .collect();
-            assert_eq!(hosts, [borea, atlas]);
-            reported.reverse();
         }
     }
 }

@@ -41,6 +41,7 @@ use crate::state::db::{InstanceRecord, ReplicationJob};
 use crate::state::registry::InstanceRecords;
 use crate::sys::clock::now;
 use crate::sys::fs::FileError;
+use crate::sys::periodic::BackgroundTask;
 
 /// How long HA stays paused on this host after its instances are released.
 const RELEASE_PAUSE: Duration = Duration::from_secs(60);
@@ -146,20 +147,22 @@ impl HaManager {
     }
 
     /// Acts on each heartbeat result until cancelled.
-    pub async fn run(self: Arc<Self>, cancel: CancellationToken) {
-        let mut start_failures = StartFailures::new();
-        let mut heartbeats = self.heartbeat.subscribe();
-        loop {
-            let latest = heartbeats.borrow_and_update().clone();
-            tokio::select! {
-                () = cancel.cancelled() => return,
-                () = self.handle_heartbeat(&latest, &mut start_failures) => {}
+    pub fn run(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
+        Box::pin(async move {
+            let mut start_failures = StartFailures::new();
+            let mut heartbeats = self.heartbeat.subscribe();
+            loop {
+                let latest = heartbeats.borrow_and_update().clone();
+                tokio::select! {
+                    () = cancel.cancelled() => return,
+                    () = self.handle_heartbeat(&latest, &mut start_failures) => {}
+                }
+                tokio::select! {
+                    () = cancel.cancelled() => return,
+                    changed = heartbeats.changed() => if changed.is_err() { return },
+                }
             }
-            tokio::select! {
-                () = cancel.cancelled() => return,
-                changed = heartbeats.changed() => if changed.is_err() { return },
-            }
-        }
+        })
     }
 
     /// Runs one HA pass for the latest heartbeat result.

@@ -18,6 +18,7 @@ use super::cluster_state::{
 };
 use crate::cluster::etcd::{EtcdClient, StoreError, StoreStatus, TxnCondition, TxnWrite};
 use crate::compute::fencing::clock;
+use crate::sys::periodic::BackgroundTask;
 
 /// Delay before the next heartbeat after an error or an epoch change.
 const HEARTBEAT_RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -113,19 +114,21 @@ struct HeartbeatSession {
 
 impl HaManager {
     /// Sends heartbeats and renews leases until cancelled. Waits for nothing but the cluster store.
-    pub async fn run_heartbeat(self: Arc<Self>, cancel: CancellationToken) {
-        let mut session = HeartbeatSession::default();
-        loop {
-            let delay = tokio::select! {
-                () = cancel.cancelled() => return,
-                delay = self.heartbeat_once(&mut session) => delay,
-            };
-            tokio::select! {
-                () = cancel.cancelled() => return,
-                () = tokio::time::sleep(delay) => {}
-                never = self.observe_between_heartbeats(&mut session.tracker) => match never {},
+    pub fn run_heartbeat(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
+        Box::pin(async move {
+            let mut session = HeartbeatSession::default();
+            loop {
+                let delay = tokio::select! {
+                    () = cancel.cancelled() => return,
+                    delay = self.heartbeat_once(&mut session) => delay,
+                };
+                tokio::select! {
+                    () = cancel.cancelled() => return,
+                    () = tokio::time::sleep(delay) => {}
+                    never = self.observe_between_heartbeats(&mut session.tracker) => match never {},
+                }
             }
-        }
+        })
     }
 
     /// Reads the other hosts' heartbeats halfway to this host's next one, if they have instances to fail over.

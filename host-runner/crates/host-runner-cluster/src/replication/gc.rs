@@ -18,18 +18,20 @@ use super::shared_storage::CurrentDisks;
 use super::{ReplicationError, ReplicationManager};
 use crate::compute::recycle_bin::RETENTION_PERIOD;
 use crate::sys::blocking::spawn_blocking_thread;
-use crate::sys::periodic::Periodic;
+use crate::sys::periodic::{BackgroundTask, Periodic};
 use crate::sys::steady_clock::has_elapsed;
 
 const GC_INTERVAL: Duration = Duration::from_secs(30);
 
 impl ReplicationManager {
     /// Collects obsolete replicas until cancelled.
-    pub async fn run_replica_gc(self: Arc<Self>, cancel: CancellationToken) {
-        let mut schedule = Periodic::fixed_delay(GC_INTERVAL, &cancel).delay_first_pass();
-        while schedule.next_pass().await {
-            let _result = cancel.run_until_cancelled(self.collect_replicas()).await;
-        }
+    pub fn run_replica_gc(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
+        Box::pin(async move {
+            let mut schedule = Periodic::fixed_delay(GC_INTERVAL, &cancel).delay_first_pass();
+            while schedule.next_pass().await {
+                let _result = cancel.run_until_cancelled(self.collect_replicas()).await;
+            }
+        })
     }
 
     async fn collect_replicas(self: &Arc<Self>) {

@@ -14,7 +14,7 @@ use crate::compute::error::InstanceError;
 use crate::images::{ImageBundle, ImageRef, ImageStore};
 use crate::storage::disks::image_layer_name;
 use crate::sys::blocking::spawn_blocking_thread;
-use crate::sys::periodic::Periodic;
+use crate::sys::periodic::{BackgroundTask, Periodic};
 
 const PRUNE_INTERVAL: Duration = Duration::from_secs(300);
 
@@ -72,16 +72,18 @@ impl ReplicationManager {
     ///
     /// A version is deleted only after two consecutive passes find it unused, because one pass can miss an
     /// instance that is being created, restored or deleted.
-    pub async fn run_image_gc(self: Arc<Self>, cancel: CancellationToken) {
-        let mut unused_before = Vec::new();
-        let mut schedule = Periodic::fixed_delay(PRUNE_INTERVAL, &cancel);
-        while schedule.next_pass().await {
-            let pruned = self.prune_images(|version| unused_before.contains(version)).await;
-            unused_before = pruned.unwrap_or_else(|error| {
-                tracing::warn!(%error, "cannot prune unused image versions");
-                Vec::new()
-            });
-        }
+    pub fn run_image_gc(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
+        Box::pin(async move {
+            let mut unused_before = Vec::new();
+            let mut schedule = Periodic::fixed_delay(PRUNE_INTERVAL, &cancel);
+            while schedule.next_pass().await {
+                let pruned = self.prune_images(|version| unused_before.contains(version)).await;
+                unused_before = pruned.unwrap_or_else(|error| {
+                    tracing::warn!(%error, "cannot prune unused image versions");
+                    Vec::new()
+                });
+            }
+        })
     }
 
     /// Deletes the unused retained versions that `may_delete` accepts, and returns the remaining unused ones.

@@ -194,6 +194,8 @@ impl ReplicationManager {
         let result = match &status.failure {
             Some(failure) if Instant::now() < failure.retry_at => return,
             Some(_) => self.replicate(record, job).await,
+            // The agent has restarted since the last attempt.
+            None if job.is_unfinished || job.problem.is_some() => self.replicate(record, job).await,
             None if can_start_mirror(record) || is_due(record, job, job.taken_at, now()) => {
                 self.replicate(record, job).await
             }
@@ -216,14 +218,16 @@ impl ReplicationManager {
     async fn replicate(&self, record: &InstanceRecord, job: &ReplicationJob) -> Result<(), ReplicationError> {
         let (id, host) = (record.id, job.settings.machine);
         // Cleared first, so that a change during the transfer is sent afterwards.
-        let start = |job: &mut ReplicationJob| (job.is_due, job.generation) = (false, record.generation);
+        let start = |job: &mut ReplicationJob| {
+            (job.is_due, job.is_unfinished, job.generation) = (false, true, record.generation);
+        };
         self.update_job(id, host, start).await;
         let metadata = MetadataVersion::from_record(&self.instances.files, record);
         self.statuses().entry(id).or_default().sent_metadata = metadata;
         let taken_at = self.sync_replica(record, host).await?;
         let mut obsolete = None;
         let finish = |job: &mut ReplicationJob| {
-            (job.taken_at, job.problem) = (Some(taken_at), None);
+            (job.taken_at, job.is_unfinished, job.problem) = (Some(taken_at), false, None);
             obsolete = job.previous.take().map(|previous| previous.machine);
         };
         self.update_job(id, host, finish).await;

@@ -93,7 +93,7 @@ use crate::state::manifest::InstanceManifest;
 use crate::state::registry::InstanceRecords;
 use crate::sys::blocking::spawn_blocking_thread;
 use crate::sys::clock::now;
-use crate::sys::periodic::Periodic;
+use crate::sys::periodic::{BackgroundTask, Periodic};
 use crate::sys::power::request_action;
 
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
@@ -362,32 +362,34 @@ impl ReplicationManager {
     }
 
     /// Drives replication, migration and ownership tracking until cancelled.
-    pub async fn run(self: Arc<Self>, cancel: CancellationToken) {
-        let reconcile = async {
-            let mut publisher = ManifestPublisher::default();
-            let mut had_quorum_at = Instant::now();
-            let mut schedule = Periodic::fixed_delay(RECONCILE_INTERVAL, &cancel);
-            while schedule.next_pass_or(self.wake.notified()).await {
-                let clone_all = |records: &InstanceRecords| {
-                    self.report_tasks(records);
-                    records.values().cloned().collect::<Vec<_>>()
-                };
-                let records = self.instances.registry.read(clone_all).await;
-                self.supervise_mirrors(&records, &cancel);
-                self.reconcile_all(&records, &cancel).await;
-                publisher.publish(&self.instances.files, &records);
-                if self.has_quorum() || !self.is_ha_enabled() {
-                    had_quorum_at = Instant::now();
+    pub fn run(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
+        Box::pin(async move {
+            let reconcile = async {
+                let mut publisher = ManifestPublisher::default();
+                let mut had_quorum_at = Instant::now();
+                let mut schedule = Periodic::fixed_delay(RECONCILE_INTERVAL, &cancel);
+                while schedule.next_pass_or(self.wake.notified()).await {
+                    let clone_all = |records: &InstanceRecords| {
+                        self.report_tasks(records);
+                        records.values().cloned().collect::<Vec<_>>()
+                    };
+                    let records = self.instances.registry.read(clone_all).await;
+                    self.supervise_mirrors(&records, &cancel);
+                    self.reconcile_all(&records, &cancel).await;
+                    publisher.publish(&self.instances.files, &records);
+                    if self.has_quorum() || !self.is_ha_enabled() {
+                        had_quorum_at = Instant::now();
+                    }
+                    self.update_problems(&records, had_quorum_at.elapsed());
                 }
-                self.update_problems(&records, had_quorum_at.elapsed());
-            }
-        };
-        tokio::join!(
-            cancel.run_until_cancelled(reconcile),
-            self.sync_claims(&cancel),
-            Box::pin(self.run_pool_move_upkeep(&cancel))
-        );
-        self.mirrors.wait_until_ended().await;
+            };
+            tokio::join!(
+                cancel.run_until_cancelled(reconcile),
+                self.sync_claims(&cancel),
+                Box::pin(self.run_pool_move_upkeep(&cancel))
+            );
+            self.mirrors.wait_until_ended().await;
+        })
     }
 
     /// Publishes ownership claims, yields superseded instances, and spawns one task per instance with pending

@@ -52,6 +52,7 @@ use crate::host::HostInfoCache;
 use crate::hypervisor::cloud_init;
 use crate::network::PortReservation;
 use crate::state::registry::InstanceRecords;
+use crate::sys::periodic::BackgroundTask;
 
 /// How often the load balancer is reconciled and member health is polled.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
@@ -250,12 +251,14 @@ impl ServiceManager {
 
     /// Runs the load balancer, the member reconciler and the activator until `cancel` is triggered. HAProxy
     /// and keepalived outlive the agent.
-    pub async fn run(self: Arc<Self>, cancel: CancellationToken) {
-        tokio::join!(
-            self.run_load_balancer(&cancel),
-            self.run_member_reconciler(&cancel),
-            cancel.run_until_cancelled(self.run_activator_probes())
-        );
+    pub fn run(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
+        Box::pin(async move {
+            tokio::join!(
+                self.run_load_balancer(&cancel),
+                self.run_member_reconciler(&cancel),
+                cancel.run_until_cancelled(self.run_activator_probes())
+            );
+        })
     }
 
     async fn run_load_balancer(&self, cancel: &CancellationToken) {

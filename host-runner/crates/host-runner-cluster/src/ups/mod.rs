@@ -23,6 +23,7 @@ use self::nut::{NutClient, NutError, UpsReading};
 use crate::ha::HaManager;
 use crate::state::events::EventLog;
 use crate::sys::fs::remove_file_if_exists;
+use crate::sys::periodic::BackgroundTask;
 use crate::sys::power::request_action;
 use crate::sys::state_file::{OnCorruption, StateFile};
 
@@ -145,24 +146,26 @@ impl UpsMonitor {
     }
 
     /// Monitors the configured UPS until `stop` is cancelled.
-    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let mut config = self.config.subscribe();
-        loop {
-            let ups = config.borrow_and_update().clone();
-            let monitor = async {
-                match ups {
-                    Some(ups) => self.monitor(&ups).await,
-                    None => self.publish(UpsStatus::default()),
+    pub fn run(self: Arc<Self>, stop: CancellationToken) -> BackgroundTask {
+        Box::pin(async move {
+            let mut config = self.config.subscribe();
+            loop {
+                let ups = config.borrow_and_update().clone();
+                let monitor = async {
+                    match ups {
+                        Some(ups) => self.monitor(&ups).await,
+                        None => self.publish(UpsStatus::default()),
+                    }
+                    std::future::pending::<()>().await;
+                };
+                tokio::select! {
+                    biased;
+                    () = stop.cancelled() => return,
+                    _ = config.changed() => {}
+                    () = monitor => {}
                 }
-                std::future::pending::<()>().await;
-            };
-            tokio::select! {
-                biased;
-                () = stop.cancelled() => return,
-                _ = config.changed() => {}
-                () = monitor => {}
             }
-        }
+        })
     }
 
     /// Polls the UPS until the host is powering off.

@@ -12,10 +12,8 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use api::client::RequestContext;
-use api::{ApiError, ClusterConfig};
-use futures::future::join_all;
-use rand::seq::SliceRandom as _;
+use api::client::Client;
+use api::{ApiError, ClusterConfig, UserSet};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -25,12 +23,11 @@ use self::ledger::QuotaLedger;
 use self::registry::UserRegistry;
 use crate::cluster::mesh::ClusterNetwork;
 use crate::compute::manager::InstanceManager;
-use crate::sys::periodic::Periodic;
+use crate::sys::periodic::{BackgroundTask, Periodic};
 use crate::sys::steady_clock::trusted_now;
 
+/// Longer than usual, because a copy may have a thousand users.
 const GOSSIP_INTERVAL: Duration = Duration::from_secs(10);
-/// Number of peers whose users are fetched in each pass.
-const GOSSIP_FANOUT: usize = 3;
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Time limit for a request to a peer. A client's request can wait for three in a row.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -64,38 +61,38 @@ impl UserManager {
     }
 
     /// Enforces end dates until `cancel` is triggered.
-    pub async fn run_expiry(self: Arc<Self>, cancel: CancellationToken) {
-        let mut schedule = Periodic::fixed_delay(EXPIRY_INTERVAL, &cancel);
-        while schedule.next_pass().await {
-            log_failure(self.stop_expired_instances(trusted_now()).await);
-        }
+    pub fn run_expiry(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
+        Box::pin(async move {
+            let mut schedule = Periodic::fixed_delay(EXPIRY_INTERVAL, &cancel);
+            while schedule.next_pass().await {
+                log_failure(self.stop_expired_instances(trusted_now()).await);
+            }
+        })
     }
 
     /// Fetches the peers' users and quota charges until `cancel` is triggered.
-    pub async fn run_gossip(self: Arc<Self>, cancel: CancellationToken) {
-        let mut schedule = Periodic::fixed_delay(GOSSIP_INTERVAL, &cancel);
-        while schedule.next_pass().await {
-            self.follow_pool();
-            self.fetch_users().await;
-            self.pool_charges().await;
-        }
+    pub fn run_gossip(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
+        Box::pin(async move {
+            let this = &*self;
+            let fetch = |client: Client, context| async move { client.user_set(&context).await };
+            let merge = |copies: Vec<UserSet>| async move {
+                this.follow_pool();
+                for users in copies {
+                    log_failure(this.registry.merge(users));
+                }
+                this.pool_charges().await;
+            };
+            self.cluster_network
+                .run_gossip(GOSSIP_INTERVAL, &cancel, fetch, merge)
+                .await;
+        })
     }
 
     /// Sends the users to all reachable peers, so that a change takes effect at once. The others fetch it later.
     pub async fn announce(&self) {
         let users = &self.registry.user_set();
-        let requests = self
-            .cluster_network
-            .reachable_peers()
-            .into_iter()
-            .map(|(host, client)| async move {
-                let context = RequestContext::generate();
-                let result = tokio::time::timeout(PEER_TIMEOUT, client.merge_users(&context, users)).await;
-                if !matches!(result, Ok(Ok(()))) {
-                    tracing::info!(%host, ?result, "cannot send the users to a peer");
-                }
-            });
-        join_all(requests).await;
+        let send = |client: Client, context| async move { client.merge_users(&context, users).await };
+        self.cluster_network.announce(PEER_TIMEOUT, send).await;
     }
 
     /// Keeps the users of a pool that this host has left from spreading to another one.
@@ -106,22 +103,6 @@ impl UserManager {
                 self.registry
                     .follow_pool(pool.id, pool.is_alone(host_info.current().id)),
             );
-        }
-    }
-
-    async fn fetch_users(&self) {
-        let mut peers = self.cluster_network.reachable_peers();
-        peers.shuffle(&mut rand::rng());
-        peers.truncate(GOSSIP_FANOUT);
-        let requests = peers.into_iter().map(|(_, client)| async move {
-            let context = RequestContext::generate();
-            tokio::time::timeout(PEER_TIMEOUT, client.user_set(&context))
-                .await
-                .ok()?
-                .ok()
-        });
-        for users in join_all(requests).await.into_iter().flatten() {
-            log_failure(self.registry.merge(users));
         }
     }
 

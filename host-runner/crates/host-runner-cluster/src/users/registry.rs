@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use api::{
     ApiError, ErrorCode, RemovedUser, SavedUser, SecretDigest, SetUsers, Timestamp, USERS_MAX, User,
@@ -11,15 +11,13 @@ use api::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::lock;
 use crate::cluster::pool_scope::PoolScope;
+use crate::cluster::replicated::{Replicated, ReplicatedState};
 use crate::host::hex;
-use crate::state::tombstones::{FINAL_VERSION, Tombstones};
+use crate::state::tombstones::Tombstones;
 use crate::state::validation::check_name;
-use crate::sys::state_file::{OnCorruption, StateFile};
+use crate::sys::fs::FileError;
 
-const FILE: &str = "users.json";
-const VERSION: u32 = 1;
 /// Bounds what other hosts can add. It exceeds the limit for creating users, so that hosts which created users
 /// while they were apart still converge.
 const STORED_USERS_MAX: usize = 4 * USERS_MAX;
@@ -29,7 +27,6 @@ pub type ExpiredInstances = BTreeMap<Uuid, Timestamp>;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 struct StoredUsers {
-    version: u32,
     scope: PoolScope,
     set: UserSet,
     /// The users that this host had when it left its last pool.
@@ -38,32 +35,76 @@ struct StoredUsers {
     expired_instances: ExpiredInstances,
 }
 
-#[derive(Debug)]
-pub struct UserRegistry {
-    file: StateFile<StoredUsers>,
-    stored: Mutex<StoredUsers>,
-    tombstones: Arc<Tombstones>,
+impl ReplicatedState for StoredUsers {
+    type Shared = UserSet;
+
+    const FILE_NAME: &str = "users.json";
+
+    fn shared(&self) -> UserSet {
+        self.set.clone()
+    }
+
+    fn merge(&mut self, mut incoming: UserSet, tombstones: &Tombstones) -> Result<(), FileError> {
+        incoming.users.truncate(STORED_USERS_MAX);
+        incoming.users.retain(|UserRecord { user, .. }| {
+            // A role of a newer version must replace the known one, or the user would keep their former rights.
+            let spec = UserSpec {
+                role: UserRole::Viewer,
+                ..user.spec.clone()
+            };
+            let is_valid = spec.validate().is_ok() && check_name(&user.group).is_ok();
+            if !is_valid {
+                tracing::warn!(user = %user.id, "ignoring an invalid user");
+            }
+            is_valid
+        });
+        let removals = self.set.removed.iter().chain(&incoming.removed);
+        let known = removals.map(|removed| removed.id).collect();
+        self.set.merge(incoming);
+        tombstones.record_unlisted(known, self.set.removed.iter().map(|removed| removed.id))
+    }
+
+    fn settle(&mut self, _: &Self, tombstones: &Tombstones) -> Result<(), FileError> {
+        self.set
+            .users
+            .retain(|record| !tombstones.contains(record.user.id));
+        self.set.users.truncate(STORED_USERS_MAX);
+        Ok(())
+    }
+
+    fn follow_pool(&mut self, pool: Uuid, is_alone: bool) {
+        let had_left = self.scope.has_left();
+        if self.scope.follow(pool, is_alone) {
+            tracing::warn!("discarding the users of the pool that this host has left");
+            let inherited = &self.inherited;
+            self.set
+                .users
+                .retain(|record| !inherited.contains(&record.user.id));
+        }
+        if !self.scope.has_left() {
+            self.inherited.clear();
+        } else if !had_left {
+            self.inherited = self.set.users.iter().map(|record| record.user.id).collect();
+        }
+    }
 }
+
+#[derive(Debug)]
+pub struct UserRegistry(Replicated<StoredUsers>);
 
 impl UserRegistry {
     pub fn open(state_dir: &Path, tombstones: &Arc<Tombstones>) -> Self {
-        // Without the file nobody has access, and the other hosts have the users too.
-        let file = StateFile::<StoredUsers>::new(state_dir.join(FILE), VERSION, OnCorruption::SetAside);
-        Self {
-            stored: Mutex::new(file.load_or_log().unwrap_or_default()),
-            file,
-            tombstones: Arc::clone(tombstones),
-        }
+        Self(Replicated::open(state_dir, tombstones))
     }
 
     /// Returns the copy that hosts exchange.
     pub fn user_set(&self) -> UserSet {
-        lock(&self.stored).set.clone()
+        self.0.shared()
     }
 
     /// Returns the users that satisfy `predicate`, ordered by ID.
     pub fn filter(&self, predicate: impl Fn(&User) -> bool) -> Vec<User> {
-        let stored = lock(&self.stored);
+        let stored = self.0.state();
         let users = stored.set.users.iter().map(|record| &record.user);
         users.filter(|user| predicate(user)).cloned().collect()
     }
@@ -71,7 +112,7 @@ impl UserRegistry {
     /// Returns the user who has this secret, even after their end date.
     pub fn find_by_secret(&self, secret: &str) -> Option<User> {
         let digest = api::user_secret::digest(secret);
-        let stored = lock(&self.stored);
+        let stored = self.0.state();
         let record = stored
             .set
             .users
@@ -89,7 +130,7 @@ impl UserRegistry {
                 return Err(name_taken(&spec.name, "the request has this name twice"));
             }
         }
-        self.update(|stored| {
+        self.0.edit(|stored| {
             let records = &mut stored.set.users;
             let limit = USERS_MAX.max(records.len());
             let mut saved = Vec::new();
@@ -139,7 +180,7 @@ impl UserRegistry {
 
     /// Replaces a user's secret, even if the clock is behind that of the host that issued the previous one.
     pub fn issue_secret(&self, id: Uuid, now: Timestamp) -> Result<SavedUser, ApiError> {
-        self.update(|stored| {
+        self.0.edit(|stored| {
             let record = stored.set.users.iter_mut().find(|record| record.user.id == id);
             let record = record.ok_or_else(|| {
                 let message = format!("user {id} does not exist or was removed");
@@ -155,79 +196,25 @@ impl UserRegistry {
     }
 
     /// Merges the valid parts of `incoming`.
-    pub fn merge(&self, mut incoming: UserSet) -> Result<(), ApiError> {
-        incoming.users.truncate(STORED_USERS_MAX);
-        incoming.users.retain(|UserRecord { user, .. }| {
-            // A role of a newer version must replace the known one, or the user would keep their former rights.
-            let spec = UserSpec {
-                role: UserRole::Viewer,
-                ..user.spec.clone()
-            };
-            let is_valid = spec.validate().is_ok() && check_name(&user.group).is_ok();
-            if !is_valid {
-                tracing::warn!(user = %user.id, "ignoring an invalid user");
-            }
-            is_valid
-        });
-        self.update(|stored| {
-            let set = &mut stored.set;
-            let removals = set.removed.iter().chain(&incoming.removed);
-            let mut dropped: BTreeSet<Uuid> = removals.map(|removed| removed.id).collect();
-            set.merge(incoming);
-            for listed in &set.removed {
-                dropped.remove(&listed.id);
-            }
-            let recorded = (self.tombstones).record(dropped.into_iter().map(|id| (id, FINAL_VERSION)));
-            recorded.map_err(|error| error.to_api())?;
-            (set.users).retain(|record| self.tombstones.version(record.user.id).is_none());
-            set.users.truncate(STORED_USERS_MAX);
-            Ok(())
-        })
+    pub fn merge(&self, incoming: UserSet) -> Result<(), ApiError> {
+        self.0.merge(incoming).map(drop).map_err(|error| error.to_api())
     }
 
     /// Records the host's current pool, and discards the users of a pool that it has left.
     pub fn follow_pool(&self, pool: Uuid, is_alone: bool) -> Result<(), ApiError> {
-        self.update(|stored| {
-            let had_left = stored.scope.has_left();
-            if stored.scope.follow(pool, is_alone) {
-                tracing::warn!("discarding the users of the pool that this host has left");
-                let inherited = &stored.inherited;
-                stored
-                    .set
-                    .users
-                    .retain(|record| !inherited.contains(&record.user.id));
-            }
-            if !stored.scope.has_left() {
-                stored.inherited.clear();
-            } else if !had_left {
-                stored.inherited = stored.set.users.iter().map(|record| record.user.id).collect();
-            }
-            Ok(())
-        })
+        let followed = self.0.follow_pool(pool, is_alone);
+        followed.map(drop).map_err(|error| error.to_api())
     }
 
     pub fn expired_instances(&self) -> ExpiredInstances {
-        lock(&self.stored).expired_instances.clone()
+        self.0.state().expired_instances.clone()
     }
 
     pub fn set_expired_instances(&self, instances: ExpiredInstances) -> Result<(), ApiError> {
-        self.update(|stored| {
+        self.0.edit(|stored| {
             stored.expired_instances = instances;
             Ok(())
         })
-    }
-
-    /// Applies and saves a change. If either fails, nothing changes.
-    fn update<T>(&self, change: impl FnOnce(&mut StoredUsers) -> Result<T, ApiError>) -> Result<T, ApiError> {
-        let mut stored = lock(&self.stored);
-        let mut changed = stored.clone();
-        let result = change(&mut changed)?;
-        if changed != *stored {
-            changed.version = VERSION;
-            self.file.save(&changed).map_err(|error| error.to_api())?;
-            *stored = changed;
-        }
-        Ok(result)
     }
 }
 
@@ -274,6 +261,7 @@ fn name_taken(name: &str, cause: &str) -> ApiError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::replicated::testing::{Sample, check_replication, time_of};
 
     fn open(dir: &Path) -> UserRegistry {
         UserRegistry::open(dir, &Arc::new(Tombstones::open(dir)))
@@ -318,7 +306,7 @@ mod tests {
         let is_valid = |saved: &SavedUser| registry.find_by_secret(saved.secret.as_ref().unwrap()).is_some();
         registry.merge(stale.clone()).unwrap();
         assert!(!is_valid(&first) && is_valid(&second));
-        let file = std::fs::read_to_string(dir.path().join(FILE)).unwrap();
+        let file = std::fs::read_to_string(dir.path().join(StoredUsers::FILE_NAME)).unwrap();
         assert!(!file.contains(second.secret.as_deref().unwrap()));
 
         registry.remove(first.user.id, Timestamp::default()).unwrap();
@@ -357,36 +345,36 @@ mod tests {
         assert_eq!(error.code, ErrorCode::NameTaken);
     }
 
-    #[test]
-    fn users_do_not_follow_a_removed_host_into_another_pool() {
-        let dir = tempfile::tempdir().unwrap();
-        let registry = open(dir.path());
-        save(&registry, &["mei"]).unwrap();
-        for (pool, is_alone, remaining) in [(1, false, 1), (2, true, 1), (3, false, 0)] {
-            registry.follow_pool(Uuid::from_u128(pool), is_alone).unwrap();
-            assert_eq!(registry.filter(|_| true).len(), remaining);
+    impl Sample for StoredUsers {
+        const MANY_DELETIONS: u32 = 10_001;
+
+        fn entry(id: Uuid, version: u32, content: u32) -> UserSet {
+            let spec = UserSpec::new(format!("mei{content}"), UserRole::Owner);
+            let (mut record, _) = create_user(spec, time_of(version));
+            record.user.id = id;
+            UserSet {
+                users: vec![record],
+                removed: Vec::new(),
+            }
+        }
+
+        fn deletions(ids: &[Uuid], version: u32) -> UserSet {
+            let removed_at = time_of(version);
+            let removed = ids.iter().map(|&id| RemovedUser { id, removed_at });
+            UserSet {
+                users: Vec::new(),
+                removed: removed.collect(),
+            }
+        }
+
+        fn has_entry(&self, id: Uuid) -> bool {
+            self.set.users.iter().any(|record| record.user.id == id)
         }
     }
 
     #[test]
-    fn user_stays_removed_after_the_set_has_dropped_the_removal() {
-        let dir = tempfile::tempdir().unwrap();
-        let registry = open(dir.path());
-        let id = save(&registry, &["mei"]).unwrap()[0].user.id;
-        let stale = registry.user_set();
-        // These removals are dated later, so the next one is dropped at once.
-        let removed_at = Timestamp::default().next();
-        let removed = (0..10_000)
-            .map(Uuid::from_u128)
-            .map(|id| RemovedUser { id, removed_at });
-        let (users, removed) = (Vec::new(), removed.collect());
-        registry.merge(UserSet { users, removed }).unwrap();
-        registry.remove(id, Timestamp::default()).unwrap();
-        assert!(registry.user_set().removed.iter().all(|removed| removed.id != id));
-
-        let registry = open(dir.path());
-        registry.merge(stale).unwrap();
-        assert_eq!(registry.filter(|_| true), []);
+    fn users_are_replicated() {
+        check_replication::<StoredUsers>();
     }
 
     #[test]

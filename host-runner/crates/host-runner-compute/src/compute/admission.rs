@@ -162,7 +162,8 @@ mod tests {
     use super::*;
     use crate::state::testing::{facts, launch, record, tiny_linux};
     use api::admission::{refusals, resource_needs};
-    use api::{HypervisorKind, Image, InstanceSpec, RunState};
+    use api::{HypervisorKind, InstanceSpec};
+    use uuid::Uuid;
 
     const MEMORY: MemoryLimits = MemoryLimits {
         allocatable: Mib(4_100),

@@ -1,7 +1,5 @@
 //! What the hosts of a pool report, and which of them did not answer.
 
-use std::collections::BTreeMap;
-
 use api::{HostSnapshot, Instance};
 use futures::future::join_all;
 use uuid::Uuid;
@@ -115,16 +113,11 @@ impl Survey {
 
     /// Returns each instance once. If two hosts report it, the higher ownership epoch wins.
     pub fn instances(&self) -> impl Iterator<Item = (&Host, &Instance)> {
-        let mut by_id = BTreeMap::new();
-        for (host, snapshot) in &self.reachable {
-            for instance in &snapshot.instances {
-                let latest = by_id.entry(instance.id).or_insert((host, instance));
-                if latest.1.moves < instance.moves {
-                    *latest = (host, instance);
-                }
-            }
-        }
-        by_id.into_values()
+        let hosts = self.reachable.iter();
+        pool_ops::inventory::deduplicate_instances(
+            hosts
+                .flat_map(|(host, snapshot)| snapshot.instances.iter().map(move |instance| (host, instance))),
+        )
     }
 
     fn instance(&self, id: Uuid) -> Option<Located> {

@@ -189,6 +189,9 @@ pub struct ReplicationJob {
     /// Whether another replication has been requested since then.
     #[serde(default)]
     pub is_due: bool,
+    /// Whether the last attempt began and did not succeed, perhaps because the host lost power.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unfinished: bool,
     /// Error of the last attempt, if it failed.
     #[serde(default)]
     pub problem: Option<ApiError>,
@@ -207,6 +210,7 @@ impl ReplicationJob {
             settings,
             taken_at: None,
             is_due: true,
+            is_unfinished: false,
             problem: None,
             previous: None,
             generation: 0,

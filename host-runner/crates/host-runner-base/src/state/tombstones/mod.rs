@@ -102,6 +102,22 @@ impl Tombstones {
         Ok(())
     }
 
+    /// For a store that lists its deletions apart from its entries: records those of `known` that it no longer lists.
+    pub fn record_unlisted(
+        &self,
+        mut known: BTreeSet<Uuid>,
+        listed: impl Iterator<Item = Uuid>,
+    ) -> Result<(), FileError> {
+        for id in listed {
+            known.remove(&id);
+        }
+        self.record(known.into_iter().map(|id| (id, FINAL_VERSION)))
+    }
+
+    pub fn contains(&self, key: Uuid) -> bool {
+        self.version(key).is_some()
+    }
+
     /// Completes a change to a store whose entries were `before`. Marks the entries that are recorded here as deleted,
     /// then moves deleted entries here, first to last, until at most `limit` entries remain.
     ///

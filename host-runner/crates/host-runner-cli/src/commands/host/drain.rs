@@ -3,36 +3,30 @@
 use std::collections::BTreeSet;
 
 use api::plan_execution::execution_request;
-use api::{ApiError, ErrorCode, ExecutePlan, HostSnapshot, MigrationReason, PlanExecution, RunState};
+use api::{ApiError, ErrorCode, ExecutePlan, HostSnapshot, PlanExecution, RunState};
 use planner::plans::StrandedInstance;
 use planner::plans::request::{PlanRequest, create_plan};
+use pool_ops::host::{enter_maintenance, is_draining};
+use pool_ops::inventory::from_snapshots;
 use uuid::Uuid;
 
 use crate::args::HostDrainArgs;
-use crate::cluster::view::inventory;
 use crate::commands::client::{AgentClient, RequestError};
 use crate::commands::lookup::find_by_name_or_id;
 use crate::commands::table::{Align, Table};
 use crate::commands::wait::Waiter;
 use crate::commands::{CommandError, error_chain, executions, print, print_notice};
 
-/// Closes the host to new instances and executes its drain plan. The host is closed first, so that nothing is
-/// placed on it while it empties, and is opened again if the plan cannot start.
+/// Closes the host to new instances and executes its drain plan.
 pub(super) async fn drain(host: &AgentClient, args: &HostDrainArgs) -> Result<(), CommandError> {
     if args.dry_run {
         let (request, _) = plan(host, args).await?;
         return Ok(print(&format_migrations(host, &request))?);
     }
     let was_draining = host.fetch_info().await?.draining == Some(true);
-    set_draining(host, true).await?;
-    let started = Box::pin(resume_or_start(host, args)).await;
-    if started.is_err()
-        && !was_draining
-        && let Err(error) = set_draining(host, false).await
-    {
-        print_notice(&format!("cannot exit maintenance again: {}", error_chain(&error)));
-    }
-    let execution = started?;
+    let start_drain = Box::pin(resume_or_start(host, args));
+    let execution =
+        enter_maintenance(was_draining, |draining| set_draining(host, draining), start_drain).await?;
     let name = host.host_name();
     match (execution, Waiter::if_requested(args.wait)) {
         (Some((_, id)), None) => {
@@ -118,7 +112,10 @@ async fn plan(host: &AgentClient, args: &HostDrainArgs) -> Result<(ExecutePlan, 
             format!("cannot drain host {}: {cause}", host.host_name()),
         ))
     };
-    let planned = create_plan(inventory(&snapshots, |_| true), &request, &BTreeSet::new());
+    let inventory = from_snapshots(&snapshots, crate::sys::clock::now(), |snapshot| {
+        snapshot.host.id.to_string()
+    });
+    let planned = create_plan(inventory, &request, &BTreeSet::new());
     let plan = planned
         .map_err(|error| refuse(ErrorCode::WrongState, &error_chain(&error)))?
         .plan;
@@ -169,17 +166,10 @@ async fn start(
 
 /// Returns the unfinished drain of a host, with the host that executes it.
 async fn find_drain(host: &AgentClient) -> Result<Option<(AgentClient, PlanExecution)>, RequestError> {
-    let drains_host = |plan: &PlanExecution| {
-        plan.purpose == "drain"
-            && executions::is_unfinished(plan)
-            && executions::migrations(plan).any(|migration| {
-                migration.from == host.host_id() && migration.why == Some(MigrationReason::Emptied)
-            })
-    };
     Ok(executions::all(host)
         .await?
         .into_iter()
-        .find(|(_, plan)| drains_host(plan)))
+        .find(|(_, plan)| is_draining(plan, host.host_id())))
 }
 
 async fn set_draining(host: &AgentClient, draining: bool) -> Result<(), RequestError> {

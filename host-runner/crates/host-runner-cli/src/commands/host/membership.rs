@@ -2,11 +2,11 @@
 
 use api::client::ClientError;
 use api::{ApiError, ClusterConfig, EnterPool, ErrorCode, NewMember, POOL_TEXT_CHARS_MAX};
+use pool_ops::membership::WIREGUARD_RETRY;
 
 use crate::args::{CommonArgs, ConfirmArgs, HostAddArgs};
 use crate::commands::client::{AgentClient, RequestError};
 use crate::commands::output::confirm;
-use crate::commands::pool_config::WIREGUARD_RETRY;
 use crate::commands::wait::Waiter;
 use crate::commands::{CommandError, error_chain, print_notice};
 

@@ -25,18 +25,13 @@ pub(super) async fn request(
         PowerAction::Sleep => ("suspend", "suspending"),
     };
     confirm(confirmation, &format!("{verb} host {}", host.host_name()))?;
-    // The connection may close before the response arrives. That means success only if the host was reachable.
     host.fetch_info().await?;
-    let requested = host.client.set_host_power(&host.context, action).await;
-    match requested.map_err(|err| host.wrap_error(err)) {
-        Ok(()) => print_notice(&format!("{done} host {}", host.host_name())),
-        Err(error) if error.is_outage() => {
-            print_notice(&format!(
-                "host {} stopped responding, and is probably {done}",
-                host.host_name()
-            ));
-        }
-        Err(error) => return Err(error),
+    let requested = pool_ops::host::set_power(&host.client, &host.context, action).await;
+    let name = host.host_name();
+    if requested.map_err(|err| host.wrap_error(err))? {
+        print_notice(&format!("{done} host {name}"));
+    } else {
+        print_notice(&format!("host {name} stopped responding, and is probably {done}"));
     }
     Ok(())
 }

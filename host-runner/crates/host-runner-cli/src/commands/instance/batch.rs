@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use api::{CreateInstance, ErrorCode, HostSnapshot, InstanceSpec};
 use planner::placement::{Policy, PolicyName};
+use pool_ops::batch::{Rollback, delete_if_exists};
 use uuid::Uuid;
 
 use super::create::{build_spec, candidate_hosts, check_name_is_unused, create_on};
@@ -97,51 +98,39 @@ async fn create_all(
             )
         })
     };
-    let chosen = chosen.iter().map(find_host).collect::<Result<Vec<_>, _>>()?;
-    let mut created = Vec::with_capacity(requests.len());
-    for ((agent, snapshot), (id, request)) in chosen.into_iter().zip(requests) {
-        match Box::pin(create_on(agent, snapshot, *id, request)).await {
-            Ok(instance) => created.push(Located {
-                agent: agent.clone(),
-                instance,
-            }),
-            Err(err) => {
-                let name = &request.spec.name;
-                print_notice(&format!("cannot create {name}; rolling back"));
-                // The host may have created the instance without responding.
-                delete_if_exists(agent, *id, name).await;
-                Box::pin(roll_back(&created)).await;
-                return Err(agent.wrap_error(err));
-            }
-        }
-    }
-    Ok(created)
-}
-
-async fn roll_back(created: &[Located]) {
-    let mut deleted = Vec::new();
-    for located in created {
-        if delete_if_exists(&located.agent, located.instance.id, located.name()).await {
-            deleted.push(located);
-        }
-    }
+    let chosen = &chosen.iter().map(find_host).collect::<Result<Vec<_>, _>>()?;
+    let create = |index: usize| async move {
+        let ((agent, snapshot), (id, request)) = (chosen[index], &requests[index]);
+        let instance = Box::pin(create_on(agent, snapshot, *id, request)).await;
+        let instance = instance.map_err(|err| agent.wrap_error(err))?;
+        Ok(Located {
+            agent: agent.clone(),
+            instance,
+        })
+    };
+    let delete = |index: usize| async move {
+        let (agent, (id, request)) = (&chosen[index].0, &requests[index]);
+        let deleted = delete_if_exists(&agent.client, &agent.context, *id).await;
+        deleted.map_err(|err| agent.wrap_error(err)).inspect_err(|error| {
+            let (name, cause) = (&request.spec.name, error_chain(error));
+            print_notice(&format!("warning: instance {name} may remain: {cause}"));
+        })
+    };
+    let Rollback { cause, created, .. } =
+        match pool_ops::batch::create_all(chosen.len(), create, delete).await {
+            Ok(created) => return Ok(created),
+            Err(rollback) => rollback,
+        };
+    print_notice(&format!(
+        "cannot create {}; rolling back",
+        requests[created.len()].1.spec.name
+    ));
     let waiter = Waiter::new(Some(ROLLBACK_TIMEOUT));
-    for located in deleted {
+    for (located, _) in created.iter().filter(|(_, deleted)| deleted.is_ok()) {
         match located.wait_until_gone(&waiter).await {
             Ok(()) => print_notice(&format!("deleted instance {}", located.name())),
             Err(error) => print_notice(&format!("warning: {}", error_chain(&error))),
         }
     }
-}
-
-/// Returns whether the instance is gone or being deleted, and warns if not.
-async fn delete_if_exists(agent: &AgentClient, id: Uuid, name: &str) -> bool {
-    match agent.client.delete(&agent.context, id).await {
-        Err(err) if err.to_api().code != ErrorCode::InstanceNotFound => {
-            let cause = error_chain(&agent.wrap_error(err));
-            print_notice(&format!("warning: instance {name} may remain: {cause}"));
-            false
-        }
-        _ => true,
-    }
+    Err(cause)
 }

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use api::planner_input::{bind_to_ceph, needs_of, placed_instance, reachable_host};
+use api::planner_input::needs_of;
 use api::{ApiError, CreateInstance, ErrorCode, HostSnapshot, InstanceSpec};
 use planner::Pool;
-use planner::inventory::{HostState, INVENTORY_FORMAT, Inventory};
 use planner::placement::{
-    BatchFailure, NoValidHost, PlacementRequest, Policy, UnplacedInstance, best_hosts,
-    diagnose_no_valid_host, place_batch,
+    BatchFailure, NoValidHost, PlacementRequest, Policy, UnplacedInstance, best_hosts, diagnose_no_valid_host,
 };
+use pool_ops::inventory::{from_snapshots, host_ids};
 use uuid::Uuid;
 
 use crate::commands::client::AgentClient;
@@ -49,13 +48,11 @@ pub(super) fn place_together(
     policy: &Policy,
 ) -> Result<Vec<Uuid>, ApiError> {
     let (mut pool, host_ids) = build_pool(hosts)?;
-    let mut members = Vec::with_capacity(instances.len());
-    for (id, CreateInstance { spec, .. }) in instances {
-        let needs = pool.resolve(&needs_of(spec, &host_ids));
-        members.push(pool.add_instance(*id, &spec.name, needs));
-    }
-    let failure = match place_batch(&mut pool, &members, policy) {
-        Ok(placed) => return Ok(placed.into_iter().map(|(_, host)| pool.host(host).id).collect()),
+    let members = instances
+        .iter()
+        .map(|(id, CreateInstance { spec, .. })| (*id, spec.name.clone(), needs_of(spec, &host_ids)));
+    let failure = match pool_ops::batch::place(&mut pool, members, policy) {
+        Ok(hosts) => return Ok(hosts),
         Err(failure) => *failure,
     };
     if let BatchFailure::NoPlace { asked, unplaced, .. } = &failure
@@ -78,42 +75,12 @@ fn no_host_error(diagnosis: &NoValidHost, message: String) -> ApiError {
 
 /// Returns the planner's model of `hosts`, and the map from agent IDs to the planner's IDs.
 fn build_pool(hosts: &[(AgentClient, HostSnapshot)]) -> Result<(Pool, BTreeMap<Uuid, Uuid>), ApiError> {
-    // The planner knows each host by its own ID.
-    let ids = hosts.iter().map(|(_, snapshot)| snapshot.host.id);
-    let host_ids: BTreeMap<Uuid, Uuid> = ids.map(|id| (id, id)).collect();
-    let inventory = build_inventory(hosts, &host_ids);
+    let snapshots = || hosts.iter().map(|(_, snapshot)| snapshot);
+    let mut names = hosts.iter().map(|(agent, _)| agent.host_name().to_owned());
+    let inventory = from_snapshots(snapshots(), clock::now(), |_| names.next().unwrap_or_default());
     let pool = Pool::new(&inventory, inventory.taken_at_s).map_err(|error| {
         let message = format!("cannot choose a host: {error}; name one with --on");
         ApiError::new(ErrorCode::Internal, message)
     })?;
-    Ok((pool, host_ids))
-}
-
-fn build_inventory(hosts: &[(AgentClient, HostSnapshot)], host_ids: &BTreeMap<Uuid, Uuid>) -> Inventory {
-    let mut inventory = Inventory {
-        format: INVENTORY_FORMAT,
-        version: 0,
-        taken_at_s: clock::now().0.as_second(),
-        machines: Vec::with_capacity(hosts.len()),
-        instances: Vec::new(),
-    };
-    // An instance is on two hosts at the end of a migration.
-    let mut instances = BTreeMap::new();
-    for (agent, snapshot) in hosts {
-        let (host, usage) = (&snapshot.host, &snapshot.usage);
-        let catalogue = snapshot.catalogue.iter().map(|image| &image.name);
-        let obtainable: Vec<String> = catalogue.chain(&snapshot.makes).cloned().collect();
-        let name = agent.host_name();
-        let mut entry = reachable_host(host.id, name, host, Some(usage), &snapshot.images, &obtainable);
-        if host.draining == Some(true) {
-            entry.state = HostState::Draining;
-        }
-        inventory.machines.push(entry);
-        for instance in &snapshot.instances {
-            let entry = placed_instance(instance, host.id, host_ids, None);
-            instances.insert(instance.id, bind_to_ceph(entry, &usage.storages));
-        }
-    }
-    inventory.instances.extend(instances.into_values());
-    inventory
+    Ok((pool, host_ids(snapshots())))
 }

@@ -1,11 +1,12 @@
 //! `pool dump` and `pool schema`: export the live pool as a JSON inventory for the planner.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use api::client::ClientError;
-use api::planner_input::{bind_to_ceph, default_host_name, placed_instance, reachable_host};
-use planner::inventory::{INVENTORY_FORMAT, Inventory, InventoryError};
+use api::planner_input::default_host_name;
+use planner::inventory::{Inventory, InventoryError};
+use pool_ops::inventory::from_snapshots;
 use uuid::Uuid;
 
 use super::agents::{self, AgentLocation, AgentReport};
@@ -140,57 +141,34 @@ fn check_unique_host_ids<'a>(agents: impl Iterator<Item = (&'a String, Uuid, u64
 ///
 /// Also returns the names of instances that are pinned to a host that was not queried.
 fn build_inventory(reports: &[AgentReport]) -> (Inventory, Vec<String>) {
-    let taken_at_s = jiff::Timestamp::now().as_second();
-    let mut inventory = Inventory {
-        format: INVENTORY_FORMAT,
-        // The pool has no global version counter. The timestamp gives later dumps a higher version.
-        version: u32::try_from(taken_at_s).unwrap_or(u32::MAX),
-        taken_at_s,
-        machines: Vec::with_capacity(reports.len()),
-        instances: Vec::new(),
-    };
-    // Inventory IDs are the hosts' own IDs, so the mapping is the identity.
-    let host_ids: BTreeMap<Uuid, Uuid> = reports
+    let mut ids = BTreeSet::new();
+    let reports: Vec<&AgentReport> = reports
         .iter()
-        .map(|report| (report.snapshot.host.id, report.snapshot.host.id))
+        .filter(|report| ids.insert(report.snapshot.host.id))
         .collect();
-    let mut fixed_instances = Vec::new();
-    for report in reports {
+    let snapshots = reports.iter().map(|report| &report.snapshot);
+    let mut inventory = from_snapshots(snapshots, crate::sys::clock::now(), |_| String::new());
+    // The pool has no global version counter. The timestamp gives later dumps a higher version.
+    inventory.version = u32::try_from(inventory.taken_at_s).unwrap_or(u32::MAX);
+    let (mut names, mut fixed_instances) = (BTreeSet::new(), Vec::new());
+    for (host, report) in inventory.machines.iter_mut().zip(reports) {
         let AgentReport {
             snapshot, history, ..
         } = report;
-        let host = &snapshot.host;
-        if inventory.machines.iter().any(|added| added.id == host.id) {
-            continue;
+        let (address, ahead_ms) = (report.ssh_host.as_deref(), report.clock_skew_ms());
+        host.name = default_host_name(address, &snapshot.host.hostname, |name| names.contains(name));
+        names.insert(host.name.clone());
+        host.usage = history.host.to_series(ahead_ms);
+        for entry in inventory
+            .instances
+            .iter_mut()
+            .filter(|entry| entry.machine == Some(host.id))
+        {
+            entry.usage = (history.instances.get(&entry.id)).and_then(|samples| samples.to_series(ahead_ms));
         }
-        let is_taken = |name: &str| inventory.machines.iter().any(|added| added.name == name);
-        let ahead_ms = report.clock_skew_ms();
-        let catalogue = snapshot.catalogue.iter().map(|image| &image.name);
-        let obtainable_images: Vec<String> = catalogue.chain(&snapshot.makes).cloned().collect();
-        let mut entry = reachable_host(
-            host.id,
-            &default_host_name(report.ssh_host.as_deref(), &host.hostname, is_taken),
-            host,
-            Some(&snapshot.usage),
-            &snapshot.images,
-            &obtainable_images,
-        );
-        entry.usage = history.host.to_series(ahead_ms);
-        inventory.machines.push(entry);
-        for instance in &snapshot.instances {
-            let usage = history
-                .instances
-                .get(&instance.id)
-                .and_then(|samples| samples.to_series(ahead_ms));
-            let entry = placed_instance(instance, host.id, &host_ids, usage);
-            inventory
-                .instances
-                .push(bind_to_ceph(entry, &snapshot.usage.storages));
-            let pin = instance.spec.placement.pin;
-            if pin.is_some_and(|pin| !host_ids.contains_key(&pin)) {
-                fixed_instances.push(instance.spec.name.clone());
-            }
-        }
+        let specs = snapshot.instances.iter().map(|instance| &instance.spec);
+        let pinned_elsewhere = specs.filter(|spec| spec.placement.pin.is_some_and(|pin| !ids.contains(&pin)));
+        fixed_instances.extend(pinned_elsewhere.map(|spec| spec.name.clone()));
     }
     (inventory, fixed_instances)
 }

@@ -5,7 +5,6 @@
 
 use std::num::NonZeroU16;
 
-use api::client::ClientError;
 use api::{ApiError, ClusterConfig, ErrorCode, IngressGateway, IngressPort, IngressStatus};
 use uuid::Uuid;
 
@@ -14,7 +13,6 @@ use crate::commands::client::{AgentClient, RequestError};
 use crate::commands::hosts::require_all;
 use crate::commands::lookup::find_by_name_or_id;
 use crate::commands::output::{confirm, print_json};
-use crate::commands::pool_config::WIREGUARD_RETRY;
 use crate::commands::table::{Align, Table};
 use crate::commands::{CommandError, print, print_notice};
 
@@ -85,7 +83,7 @@ async fn enable(
     endpoints: Vec<String>,
 ) -> Result<(), RequestError> {
     let (agent, info) = (agent.entry_host(), gateway.entry_info());
-    let mut pool = agent.fetch_pool().await?;
+    let pool = agent.fetch_pool().await?;
     if pool
         .member(agent.host_id())
         .is_none_or(|member| member.link.is_none())
@@ -94,8 +92,7 @@ async fn enable(
             "the gateway's traffic needs the cluster network; run `host-runner pool network join`",
         ));
     }
-    let previous = pool.doors.iter().find(|entry| entry.machine == info.id).cloned();
-    let enabled = previous.as_ref().filter(|entry| !entry.closed);
+    let enabled = pool.enabled_gateways().find(|entry| entry.machine == info.id);
     let hosts = match enabled {
         _ if !endpoints.is_empty() => endpoints,
         Some(enabled) => enabled.hosts.clone(),
@@ -108,28 +105,11 @@ async fn enable(
         return Err(refusal("the gateway has no known public address; add --endpoint"));
     }
     let status = configure(gateway, &pool).await?;
-    // Members trust each other, so a gateway must not be one.
-    if let Some(mut member) = pool.member(info.id).cloned() {
-        (member.generation, member.left) = (member.generation.saturating_add(1), true);
-        pool = pool.with_member(member);
-    }
     let name = name
         .or_else(|| Some(enabled?.name.clone()))
         .unwrap_or_else(|| info.hostname.clone());
-    let entry = IngressGateway {
-        machine: info.id,
-        generation: previous
-            .as_ref()
-            .map_or(1, |entry| entry.generation.saturating_add(1)),
-        closed: false,
-        number: pool.gateway_number(info.id).unwrap_or_default(),
-        name: name.clone(),
-        key: status.key,
-        port: status.port,
-        hosts,
-        ports: enabled.map(|entry| entry.ports.clone()).unwrap_or_default(),
-    };
-    distribute(&agent, &pool.with_gateway(entry)).await?;
+    let changed = pool_ops::gateway::enable(&pool, info.id, name.clone(), hosts, status);
+    distribute(&agent, &changed).await?;
     print_notice(&format!("enabled ingress gateway {name}"));
     Ok(())
 }
@@ -146,15 +126,14 @@ async fn disable(
         (gateway.host_id(), Some(gateway))
     };
     let pool = agent.fetch_pool().await?;
-    // A disabled entry is accepted, so that an interrupted command can be repeated.
-    let mut entry = next_entry(pool.doors.iter(), id)?;
-    let name = entry.name.clone();
+    let changed = pool_ops::gateway::disable(&pool, id).ok_or_else(not_a_gateway)?;
+    let entry = pool.doors.iter().find(|entry| entry.machine == id);
+    let name = &entry.ok_or_else(not_a_gateway)?.name;
     confirm(
         confirmation,
         &format!("disable ingress gateway {name} and close its ports"),
     )?;
-    (entry.closed, entry.ports) = (true, Vec::new());
-    let distributed = distribute(agent, &pool.with_gateway(entry)).await;
+    let distributed = distribute(agent, &changed).await;
     if let Some(gateway) = gateway {
         let disabled = gateway.client.disable_ingress_gateway(&gateway.context).await;
         disabled.map_err(|err| gateway.wrap_error(err))?;
@@ -172,31 +151,19 @@ async fn set_port(
     forward: Option<IngressPort>,
 ) -> Result<(), RequestError> {
     let pool = agent.fetch_pool().await?;
-    let mut entry = next_entry(pool.enabled_gateways(), gateway.host_id())?;
-    entry.ports.retain(|other| other.port != port.get());
-    entry.ports.extend(forward);
-    let pool = agent.push_pool(pool.with_gateway(entry)).await?;
+    let changed = pool_ops::gateway::change(&pool, gateway.host_id(), |entry| {
+        entry.ports.retain(|other| other.port != port.get());
+        entry.ports.extend(forward);
+    });
+    let pool = agent.push_pool(changed.ok_or_else(not_a_gateway)?).await?;
     let distributed = distribute(agent, &pool).await;
     configure(gateway, &pool).await?;
     distributed
 }
 
-/// Returns the next generation of a gateway's entry.
-fn next_entry<'a>(
-    mut entries: impl Iterator<Item = &'a IngressGateway>,
-    id: Uuid,
-) -> Result<IngressGateway, RequestError> {
-    let Some(entry) = entries.find(|entry| entry.machine == id) else {
-        let message = "that host is not an ingress gateway of this pool; see `host-runner pool gateway list`";
-        return Err(RequestError::Failed(ApiError::new(
-            ErrorCode::MachineNotFound,
-            message,
-        )));
-    };
-    Ok(IngressGateway {
-        generation: entry.generation.saturating_add(1),
-        ..entry.clone()
-    })
+fn not_a_gateway() -> RequestError {
+    let message = "that host is not an ingress gateway of this pool; see `host-runner pool gateway list`";
+    RequestError::Failed(ApiError::new(ErrorCode::MachineNotFound, message))
 }
 
 async fn distribute(agent: &AgentClient, pool: &ClusterConfig) -> Result<(), RequestError> {
@@ -204,12 +171,10 @@ async fn distribute(agent: &AgentClient, pool: &ClusterConfig) -> Result<(), Req
     require_all(pushed.await?)
 }
 
-/// Sends the gateway the little that it needs to know of the pool.
 async fn configure(gateway: &AgentClient, pool: &ClusterConfig) -> Result<IngressStatus, RequestError> {
     let config = pool.ingress_config(gateway.host_id());
     let config = config.ok_or_else(|| refusal("the pool has no address left for a gateway"))?;
-    let send = || gateway.client.enable_ingress_gateway(&gateway.context, &config);
-    let status = WIREGUARD_RETRY.run(send, ClientError::is_timeout).await;
+    let status = pool_ops::gateway::configure(&gateway.client, &gateway.context, &config).await;
     status.map_err(|err| gateway.wrap_error(err))
 }
 

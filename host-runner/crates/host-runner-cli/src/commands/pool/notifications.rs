@@ -1,6 +1,7 @@
 //! `pool notifications`. The pool has one target, of which each host stores its own copy.
 
-use api::{ErrorCode, NotificationTarget, Notifications};
+use api::{ErrorCode, Notifications};
+use pool_ops::host::next_notification_target;
 
 use crate::args::{CommonArgs, NotificationsCommand, PoolQueryArgs};
 use crate::commands::client::{AgentClient, RequestError};
@@ -47,11 +48,7 @@ pub(super) async fn run(common: &CommonArgs, command: NotificationsCommand) -> R
 async fn set(agent: &AgentClient, target: Option<String>) -> Result<(), RequestError> {
     let current = agent.try_each_host(async |host| host.client.notification_target(&host.context).await);
     let (current, _) = partition(current.await?);
-    let newest = current.iter().map(|(_, current)| current.generation).max();
-    let request = NotificationTarget {
-        target,
-        generation: newest.unwrap_or_default().saturating_add(1),
-    };
+    let request = next_notification_target(target, current.iter().map(|(_, current)| current.generation));
     let changed =
         agent.try_each_host(async |host| host.client.set_notification_target(&host.context, &request).await);
     require_all(changed.await?)

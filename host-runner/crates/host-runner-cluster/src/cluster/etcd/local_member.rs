@@ -18,7 +18,7 @@ use super::{
 };
 use crate::cluster::mesh::EtcdCredentials;
 use crate::network::HostSubnet;
-use crate::sys::periodic::Periodic;
+use crate::sys::periodic::{BackgroundTask, Periodic};
 
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(2);
 /// How often the members are checked while all of them vote.
@@ -75,20 +75,22 @@ struct LocalMember<'a> {
 
 impl ClusterStore {
     /// Reconciles this host's etcd until `cancel` fires. The etcd process outlives the agent.
-    pub async fn run(self: Arc<Self>, cancel: CancellationToken) {
-        let mut history = PassHistory::default();
-        let mut schedule = Periodic::fixed_delay(RECONCILE_INTERVAL, &cancel);
-        while schedule.next_pass_or(self.wake.notified()).await
-            && let Some(result) = cancel
-                .run_until_cancelled(Box::pin(self.reconcile(&mut history)))
-                .await
-        {
-            if let Err(error) = result {
-                let reason = error.to_api().message;
-                tracing::debug!(reason, "cluster store is not available yet");
-                *lock(&self.status) = StoreStatus::Unknown(Some(reason));
+    pub fn run(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
+        Box::pin(async move {
+            let mut history = PassHistory::default();
+            let mut schedule = Periodic::fixed_delay(RECONCILE_INTERVAL, &cancel);
+            while schedule.next_pass_or(self.wake.notified()).await
+                && let Some(result) = cancel
+                    .run_until_cancelled(Box::pin(self.reconcile(&mut history)))
+                    .await
+            {
+                if let Err(error) = result {
+                    let reason = error.to_api().message;
+                    tracing::debug!(reason, "cluster store is not available yet");
+                    *lock(&self.status) = StoreStatus::Unknown(Some(reason));
+                }
             }
-        }
+        })
     }
 
     async fn reconcile(&self, history: &mut PassHistory) -> Result<(), StoreError> {

@@ -15,6 +15,7 @@
 mod endpoint_discovery;
 mod error;
 mod firewall_gossip;
+pub mod gossip;
 mod ingress;
 mod isolated_networks;
 mod keys;
@@ -71,7 +72,7 @@ use crate::state::validation::is_valid_name;
 use crate::sys::clock::now;
 use crate::sys::fs::FileError;
 use crate::sys::paths::AgentPaths;
-use crate::sys::periodic::Periodic;
+use crate::sys::periodic::{BackgroundTask, Periodic};
 use crate::sys::state_file::{OnCorruption, StateFile};
 
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(3);
@@ -528,28 +529,30 @@ impl ClusterNetwork {
 
     /// Reconciles the cluster network with the cluster configuration until `cancel` fires. `routers` serve
     /// requests from other agents.
-    pub async fn run(self: Arc<Self>, routers: PeerRouters, cancel: CancellationToken) {
-        let mut reconciler = MeshReconciler {
-            cluster_network: self,
-            routers,
-            mesh: None,
-            server: None,
-            peers: BTreeMap::new(),
-            gateways: BTreeMap::new(),
-            ingress_backends: BTreeMap::new(),
-            local_addrs: local_addresses(),
-        };
-        let mut schedule = Periodic::fixed_delay(RECONCILE_INTERVAL, &cancel);
-        while schedule
-            .next_pass_or(reconciler.cluster_network.wake.notified())
-            .await
-        {
-            if let Some(Err(error)) = cancel.run_until_cancelled(reconciler.reconcile()).await {
-                let error = error.to_api();
-                tracing::warn!(%error, "cannot reconcile the cluster network");
-                reconciler.publish_status(Some(error.message));
+    pub fn run(self: Arc<Self>, routers: PeerRouters, cancel: CancellationToken) -> BackgroundTask {
+        Box::pin(async move {
+            let mut reconciler = MeshReconciler {
+                cluster_network: self,
+                routers,
+                mesh: None,
+                server: None,
+                peers: BTreeMap::new(),
+                gateways: BTreeMap::new(),
+                ingress_backends: BTreeMap::new(),
+                local_addrs: local_addresses(),
+            };
+            let mut schedule = Periodic::fixed_delay(RECONCILE_INTERVAL, &cancel);
+            while schedule
+                .next_pass_or(reconciler.cluster_network.wake.notified())
+                .await
+            {
+                if let Some(Err(error)) = cancel.run_until_cancelled(reconciler.reconcile()).await {
+                    let error = error.to_api();
+                    tracing::warn!(%error, "cannot reconcile the cluster network");
+                    reconciler.publish_status(Some(error.message));
+                }
             }
-        }
+        })
     }
 }
 

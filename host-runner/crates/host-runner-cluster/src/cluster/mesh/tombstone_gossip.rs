@@ -1,44 +1,42 @@
 //! Spreads the [lasting record of deletions](crate::state::tombstones), and applies it to the services and the
-//! cluster configuration. The users and the firewall rules apply it in their own gossip.
+//! cluster configuration. The other stores apply it in their own gossip.
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError};
 
-use api::client::RequestContext;
-use api::{ApiError, ClusterConfig};
-use futures::future::join_all;
-use rand::seq::SliceRandom as _;
+use api::client::Client;
+use api::{ApiError, ClusterConfig, TombstoneSet};
 use tokio_util::sync::CancellationToken;
 
 use super::ClusterNetwork;
-use crate::sys::periodic::Periodic;
-
-const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// Number of peers that are polled in each pass.
-const POLL_FANOUT: usize = 2;
+use super::gossip::GOSSIP_INTERVAL;
+use crate::sys::periodic::BackgroundTask;
 
 impl ClusterNetwork {
     /// Polls the peers' tombstones until `cancel` fires.
-    pub async fn run_tombstone_gossip(self: Arc<Self>, cancel: CancellationToken) {
-        let mut schedule = Periodic::fixed_delay(POLL_INTERVAL, &cancel);
-        let mut applied_revision = String::new();
-        while schedule.next_pass().await {
-            let exchange = self.exchange_tombstones(&mut applied_revision);
-            if let Some(Err(error)) = cancel.run_until_cancelled(exchange).await {
-                tracing::warn!(%error, "cannot store the pool's deletions");
-            }
-        }
+    pub fn run_tombstone_gossip(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
+        Box::pin(async move {
+            let (tombstones, applied_revision) = (self.host_info.tombstones(), Mutex::default());
+            let fetch = |client: Client, context| async move {
+                client.tombstones(&context, &tombstones.revision()).await
+            };
+            let merge = |copies| {
+                let mut applied = applied_revision.lock().unwrap_or_else(PoisonError::into_inner);
+                if let Err(error) = self.merge_tombstones(copies, &mut applied) {
+                    tracing::warn!(%error, "cannot store the pool's deletions");
+                }
+                std::future::ready(())
+            };
+            self.run_gossip(GOSSIP_INTERVAL, &cancel, fetch, merge).await;
+        })
     }
 
-    async fn exchange_tombstones(&self, applied_revision: &mut String) -> Result<(), ApiError> {
+    fn merge_tombstones(
+        &self,
+        copies: Vec<TombstoneSet>,
+        applied_revision: &mut String,
+    ) -> Result<(), ApiError> {
         let tombstones = self.host_info.tombstones();
-        let (known, mut peers) = (&tombstones.revision(), self.reachable_peers());
-        peers.shuffle(&mut rand::rng());
-        peers.truncate(POLL_FANOUT);
-        let requests = (peers.into_iter())
-            .map(|(_, client)| async move { client.tombstones(&RequestContext::generate(), known).await });
-        // An older agent has no such endpoint.
-        for set in join_all(requests).await.into_iter().flatten() {
+        for set in copies {
             tombstones.record(set.deleted).map_err(|error| error.to_api())?;
         }
         let revision = tombstones.revision();

@@ -8,7 +8,7 @@ mod validation;
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use api::{SERVICES_MAX, Service};
 use serde::{Deserialize, Serialize};
@@ -17,76 +17,34 @@ use uuid::Uuid;
 
 pub use self::error::ServiceError;
 pub use self::validation::validate_service;
+use crate::cluster::replicated::{Replicated, ReplicatedState};
 use crate::state::tombstones::{Deletable as _, Tombstones};
 use crate::sys::fs::FileError;
-use crate::sys::state_file::{OnCorruption, StateFile};
 
-const STATE_FILE_NAME: &str = "services.json";
-const FORMAT_VERSION: u32 = 1;
 /// Number of entries above which deleted services are dropped. An older agent reads no more of a peer's list.
 const LISTED_SERVICES_MAX: usize = 2 * SERVICES_MAX;
 /// Bounds what a peer can add. Hosts that created services while they were apart must still converge.
 const GOSSIPED_SERVICES_MAX: usize = 4 * SERVICES_MAX;
 
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 struct StoredServices {
-    version: u32,
+    /// Ordered by ID.
     services: Vec<Service>,
 }
 
-/// This host's persistent copy of all service definitions.
-#[derive(Debug)]
-pub struct ServiceRegistry {
-    file: StateFile<StoredServices>,
-    services: Mutex<BTreeMap<Uuid, Service>>,
-    tombstones: Arc<Tombstones>,
-    changed: watch::Sender<()>,
-}
+impl ReplicatedState for StoredServices {
+    type Shared = Vec<Service>;
 
-impl ServiceRegistry {
-    /// Loads the services stored in `state_dir`.
-    pub fn open(state_dir: &Path, tombstones: &Arc<Tombstones>) -> Self {
-        // A corrupt file can be set aside, because the peers gossip the services again.
-        let file = StateFile::<StoredServices>::new(
-            state_dir.join(STATE_FILE_NAME),
-            FORMAT_VERSION,
-            OnCorruption::SetAside,
-        );
-        let services = file.load_or_log().unwrap_or_default().services.into_iter();
-        Self {
-            file,
-            services: Mutex::new(services.map(|service| (service.id, service)).collect()),
-            tombstones: Arc::clone(tombstones),
-            changed: watch::Sender::new(()),
-        }
+    const FILE_NAME: &str = "services.json";
+
+    fn shared(&self) -> Self::Shared {
+        self.services.clone()
     }
 
-    fn services(&self) -> MutexGuard<'_, BTreeMap<Uuid, Service>> {
-        self.services.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns all services, including deleted ones.
-    pub fn list(&self) -> Vec<Service> {
-        self.services().values().cloned().collect()
-    }
-
-    /// Returns a service, even if it is deleted.
-    pub fn get(&self, id: Uuid) -> Option<Service> {
-        self.services().get(&id).cloned()
-    }
-
-    /// Returns the generation at which a service was deleted, if it has been dropped from the list since.
-    pub fn dropped_generation(&self, id: Uuid) -> Option<u32> {
-        let version = self.tombstones.version(id)?;
-        Some(u32::try_from(version).unwrap_or(u32::MAX))
-    }
-
-    /// Merges service definitions; of two versions, the one with the higher [`merge_rank`] wins. Returns
-    /// whether the registry changed.
-    pub fn merge(&self, incoming: Vec<Service>) -> Result<bool, FileError> {
-        let mut services = self.services();
-        let mut merged = services.clone();
-        for mut service in incoming {
+    /// Of two versions, the one with the higher [`merge_rank`] wins.
+    fn merge(&mut self, incoming: Self::Shared, _: &Tombstones) -> Result<(), FileError> {
+        let mut merged: BTreeMap<Uuid, Service> = BTreeMap::new();
+        for mut service in self.services.drain(..).chain(incoming) {
             if let Some(existing) = merged.get_mut(&service.id) {
                 // `members_made` never decreases, whichever version wins.
                 existing.members_made = existing.members_made.max(service.members_made);
@@ -99,25 +57,56 @@ impl ServiceRegistry {
                 merged.insert(service.id, service);
             }
         }
-        let mut listed: Vec<Service> = merged.into_values().collect();
-        (self.tombstones).settle(&mut listed, services.values(), LISTED_SERVICES_MAX, |service| {
-            service.id
-        })?;
-        let merged: BTreeMap<Uuid, Service> =
-            listed.into_iter().map(|service| (service.id, service)).collect();
-        if merged == *services {
-            return Ok(false);
-        }
-        let stored = StoredServices {
-            version: FORMAT_VERSION,
-            services: merged.values().cloned().collect(),
-        };
-        // Persist first: a change takes effect only once it is on disk.
-        self.file.save(&stored)?;
-        *services = merged;
-        drop(services);
-        self.changed.send_replace(());
-        Ok(true)
+        self.services = merged.into_values().collect();
+        Ok(())
+    }
+
+    fn settle(&mut self, before: &Self, tombstones: &Tombstones) -> Result<(), FileError> {
+        tombstones.settle(
+            &mut self.services,
+            &before.services,
+            LISTED_SERVICES_MAX,
+            |service| service.id,
+        )
+    }
+}
+
+/// This host's persistent copy of all service definitions.
+#[derive(Debug)]
+pub struct ServiceRegistry {
+    store: Replicated<StoredServices>,
+    changed: watch::Sender<()>,
+}
+
+impl ServiceRegistry {
+    /// Loads the services stored in `state_dir`.
+    pub fn open(state_dir: &Path, tombstones: &Arc<Tombstones>) -> Self {
+        let changed = watch::Sender::new(());
+        let sender = changed.clone();
+        let store = Replicated::open(state_dir, tombstones).with_listener(move |_| sender.send_replace(()));
+        Self { store, changed }
+    }
+
+    /// Returns all services, including deleted ones.
+    pub fn list(&self) -> Vec<Service> {
+        self.store.shared()
+    }
+
+    /// Returns a service, even if it is deleted.
+    pub fn get(&self, id: Uuid) -> Option<Service> {
+        let stored = self.store.state();
+        stored.services.iter().find(|service| service.id == id).cloned()
+    }
+
+    /// Returns the generation at which a service was deleted, if it has been dropped from the list since.
+    pub fn dropped_generation(&self, id: Uuid) -> Option<u32> {
+        let version = self.store.tombstones().version(id)?;
+        Some(u32::try_from(version).unwrap_or(u32::MAX))
+    }
+
+    /// Merges service definitions. Returns whether the registry changed.
+    pub fn merge(&self, incoming: Vec<Service>) -> Result<bool, FileError> {
+        self.store.merge(incoming)
     }
 
     /// Merges the services gossiped by a peer, ignoring invalid ones. Returns whether the registry changed.
@@ -136,17 +125,10 @@ impl ServiceRegistry {
     /// Removes all services without leaving tombstones. Used when this host leaves its peers, which continue
     /// to manage the services.
     pub fn clear(&self) -> Result<(), FileError> {
-        let mut services = self.services();
-        if services.is_empty() {
-            return Ok(());
-        }
-        self.file.save(&StoredServices {
-            version: FORMAT_VERSION,
-            services: Vec::new(),
+        self.store.update(|stored| {
+            stored.services.clear();
+            Ok(())
         })?;
-        services.clear();
-        drop(services);
-        self.changed.send_replace(());
         Ok(())
     }
 
@@ -171,7 +153,10 @@ fn merge_rank(service: &Service) -> (u32, bool, String) {
 
 #[cfg(test)]
 mod tests {
+    use api::{InstanceSpec, Mib, ServiceScale, ServiceSpec};
+
     use super::*;
+    use crate::cluster::replicated::testing::{Sample, check_replication};
 
     fn open(dir: &Path) -> ServiceRegistry {
         ServiceRegistry::open(dir, &Arc::new(Tombstones::open(dir)))
@@ -269,7 +254,7 @@ mod tests {
     #[test]
     fn damaged_file_is_set_aside_instead_of_overwritten() {
         let dir = tempfile::tempdir().unwrap();
-        std::fs::write(dir.path().join(STATE_FILE_NAME), "{").unwrap();
+        std::fs::write(dir.path().join(StoredServices::FILE_NAME), "{").unwrap();
         open(dir.path()).merge(vec![service(1, 80, false)]).unwrap();
         assert_eq!(
             std::fs::read(dir.path().join("services.json.damaged")).unwrap(),
@@ -335,10 +320,46 @@ mod tests {
         let ((old, peer), returning) = (deleted_long_ago(dirs[0].path()), open(dirs[1].path()));
         returning.merge(vec![old]).unwrap();
         returning
-            .tombstones
-            .record(peer.tombstones.for_peer(None).deleted)
+            .store
+            .tombstones()
+            .record(peer.store.tombstones().for_peer(None).deleted)
             .unwrap();
         returning.merge(Vec::new()).unwrap();
         assert!(returning.list().iter().all(|service| service.ended));
+    }
+
+    impl Sample for StoredServices {
+        const MANY_DELETIONS: u32 = 300;
+
+        fn entry(id: Uuid, generation: u32, content: u32) -> Self::Shared {
+            let port = 80 + u16::try_from(content).unwrap();
+            vec![Service {
+                id,
+                ..service(generation, port, false)
+            }]
+        }
+
+        fn deletions(ids: &[Uuid], generation: u32) -> Self::Shared {
+            let services = ids.iter().flat_map(|id| Self::entry(*id, generation - 1, 0));
+            services.map(tombstone).collect()
+        }
+
+        fn has_entry(&self, id: Uuid) -> bool {
+            (self.services.iter()).any(|service| service.id == id && !service.ended)
+        }
+
+        /// The services go with the keys of the cluster network.
+        fn change_pools(store: &Replicated<Self>) {
+            let clear = |stored: &mut Self| {
+                stored.services.clear();
+                Ok(())
+            };
+            store.update(clear).unwrap();
+        }
+    }
+
+    #[test]
+    fn services_are_replicated() {
+        check_replication::<StoredServices>();
     }
 }

@@ -30,7 +30,7 @@ use crate::cluster::wake_on_lan;
 use crate::host::{HostError, HostInfoCache};
 use crate::scheduler::executor::PlanExecutor;
 use crate::sys::clock::now;
-use crate::sys::periodic::Periodic;
+use crate::sys::periodic::{BackgroundTask, Periodic};
 
 /// Runs automatic rebalancing and power saving, and manages their settings.
 #[derive(Debug)]
@@ -91,12 +91,14 @@ impl AutoBalancer {
     }
 
     /// Evaluates the pool periodically until `cancel` is triggered.
-    pub async fn run(self: Arc<Self>, cancel: CancellationToken) {
-        let mut state = AutoBalanceState::default();
-        let mut schedule = Periodic::fixed_delay(EVALUATION_INTERVAL, &cancel).delay_first_pass();
-        while schedule.next_pass().await {
-            cancel.run_until_cancelled(self.evaluate(&mut state)).await;
-        }
+    pub fn run(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
+        Box::pin(async move {
+            let mut state = AutoBalanceState::default();
+            let mut schedule = Periodic::fixed_delay(EVALUATION_INTERVAL, &cancel).delay_first_pass();
+            while schedule.next_pass().await {
+                cancel.run_until_cancelled(self.evaluate(&mut state)).await;
+            }
+        })
     }
 
     async fn evaluate(&self, state: &mut AutoBalanceState) {

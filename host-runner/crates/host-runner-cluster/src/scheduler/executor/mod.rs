@@ -31,6 +31,7 @@ use crate::cluster::wake_on_lan;
 use crate::replication::ReplicationManager;
 use crate::state::events::EventLog;
 use crate::sys::clock::now;
+use crate::sys::periodic::BackgroundTask;
 use crate::sys::state_file::{OnCorruption, StateFile};
 
 const STATE_FILE_NAME: &str = "plans.json";
@@ -260,22 +261,24 @@ impl PlanExecutor {
     }
 
     /// Executes plans until `cancel` is triggered.
-    pub async fn run(self: Arc<Self>, cancel: CancellationToken) {
-        loop {
-            tokio::select! {
-                () = cancel.cancelled() => return,
-                () = self.advance_plans() => {}
+    pub fn run(self: Arc<Self>, cancel: CancellationToken) -> BackgroundTask {
+        Box::pin(async move {
+            loop {
+                tokio::select! {
+                    () = cancel.cancelled() => return,
+                    () = self.advance_plans() => {}
+                }
+                let has_work = self
+                    .list()
+                    .iter()
+                    .any(|plan| is_active(plan) || has_running_migration(plan));
+                tokio::select! {
+                    () = cancel.cancelled() => return,
+                    () = self.wakeup.notified() => {}
+                    () = tokio::time::sleep(POLL_INTERVAL), if has_work => {}
+                }
             }
-            let has_work = self
-                .list()
-                .iter()
-                .any(|plan| is_active(plan) || has_running_migration(plan));
-            tokio::select! {
-                () = cancel.cancelled() => return,
-                () = self.wakeup.notified() => {}
-                () = tokio::time::sleep(POLL_INTERVAL), if has_work => {}
-            }
-        }
+        })
     }
 
     async fn advance_plans(&self) {

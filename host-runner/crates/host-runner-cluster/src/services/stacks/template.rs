@@ -187,6 +187,25 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn roles_and_members_are_accepted_up_to_their_limits() {
+        let is_in_range = |roles: usize, members| {
+            let mut template = built_in_template("postgresql");
+            let first = template.roles.remove(0);
+            let role = |number| api::RoleTemplate {
+                name: format!("role{number}"),
+                members,
+                members_if_room: None,
+                ..first.clone()
+            };
+            template.roles = (0..roles).map(role).collect();
+            !matches!(validate("shop", &template), Err(ServiceError::OutOfRange { .. }))
+        };
+        assert!(is_in_range(STACK_ROLES_MAX, SERVICE_MEMBERS.max));
+        assert!(!is_in_range(STACK_ROLES_MAX + 1, 1));
+        assert!(!is_in_range(1, SERVICE_MEMBERS.max + 1));
+    }
+
+    #[test]
     fn invalid_template_is_rejected_with_the_rule() {
         let error_after = |change: fn(&mut StackTemplate)| {
             let mut template = built_in_template("postgresql");

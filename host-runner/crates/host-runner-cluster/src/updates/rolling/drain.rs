@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use api::{ApiError, HostSnapshot, Instance, PlannedMigration, PlannedMigrationState};
 use planner::inventory::Activity;
+use pool_ops::inventory::deduplicate_instances;
 use uuid::Uuid;
 
-use crate::cluster::view::{deduplicate_instances, inventory};
+use crate::cluster::view::inventory;
 use crate::scheduler::drain::{self, Drain};
 
 /// Plans the migration of as many running instances off `host` as possible. Stopped instances stay.

@@ -41,6 +41,7 @@ use crate::cluster::view::PoolView;
 use crate::replication::ReplicationManager;
 use crate::scheduler::executor::PlanExecutor;
 use crate::sys::clock::now;
+use crate::sys::periodic::BackgroundTask;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a step may be blocked without a break. A server's firmware alone can take ten minutes to boot.
@@ -154,8 +155,10 @@ impl UpdateCoordinator {
     }
 
     /// Advances updates until `stop` is cancelled.
-    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
-        stop.run_until_cancelled(Box::pin(self.advance_forever())).await;
+    pub fn run(self: Arc<Self>, stop: CancellationToken) -> BackgroundTask {
+        Box::pin(async move {
+            stop.run_until_cancelled(Box::pin(self.advance_forever())).await;
+        })
     }
 
     async fn advance_forever(&self) {

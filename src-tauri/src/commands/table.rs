@@ -1,0 +1,875 @@
+//! Every command of the app, declared once: its arguments, its result, its [subject](super::subject) and its code.
+//!
+//! A command's name is that of its variant in snake case. An `alias` is a released name, which `millpond serve` still
+//! accepts. A plain call to one host needs no row here; see [`AgentCall`].
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use api::client::RequestContext;
+use api::{
+    AuditPage, BackupInfo, BackupLocation, ConsoleLogin, CreateToken, CreatedToken, DownloadImage,
+    FirewallStatus, GroupFirewall, HardwareConfig, ImageDownload, IngressPort, Instance, LogLine,
+    MetricsRange, PoolToken, PowerAction, Role, SavedGroupFirewall, SavedUser, ScalingSchedule,
+    ServiceBudget, ServiceScale, ServiceSpec, SetFirewall, SetPoolAutomation, SetUsers, SnapshotPolicy,
+    StackPlan, StackTemplate,
+};
+use futures::future::BoxFuture;
+use planner::placement::PlacementPreview;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use ts_rs::TS;
+use uuid::Uuid;
+
+use super::agent_call::AgentCall;
+use super::app_state::{list_activity, reconnect, remove_host, save_settings};
+use super::subject::{Subject, across_pools, read, write};
+use crate::app::App;
+use crate::cluster::history::{incidents, instance_history};
+use crate::cluster::{
+    firewall, ha, ingress, maintenance, membership, mesh, notifications, plans, power, prometheus, tasks,
+    tokens,
+};
+#[allow(
+    clippy::wildcard_imports,
+    reason = "the table names most types of the contract"
+)]
+use crate::contract::*;
+use crate::error::AppError;
+use crate::hosts::provisioning::uninstall;
+use crate::hosts::{self, discovery, port_tunnels, releases};
+use crate::instances::{
+    self, batch, export, hardware, migration, recycle_bin, scheduling, snapshots, update,
+};
+use crate::pools::across;
+use crate::services::{self, stacks};
+use crate::ssh::{default_login, uploads};
+use crate::storage::{backup_files, backups, images, pools, template_files, templates};
+use crate::users::{self, classes, qr, roster};
+use crate::{metrics, recovery, vm_import};
+
+macro_rules! commands {
+    (|$app:ident, $context:ident| $(
+        $(#[doc = $doc:literal])*
+        $(#[serde($naming:ident = $wire_name:literal)])?
+        $(#[ts($skip:ident)])?
+        $name:ident { $($(#[$attribute:meta])* $field:ident: $type:ty),* $(,)? } -> $result:ty, $subject:expr
+            => $code:expr;
+    )*) => {
+        /// A command from the UI.
+        ///
+        /// A host argument is the host's id in this desktop's pool, unless stated otherwise. A command on an instance
+        /// names the host that has the instance. A command on a service or stack can name any host that knows the
+        /// service or stack.
+        #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, TS)]
+        #[serde(tag = "name", content = "args", rename_all = "snake_case", deny_unknown_fields)]
+        #[ts(rename = "AppCommand")]
+        pub enum Command {
+            $(
+                $(#[doc = $doc])*
+                $(#[serde($naming = $wire_name)])?
+                $(#[ts($skip)])?
+                $name { $($(#[$attribute])* $field: $type),* },
+            )*
+            /// Only a [`CommandRequest`] deserializes to this.
+            #[serde(skip)]
+            AgentCall(AgentCall),
+        }
+
+        /// Result type of each command, keyed by the command's name. Used only to generate TypeScript.
+        #[derive(Debug, TS)]
+        #[ts(rename = "AppCommandResults", rename_all = "snake_case")]
+        #[expect(dead_code, non_snake_case, reason = "only used to generate a TypeScript type")]
+        pub struct CommandResults {
+            $($(#[ts($skip)])? $name: $result,)*
+        }
+
+        impl Command {
+            pub(super) fn name(&self) -> &'static str {
+                match self {
+                    $(Self::$name { .. } => stringify!($name),)*
+                    Self::AgentCall(call) => call.name(),
+                }
+            }
+
+            #[expect(unused_variables, reason = "a subject names only some arguments")]
+            pub(super) fn subject(&self) -> Subject {
+                match self {
+                    $(Self::$name { $($field),* } => $subject,)*
+                    Self::AgentCall(call) => call.subject(),
+                }
+            }
+
+            /// The future is boxed because it is large, and so that callers in other crates do not compile it again.
+            pub(super) fn run<'a>(self, $app: &'a Arc<App>, $context: &'a RequestContext) -> BoxFuture<'a, Result<Value, AppError>> {
+                Box::pin(async move {
+                    match self {
+                        $(Self::$name { $($field),* } => Ok(serde_json::to_value::<$result>($code)?),)*
+                        Self::AgentCall(call) => call.run($app, $context).await,
+                    }
+                })
+            }
+        }
+    };
+}
+
+commands! { |app, context|
+    /// Returns everything that the UI needs for its first render.
+    WindowOpen {} -> InitialState, read() => app.initial_state().await;
+
+    /// Returns a snapshot of the pool view.
+    PoolGet {} -> PoolSnapshot, read() => app.pool().snapshot();
+
+    /// Lists the templates.
+    TemplatesList {} -> Vec<Template>, read() => templates::list(app).await;
+
+    /// Saves a custom template, replacing any with the same title. Login settings are not saved with it.
+    TemplateSave { title: String, request: InstanceRequest } -> Template, write()
+        => templates::save(app, &title, request).await?;
+
+    /// Deletes a custom template.
+    TemplateRemove { id: String } -> (), write() => app.history().delete_template(&id).await?;
+
+    /// Exports a custom template to a file.
+    TemplateExport { id: String } -> SavedFile, write() => template_files::export(app, &id).await?;
+
+    /// Reads a template from a file. The result has no id and is not added to the template list.
+    TemplateRead {
+        /// Path on this computer.
+        path: String,
+    } -> Template, read() => template_files::read(&path).await?;
+
+    /// Returns the placement result for each host, and the best host.
+    PlacementPreview {
+        request: InstanceRequest,
+        /// Whether the instance already exists and would be migrated, in which case its image is transferred
+        /// with it.
+        #[serde(rename = "moves", default)]
+        #[ts(as = "Option<bool>", optional)]
+        is_migration: bool,
+    } -> PlacementPreview, read() => instances::preview(app, &request, is_migration).await?;
+
+    /// Lists the hosts on which the instance would use capacity reserved for failover. Slower than
+    /// [`PlacementPreview`](Self::PlacementPreview).
+    PlacementReserve { request: InstanceRequest } -> Vec<ReserveViolation>, read()
+        => plans::reserve_violations(app, &request).await?;
+
+    /// Creates and starts an instance. Idempotent for a given id.
+    InstanceCreate {
+        /// UUIDv7, generated by the UI.
+        id: Uuid,
+        /// If absent, the best host is chosen.
+        #[serde(rename = "machine")]
+        host: Option<Uuid>,
+        request: InstanceRequest,
+    } -> Instance, write().on(*host).named(request.name())
+        => instances::create(app, context, id, host, &request).await?;
+
+    /// Previews the placement of several instances as a group.
+    BatchPreview { batch: InstanceBatch } -> BatchPreview, read() => batch::preview(app, &batch).await?;
+
+    /// Creates and starts several instances, all or none. Idempotent for the given ids.
+    BatchCreate { batch: InstanceBatch } -> BatchOutcome, write().named(batch.request.name())
+        => batch::create(app, context, &batch).await?;
+
+    /// Performs a lifecycle operation on an instance.
+    /// Returns `null` after a delete.
+    InstanceAct { #[serde(rename = "machine")] host: Uuid, instance: Uuid, action: InstanceAction }
+        -> Option<Instance>, write().on(*host).about(*instance)
+        => instances::perform(app, context, host, instance, action).await?;
+
+    /// Takes, rolls back to, clones or deletes a disk snapshot. Returns the instance, or the new one for a
+    /// clone.
+    InstanceSnapshot { #[serde(rename = "machine")] host: Uuid, instance: Uuid, action: SnapshotAction }
+        -> Instance, write().on(*host).about(*instance)
+        => snapshots::perform(app, context, host, instance, action).await?;
+
+    /// Lists the groups that have firewall rules.
+    GroupFirewallsList {} -> Vec<GroupFirewall>, read() => firewall::list_groups(app, context).await?;
+
+    /// Replaces a group's firewall rules on all connected hosts.
+    GroupFirewallSet { group: String, request: SetFirewall } -> SavedGroupFirewall, write()
+        => firewall::set_group(app, context, &group, &request).await?;
+
+    /// Adds or removes a storage pool on a host. Returns the storage pool's name if one was added.
+    #[serde(alias = "machine_storage")]
+    HostStorage { #[serde(rename = "machine")] host: Uuid, action: StorageAction } -> Option<String>, write().on(*host)
+        => pools::perform(app, context, host, action).await?;
+
+    /// Performs a backup operation on a host and returns the resulting status.
+    #[serde(alias = "machine_backups")]
+    HostBackups { #[serde(rename = "machine")] host: Uuid, action: BackupAction }
+        -> BackupActionResult, read().on(*host) => Box::pin(backups::perform(app, context, host, action)).await?;
+
+    /// Lists the backups that a host can read, newest first.
+    BackupsFind {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        /// Where to search, if not in the host's own backup target.
+        #[serde(rename = "place")]
+        location: BackupLocation,
+    } -> Vec<BackupInfo>, read().on(*host)
+        => app.call(host, async |agent| agent.find_backups(context, &location).await).await?;
+
+    /// Connects to a host and adds it to the pool.
+    #[serde(alias = "machine_add")]
+    HostAdd { request: AddHostRequest } -> AddHostOutcome, write().at(&request.address)
+        => hosts::add(app, request).await?;
+
+    /// Removes a host from this desktop's pool. Nothing changes on the host.
+    #[serde(alias = "machine_remove")]
+    HostRemove { #[serde(rename = "machine")] host: Uuid } -> (), write().on(*host) => remove_host(app, host).await?;
+
+    /// Sets whether a host is draining, and returns the host. A draining host gets no new instances but keeps
+    /// its existing ones.
+    #[serde(alias = "machine_drain_set")]
+    HostDrainSet { #[serde(rename = "machine")] host: Uuid, draining: bool } -> PoolHost, write().on(*host)
+        => maintenance::set_draining(app, context, host, draining).await?;
+
+    /// Puts a host in maintenance mode: closes it to new instances, then executes its drain plan. If the plan
+    /// cannot start, the host is left as it was.
+    MaintenanceEnter {
+        host: Uuid,
+        /// A recently generated drain plan for the host that strands no instance.
+        plan: Uuid,
+    } -> (), write().on(*host) => maintenance::enter(app, context, host, plan).await?;
+
+    /// Takes a host out of maintenance mode: cancels its drain, if that is still in progress, and opens it to
+    /// new instances.
+    MaintenanceExit { host: Uuid } -> (), write().on(*host) => maintenance::exit(app, context, host).await?;
+
+    /// Connects to a host now instead of waiting for the next retry. Returns the SSH server's challenge if it
+    /// sends one. Otherwise returns `null` after the attempt, and the host's connection state shows the
+    /// result.
+    #[serde(alias = "machine_reconnect")]
+    HostReconnect {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        /// Credentials that the user has just provided.
+        #[serde(rename = "answers")]
+        credentials: LoginCredentials,
+        /// Id of the agent to accept in place of the known one, if the connection was refused because the
+        /// agent changed.
+        #[serde(default)]
+        #[ts(optional)]
+        accepted_agent: Option<Uuid>,
+    } -> Option<LoginChallenge>, write().on(*host) => reconnect(app, host, credentials, accepted_agent).await?;
+
+    /// Answers a challenge and continues the login. Returns the outcome, or `null` for a host that is already
+    /// in the pool, whose connection state shows the result.
+    LoginAnswer {
+        #[serde(rename = "questions")]
+        challenge: Uuid,
+        /// One answer per prompt.
+        answers: Vec<String>,
+    } -> Option<AddHostOutcome>, write() => hosts::answer_challenge(app, challenge, answers).await?;
+
+    /// Confirms one of the plans in an [`InstallProposal`]. Returns the outcome of adding the host, or the
+    /// next prompt.
+    #[serde(alias = "machine_install")]
+    AgentInstall { #[serde(rename = "answer")] confirmation: InstallConfirmation } -> Option<AddHostOutcome>, write()
+        => hosts::confirm_install(app, confirmation).await?;
+
+    /// Declines an installation or stops waiting for it. The host completes an installation that it has
+    /// already started. Returns whether there was anything to cancel.
+    #[serde(alias = "machine_install_cancel")]
+    AgentInstallCancel { #[serde(rename = "question")] proposal: Uuid } -> bool, write()
+        => hosts::cancel_install(app, proposal);
+
+    /// Upgrades a host's agent to the version bundled with this app. First returns an [`InstallProposal`] to
+    /// confirm.
+    #[serde(alias = "machine_upgrade")]
+    AgentUpgrade { #[serde(rename = "machine")] host: Uuid } -> Option<AddHostOutcome>, write().on(*host)
+        => hosts::upgrade(app, host).await?;
+
+    /// Uninstalls the agent and everything installed for it, and removes the host from the pool.
+    #[serde(alias = "machine_leave")]
+    AgentUninstall { request: UninstallRequest } -> UninstallOutcome, write().on(request.host)
+        => uninstall::uninstall_agent(app, request).await?;
+
+    /// Lists hosts that could be added.
+    #[serde(alias = "machine_suggest")]
+    HostSuggest {} -> Vec<HostSuggestion>, read() => discovery::suggest_hosts(app).await;
+
+    /// Powers off, suspends or restarts a host.
+    #[serde(alias = "machine_switch")]
+    HostPowerSet { #[serde(rename = "machine")] host: Uuid, action: PowerAction } -> (), write().on(*host)
+        => power::perform(app, context, host, action).await?;
+
+    /// Lists the current and former members of the pool of `host`, including those that this app has never reached.
+    PoolMembersList { #[serde(rename = "machine")] host: Uuid } -> Vec<api::PoolMember>, read().on(*host)
+        => app.call(host, async |agent| agent.pool(context).await).await?.members;
+
+    /// Makes `host` recover the quorum without the hosts whose agents have the IDs in `failed`.
+    QuorumRecover { #[serde(rename = "machine")] host: Uuid, failed: Vec<Uuid> } -> api::Task, write().on(*host)
+        => app.call(host, async |agent| agent.recover_quorum(context, failed).await).await?;
+
+    /// Wakes a suspended or powered-off host with Wake-on-LAN. The host must be on this computer's network.
+    #[serde(alias = "machine_wake")]
+    HostWake { #[serde(rename = "machine")] host: Uuid } -> (), write().on(*host) => power::wake(app, host).await?;
+
+    /// Joins hosts to the cluster network, so that their instances can reach each other. Returns the outcome
+    /// for each host.
+    #[serde(alias = "machines_link")]
+    ClusterNetworkJoin { #[serde(rename = "machines")] hosts: Vec<Uuid> } -> Vec<HostOutcome>, write()
+        => mesh::join_cluster_network(app, context, &hosts).await;
+
+    /// Creates a service: a group of instances (members) that share a workload.
+    ServiceSet {
+        /// Host that receives the request.
+        #[serde(rename = "machine")]
+        host: Uuid,
+        /// Id of the service, generated by the caller.
+        service: Uuid,
+        spec: Box<ServiceSpec>,
+    } -> (), write() => services::create(app, context, host, service, *spec).await?;
+
+    /// Changes the number of members of a service.
+    ServiceScale { #[serde(rename = "machine")] host: Uuid, service: Uuid, scale: ServiceScale } -> (), write()
+        => drop(app.call(host, async |agent| agent.scale_service(context, service, scale).await).await?);
+
+    /// Enables or disables TLS on a service's port.
+    ServiceCertificateSet {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        service: Uuid,
+        /// Certificate chain and private key in PEM format; `null` disables TLS.
+        certificate: Option<String>,
+    } -> (), write() => services::set_certificate(app, context, host, service, certificate).await?;
+
+    /// Configures scheduled scaling for a service.
+    #[serde(alias = "service_hours_set")]
+    ServiceScheduleSet {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        service: Uuid,
+        /// Replaces the existing schedule.
+        #[serde(rename = "hours")]
+        schedule: Vec<ScalingSchedule>,
+    } -> (), write() => services::set_schedules(app, context, host, service, schedule).await?;
+
+    /// Sets the cost of a service's members on rented hosts, and the spending limit.
+    #[serde(alias = "service_rent_set")]
+    ServiceBudgetSet {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        service: Uuid,
+        /// `null` if no host incurs a cost.
+        #[serde(rename = "rent")]
+        budget: Option<ServiceBudget>,
+    } -> (), write() => services::set_budget(app, context, host, service, budget).await?;
+
+    /// Starts a rolling update, which replaces a service's members one at a time.
+    ServiceRollOut { #[serde(rename = "machine")] host: Uuid, service: Uuid, member: MemberUpdate } -> (), write()
+        => services::roll_out(app, context, host, service, member).await?;
+
+    /// Rolls a service's members back to their configuration before the last rolling update.
+    ServiceRollBack { #[serde(rename = "machine")] host: Uuid, service: Uuid } -> (), write()
+        => services::roll_back(app, context, host, service).await?;
+
+    /// Lists the supported stack templates.
+    StackTemplates {} -> Vec<StackTemplate>, read() => catalogue::stacks::supported();
+
+    /// Previews the placement of a new stack's members. Fails if the stack cannot be created.
+    StackPlan {
+        /// Host that receives the request. Members are placed on it and on its cluster network peers.
+        #[serde(rename = "machine")]
+        host: Uuid,
+        template: StackTemplate,
+    } -> StackPlan, read() => stacks::plan(app, context, host, template).await?;
+
+    /// Starts a new stack under an unused name.
+    StackStart {
+        /// Host that receives the request. Members are placed on it and on its cluster network peers.
+        #[serde(rename = "machine")]
+        host: Uuid,
+        template: StackTemplate,
+    } -> StackPlan, write() => stacks::start(app, context, host, template).await?;
+
+    /// Returns a kubeconfig with a new administrator certificate for a Kubernetes stack.
+    StackKubeconfig {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        stack: String,
+        /// Address at which the user's computer reaches the pool's load balancer.
+        server: String,
+    } -> String, read() => stacks::kubeconfig(app, context, host, &stack, &server).await?;
+
+    /// Returns the roles of a stack, including their passwords.
+    StackSecrets { #[serde(rename = "machine")] host: Uuid, stack: String } -> Vec<Role>, read()
+        => stacks::secrets(app, context, host, &stack).await?;
+
+    /// Turns a host with a public IP address into an ingress gateway. The host forwards ports to the pool and
+    /// stops being a member of it.
+    #[serde(alias = "door_open")]
+    IngressEnable { #[serde(rename = "machine")] host: Uuid } -> (), write()
+        => ingress::enable(app, context, host).await?;
+
+    /// Sets the ports that an ingress gateway forwards.
+    #[serde(alias = "door_ports_set")]
+    IngressPortsSet {
+        /// Agent id of the gateway.
+        #[serde(rename = "door")]
+        gateway: Uuid,
+        /// Replaces the existing ports.
+        ports: Vec<IngressPort>,
+    } -> (), write() => ingress::set_ports(app, context, gateway, ports).await?;
+
+    /// Disables an ingress gateway.
+    #[serde(alias = "door_close")]
+    IngressDisable {
+        /// Agent id of the gateway.
+        #[serde(rename = "door")]
+        gateway: Uuid,
+    } -> (), write() => ingress::disable(app, context, gateway).await?;
+
+    /// Enables high availability (HA), which restarts the instances of a failed host on other hosts. The
+    /// cluster store runs on at least three hosts of the cluster network.
+    #[serde(alias = "failover_begin")]
+    HaEnable {} -> (), write() => ha::enable(app, context).await?;
+
+    /// Disables HA.
+    #[serde(alias = "failover_end")]
+    HaDisable {} -> (), write() => ha::disable(app, context).await?;
+
+    /// Configures what the pool does automatically, whether or not the app is running.
+    #[serde(alias = "upkeep_set")]
+    AutomationSet { #[serde(rename = "change")] update: SetPoolAutomation } -> (), write()
+        => tokens::set_automation(app, context, &update).await?;
+
+    /// Lists the pool's API tokens.
+    TokensList {} -> Vec<PoolToken>, read() => tokens::list(app, context).await?;
+
+    /// Creates an API token.
+    TokenCreate { token: CreateToken } -> CreatedToken, write() => tokens::create(app, context, &token).await?;
+
+    /// Revokes an API token.
+    TokenRevoke { id: Uuid } -> (), write() => tokens::revoke(app, context, id).await?;
+
+    /// Lists the pool's users.
+    UsersList {} -> UserDirectory, read() => users::list(app, context).await?;
+
+    /// Creates or updates users, all or none.
+    UsersSave { request: SetUsers } -> Vec<SavedUser>, write() => users::save(app, context, &request).await?;
+
+    /// Replaces a user's personal secret.
+    UserSecretIssue { id: Uuid } -> SavedUser, write() => users::issue_secret(app, context, id).await?;
+
+    /// Removes a user. Their instances either stay as they are or move to the recycle bin.
+    UserRemove { id: Uuid, delete_instances: bool } -> (), write()
+        => users::remove(app, context, id, delete_instances).await?;
+
+    /// Decodes the contents of a roster file. `language` is the UI's, as a hint for legacy encodings.
+    RosterDecode { base64: String, language: String } -> RosterFile, read()
+        => roster::decode_upload(&base64, &language)?;
+
+    /// Reads a roster and places its students' instances, without creating anything.
+    ClassPreview { class: ClassSettings, roster: String } -> ClassPreview, read()
+        => classes::preview(app, context, &class, &roster).await?;
+
+    /// Creates the user and the instance of one student of a preview. Idempotent.
+    StudentEnroll { class: ClassSettings, student: Student } -> Enrollment, write()
+        => classes::enroll(app, context, &class, &student).await?;
+
+    /// Encodes each text as a QR code.
+    QrEncode { texts: Vec<String> } -> Vec<QrSymbol>, read() => qr::encode_all(&texts)?;
+
+    /// Migrates an instance to another host, or configures its replication.
+    #[serde(alias = "instance_travel")]
+    InstanceMigrate { #[serde(rename = "machine")] host: Uuid, instance: Uuid, action: MigrationAction }
+        -> Instance, write().on(*host).about(*instance)
+        => migration::perform(app, context, host, instance, action).await?;
+
+    /// Starts an instance of a failed host from its replica.
+    #[serde(alias = "copy_start")]
+    ReplicaPromote { instance: Uuid } -> (), write().about(*instance)
+        => migration::promote_replica(app, context, instance).await?;
+
+    /// Executes a recently generated plan. Returns the host that executes it.
+    PlanApply { plan: Uuid } -> Uuid, write() => plans::apply(app, context, plan).await?;
+
+    /// Executes migrations chosen by the user as a single plan. Returns the host that executes it.
+    #[serde(alias = "moves_apply")]
+    MigrationsApply {
+        /// Migrations grouped into steps. Each step starts when the previous one has finished.
+        steps: Vec<Vec<ManualMigration>>,
+    } -> Uuid, write() => plans::apply_migrations(app, context, &steps).await?;
+
+    /// Pauses, resumes, cancels or undoes a plan that a host is executing.
+    #[serde(alias = "plan_steer")]
+    PlanControl { #[serde(rename = "machine")] host: Uuid, plan: Uuid, action: PlanAction } -> (), write().on(*host)
+        => plans::control(app, context, host, plan, action).await?;
+
+    /// Removes a host from the cluster network.
+    #[serde(alias = "machine_unlink")]
+    ClusterNetworkLeave { #[serde(rename = "machine")] host: Uuid } -> (), write().on(*host)
+        => mesh::leave_cluster_network(app, context, host).await?;
+
+    /// Returns the most recent lines of a host's agent log.
+    #[serde(alias = "machine_log")]
+    HostLog {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        /// Returns only lines with a higher number; 0 returns all lines.
+        after: u32,
+    } -> Vec<LogLine>, read().on(*host) => app.call(host, async |agent| agent.log(context, after).await).await?;
+
+    /// Sets where all hosts send alerts, which works without the app running. Returns the outcome for each
+    /// host.
+    NotificationsSet {
+        /// A webhook URL or an email address; absent disables notifications.
+        target: Option<String>,
+    } -> Vec<HostOutcome>, write() => notifications::set_target(app, context, target).await;
+
+    /// Sends a test notification from each host.
+    NotificationsTest {} -> Vec<HostOutcome>, write() => notifications::send_test(app, context).await;
+
+    /// Lists the tasks of all connected hosts. Changes arrive as [`UiEvent::Task`](super::UiEvent).
+    TasksList {} -> TaskList, read() => tasks::list(app, context).await;
+
+    /// Lists the pool's incidents, newest first.
+    IncidentsList {
+        /// Whether to leave out the resolved ones.
+        open: bool,
+    } -> Vec<api::Incident>, read() => incidents(app, context, open).await?;
+
+    /// Returns an instance's events and finished tasks, from all hosts that have run it.
+    InstanceHistoryGet { #[serde(rename = "machine")] host: Uuid, instance: Uuid } -> api::InstanceHistory, read()
+        => instance_history(app, context, host, instance).await?;
+
+    /// Cancels, retries or dismisses a task.
+    TaskControl { #[serde(rename = "machine")] host: Uuid, task: Uuid, action: TaskAction } -> (), write().on(*host)
+        => tasks::control(app, context, host, task, action).await?;
+
+    /// Starts opening a backup for browsing.
+    BackupSessionOpen { session: BackupSessionRef, request: api::OpenBackup }
+        -> api::BackupSession, read().on(session.host)
+        => app.call(session.host, async |agent| agent.open_backup_session(context, session.id, &request).await).await?;
+
+    /// Returns a session's task and, once that has succeeded, the backup's volumes.
+    BackupSessionGet { session: BackupSessionRef } -> api::BackupSession, read().on(session.host)
+        => app.call(session.host, async |agent| agent.backup_session(context, session.id).await).await?;
+
+    /// Closes a session once its downloads have ended.
+    BackupSessionClose { session: BackupSessionRef } -> (), read().on(session.host)
+        => app.call(session.host, async |agent| agent.close_backup_session(context, session.id).await).await?;
+
+    /// Returns a page of a directory in a backup.
+    BackupSessionList { session: BackupSessionRef, query: api::BackupListingQuery }
+        -> api::BackupListing, read().on(session.host)
+        => app.call(session.host, async |agent| agent.list_backup_directory(context, session.id, &query).await).await?;
+
+    /// Starts the download of a file, or of a directory as an archive.
+    BackupDownloadStart { session: BackupSessionRef, request: api::StartBackupDownload }
+        -> api::BackupDownload, read().on(session.host)
+        => app.call(session.host, async |agent| agent.start_backup_download(context, session.id, &request).await).await?;
+
+    /// Saves to the Downloads folder for about a second. Repeat it until the result has a path.
+    BackupDownloadStep { session: BackupSessionRef, download: api::BackupDownload }
+        -> api::BackupSaveProgress, read().on(session.host)
+        => backup_files::step(app, context, session, download).await?;
+
+    /// Deletes an unfinished download.
+    BackupDownloadDiscard { session: BackupSessionRef, download: api::BackupDownload } -> (), read().on(session.host)
+        => backup_files::discard(app, context, session, download).await?;
+
+    /// Starts exporting an instance to a folder on this computer.
+    ExportStart { host: Uuid, target: ExportTarget, request: api::StartExport } -> (), read().on(*host)
+        => export::start(app, context, host, &target, &request).await?;
+
+    /// Advances an export for about a second. Repeat it until the files are saved.
+    ExportStep { host: Uuid, target: ExportTarget } -> api::ExportProgress, read().on(*host)
+        => export::step(app, context, host, &target).await?;
+
+    /// Deletes an unfinished export from the host and from the folder.
+    ExportDiscard { host: Uuid, target: ExportTarget } -> (), read().on(*host)
+        => export::discard(app, context, host, &target).await?;
+
+    /// Lists the VMs of an import source, which `host` reads.
+    ImportScan { host: Uuid, source: api::ImportSource } -> Vec<api::SourceVm>, read().on(*host)
+        => vm_import::scan(app, context, host, &source).await?;
+
+    /// Returns the key with which a host logs in to import sources.
+    ImportKeyGet { host: Uuid } -> api::ImportKey, read().on(*host) => vm_import::key(app, context, host).await?;
+
+    /// Lists the VM files in a folder, or beside a file, on this computer.
+    ImportFilesList { path: String } -> LocalVmFiles, read() => vm_import::local_files::list(&path).await?;
+
+    /// Uploads the next part of some files to a host, for about a second. Repeat it until the upload is complete.
+    ImportUpload { host: Uuid, folder: String, files: Vec<String> } -> ImportUpload, read().on(*host)
+        => vm_import::upload::step(app, context, host, &folder, &files).await?;
+
+    /// Deletes uploaded files. Running imports keep theirs until they end.
+    ImportUploadDiscard { host: Uuid, upload: Uuid } -> (), read().on(*host)
+        => vm_import::upload::discard(app, context, host, upload).await?;
+
+    /// Evaluates the hosts for VMs that are about to be imported.
+    ImportPlace { request: ImportPlacementRequest } -> Vec<PlacementPreview>, read()
+        => vm_import::placement::preview(app, request).await?;
+
+    /// Starts or resumes importing a VM as the instance `id`.
+    ImportStart { host: Uuid, id: Uuid, request: Box<api::StartImport> } -> api::Task, write().on(*host)
+        => vm_import::start(app, context, host, id, &request).await?;
+
+    /// Returns the request that started an import from this app, without its password.
+    ImportRequestGet { id: Uuid } -> Option<api::StartImport>, read() => app.history().import_request(id).await?;
+
+    /// Returns a page of a host's audit log, which covers requests from all desktops.
+    #[serde(alias = "machine_audit")]
+    HostAudit {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        /// The `earlier` cursor of the next newer page; absent for the newest page.
+        before: Option<String>,
+    } -> AuditPage, read().on(*host)
+        => app.call(host, async |agent| agent.audit(context, before.as_deref()).await).await?;
+
+    /// Sets a host's site for all desktops of the pool. An empty string clears it.
+    #[serde(alias = "machine_site_set")]
+    HostSiteSet {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        /// For example `office` or `cellar`.
+        site: String,
+    } -> (), write().on(*host) => membership::set_site(app, host, &site).await?;
+
+    /// Adds the user's SSH key to a host's `authorized_keys`, so that no password is needed the next time the
+    /// app starts. Generates a key if the user has none.
+    #[serde(alias = "machine_key_authorize")]
+    UserKeyAuthorize {
+        /// A host that the user is logged in to.
+        #[serde(rename = "machine")]
+        host: Uuid,
+    } -> (), read().on(*host) => hosts::authorize_key(app.hosts(), host).await?;
+
+    /// Makes a forwarded port of an instance reachable from this computer.
+    #[serde(alias = "port_open")]
+    PortTunnelOpen { instance: Uuid, #[serde(rename = "guest")] guest_port: u16 } -> PortTunnel, read()
+        => port_tunnels::open(app, instance, guest_port).await?;
+
+    /// Starts uploading a file to the login user's home directory in an instance. Progress is reported by
+    /// [`UiEvent::FileUpload`](super::UiEvent).
+    #[serde(alias = "file_send")]
+    FileUpload {
+        instance: Uuid,
+        /// Path on this computer.
+        path: String,
+    } -> FileUpload, read() => uploads::start(app, instance, &path).await?;
+
+    /// Cancels a file upload. Returns whether it was still in progress.
+    #[serde(alias = "file_send_cancel")]
+    FileUploadCancel { id: Uuid } -> bool, read() => uploads::cancel(app, id);
+
+    /// Lists the restorable deleted instances of all reachable hosts.
+    #[serde(alias = "deleted_list")]
+    RecycleBinList {} -> Vec<RecycleBinItem>, read() => recycle_bin::list(app, context).await;
+
+    /// Updates an instance. A running instance is restarted if the change requires it.
+    #[serde(alias = "instance_change")]
+    InstanceUpdate {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        instance: Uuid,
+        #[serde(rename = "change")]
+        update: InstanceUpdate,
+    } -> Instance, write().on(*host) => update::apply(app, context, host, instance, update).await?;
+
+    /// Replaces an instance's hardware, including any pending changes. CD media and NIC links change at once;
+    /// on a running instance the rest stays pending until it restarts. Returns the instance.
+    HardwareSet { #[serde(rename = "machine")] host: Uuid, instance: Uuid, config: Box<HardwareConfig> }
+        -> Instance, write().on(*host).about(*instance) => hardware::set(app, context, host, instance, &config).await?;
+
+    /// Uploads a disk file from this computer to a host as an image. Returns once the upload has started.
+    #[serde(alias = "image_send")]
+    ImageUpload {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        /// Name of the image on the host.
+        image: String,
+        path: String,
+    } -> (), write().on(*host) => images::upload_local_file(app, host, &image, &path).await?;
+
+    /// Cancels a download, or clears the error of a failed one.
+    ImageDownloadCancel { #[serde(rename = "machine")] host: Uuid, image: String } -> (), write().on(*host)
+        => images::cancel_download(app, context, host, &image).await?;
+
+    /// Returns the default login for new instances: the local user and their SSH keys. Generates a key if the
+    /// user has none.
+    #[serde(alias = "own_login_get")]
+    DefaultLoginGet {} -> DefaultLogin, read() => default_login::local_login().await?;
+
+    /// Restores a deleted instance, in the stopped state.
+    #[serde(alias = "deleted_restore")]
+    RecycleBinRestore {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        instance: Uuid,
+        /// If absent, the instance keeps its old name.
+        #[serde(default)]
+        #[ts(optional)]
+        new_name: Option<String>,
+    } -> Instance, write().on(*host) => recycle_bin::restore(app, context, host, instance, new_name).await?;
+
+    /// Returns a page of the activity log, newest first.
+    ActivityList {
+        /// Returns only entries older than the entry with this id.
+        before: Option<u32>,
+        /// Page size, 1..=200.
+        limit: u32,
+    } -> ActivityPage, read() => list_activity(app, before, limit).await?;
+
+    /// Generates a plan for the current state of the pool, without executing it.
+    #[serde(alias = "plan_make")]
+    PlanGenerate { #[serde(rename = "ask")] request: PlanRequest } -> GeneratedPlan, read()
+        => plans::create(app, request).await?;
+
+    /// Checks whether a plan is still valid.
+    PlanCheck { plan: Uuid } -> PlanValidity, read() => plans::validity(app, plan).await?;
+
+    /// Checks whether the pool could recover from the failure of any single host.
+    RecoveryCheck {} -> HostFailureReport, read() => plans::check_failure_tolerance(app).await?;
+
+    /// Predicts, for each connected host, what would happen to its instances if it failed now.
+    RecoveryReport {} -> Vec<HostRecovery>, read() => recovery::report(app, context).await?;
+
+    /// Lists all pools of this app, with their capacity.
+    PoolsList {} -> Vec<PoolSummary>, across_pools() => across::list(app);
+
+    /// Evaluates the hosts of every other pool for a new instance, or for one that moves there.
+    PoolsPlace { request: InstanceRequest, is_move: bool } -> Vec<PoolPlacement>, across_pools()
+        => across::place(app, request, is_move).await?;
+
+    /// Creates a pool without hosts, and returns its id.
+    PoolCreate { name: String } -> Uuid, across_pools() => Box::pin(app.pools().create(&name)).await?;
+
+    /// Renames a pool.
+    PoolRename { pool: Uuid, name: String } -> (), across_pools() => app.pools().rename(pool, &name).await?;
+
+    /// Removes a pool from this app. Nothing changes on its hosts.
+    PoolForget { pool: Uuid } -> (), across_pools() => Box::pin(app.pools().forget(pool)).await?;
+
+    /// Starts moving an instance to another pool.
+    PoolMoveStart { #[serde(rename = "machine")] host: Uuid, instance: Uuid, target: PoolMoveTarget }
+        -> api::Task, across_pools() => across::start_move(app, context, (host, instance), &target).await?;
+
+    /// Writes the pool's inventory to a file that `host-runner plan` can read.
+    InventorySave {} -> SavedFile, write() => scheduling::save_inventory(app).await?;
+
+    /// Replaces the UI settings, which [`WindowOpen`](Self::WindowOpen) returns.
+    SettingsSet { settings: Settings } -> Settings, write() => save_settings(app, settings).await?;
+
+    /// Looks up the latest release of this app. Installs nothing.
+    #[serde(alias = "versions_look")]
+    ReleaseCheck {
+        /// URL of the app's git repository.
+        source: String,
+    } -> ReleaseInfo, read() => releases::fetch_newest(&source).await?;
+
+    /// Returns the status of every host's metrics listener, and the configuration for Prometheus.
+    MetricsListenersList {} -> MetricsListeners, read() => prometheus::list(app, context).await;
+
+    /// Makes every host serve its metrics on an address.
+    MetricsListenersSet {
+        /// `None` disables the listeners.
+        address: Option<SocketAddr>,
+    } -> Vec<HostOutcome>, write() => prometheus::set_address(app, context, address).await;
+
+    /// Returns charts of the recorded usage of an instance or a host. Whatever was not measured has no chart.
+    /// Fails with `no_such_endpoint` if the host's agent is too old to record metrics.
+    MetricsCharts {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        /// `None` selects the host itself.
+        instance: Option<Uuid>,
+        range: MetricsRange,
+        style: ChartStyle,
+    } -> Vec<MetricsChart>, read().on(*host) => metrics::charts(app, context, host, instance, range, &style).await?;
+
+    // The UI sends these as agent calls. They are released, so `millpond serve` still accepts them.
+
+    #[ts(skip)]
+    FirewallGet { #[serde(rename = "machine")] host: Uuid, instance: Uuid } -> FirewallStatus, read()
+        => app.call(host, async |agent| agent.firewall(context, instance).await).await?;
+
+    #[ts(skip)]
+    FirewallSet { #[serde(rename = "machine")] host: Uuid, instance: Uuid, request: SetFirewall }
+        -> FirewallStatus, write().on(*host).about(*instance)
+        => app.call(host, async |agent| agent.set_firewall(context, instance, &request).await).await?;
+
+    #[ts(skip)]
+    SnapshotScheduleSet { #[serde(rename = "machine")] host: Uuid, instance: Uuid, policy: Option<SnapshotPolicy> }
+        -> Instance, write().on(*host).about(*instance)
+        => app.call(host, async |agent| match policy {
+            Some(policy) => agent.set_snapshot_schedule(context, instance, &policy).await,
+            None => agent.disable_snapshot_schedule(context, instance).await,
+        }).await?;
+
+    #[ts(skip)]
+    RollingUpdatePreview { #[serde(rename = "machine")] host: Uuid, options: api::RollingUpdateOptions }
+        -> api::UpdatePreview, read().on(*host)
+        => app.call(host, async |agent| agent.preview_rolling_update(context, &options).await).await?;
+
+    #[ts(skip)]
+    RollingUpdateStart { #[serde(rename = "machine")] host: Uuid, id: Uuid, options: api::RollingUpdateOptions }
+        -> api::RollingUpdate, write().on(*host)
+        => app.call(host, async |agent| agent.start_rolling_update(context, id, &options).await).await?;
+
+    #[ts(skip)]
+    RollingUpdateGet { #[serde(rename = "machine")] host: Uuid } -> Option<api::RollingUpdate>, read().on(*host)
+        => app.call(host, async |agent| agent.rolling_updates(context).await).await?.pop();
+
+    #[ts(skip)]
+    UpsGet { #[serde(rename = "machine")] host: Uuid } -> api::UpsStatus, read().on(*host)
+        => app.call(host, async |agent| agent.ups(context).await).await?;
+
+    #[ts(skip)]
+    UpsSet { #[serde(rename = "machine")] host: Uuid, ups: Option<api::SetUps> } -> (), write().on(*host)
+        => match ups {
+            Some(ups) => drop(app.call(host, async |agent| agent.set_ups(context, &ups).await).await?),
+            None => app.call(host, async |agent| agent.disable_ups(context).await).await?,
+        };
+
+    #[serde(rename = "service_end")]
+    #[ts(skip)]
+    ServiceDelete { #[serde(rename = "machine")] host: Uuid, service: Uuid } -> (), write()
+        => app.call(host, async |agent| agent.delete_service(context, service).await).await?;
+
+    #[serde(rename = "stack_end")]
+    #[ts(skip)]
+    StackDelete { #[serde(rename = "machine")] host: Uuid, stack: String } -> (), write()
+        => app.call(host, async |agent| agent.delete_stack(context, &stack).await).await?;
+
+    #[ts(skip)]
+    HardwareDiscard { #[serde(rename = "machine")] host: Uuid, instance: Uuid }
+        -> Instance, write().on(*host).about(*instance)
+        => app.call(host, async |agent| agent.discard_pending_hardware(context, instance).await).await?;
+
+    #[ts(skip)]
+    DiskMove { #[serde(rename = "machine")] host: Uuid, instance: Uuid, request: api::MoveDisk }
+        -> Instance, write().on(*host).about(*instance)
+        => app.call(host, async |agent| agent.move_disk(context, instance, &request).await).await?;
+
+    #[ts(skip)]
+    ImageDownload {
+        #[serde(rename = "machine")]
+        host: Uuid,
+        image: String,
+        #[serde(rename = "order")]
+        download: DownloadImage,
+    } -> ImageDownload, write().on(*host)
+        => app.call(host, async |agent| agent.download_image(context, &image, &download).await).await?;
+
+    #[ts(skip)]
+    ImageRemove { #[serde(rename = "machine")] host: Uuid, image: String } -> (), write().on(*host)
+        => app.call(host, async |agent| agent.remove_image(context, &image).await).await?;
+
+    #[ts(skip)]
+    ConsoleLoginGet { #[serde(rename = "machine")] host: Uuid, instance: Uuid }
+        -> Option<ConsoleLogin>, write().on(*host)
+        => app.call(host, async |agent| agent.console_login(context, instance).await).await?;
+
+    #[serde(rename = "deleted_remove")]
+    #[ts(skip)]
+    RecycleBinPurge { #[serde(rename = "machine")] host: Uuid, instance: Uuid } -> (), write().on(*host)
+        => app.call(host, async |agent| agent.remove_deleted(context, instance).await).await?;
+}
