@@ -101,6 +101,24 @@ async fn freshly_booted_host_does_not_promote_a_running_instances_replica() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn replication_that_was_pending_at_a_reboot_runs_afterwards() {
+    let mut cluster = Cluster::with_replica(false).await;
+    cluster.power_off(1);
+    let journal = format!("0{}", cluster.append(0).await);
+    cluster.set_replica_host(0, 1).await;
+    cluster
+        .wait("the replication has failed", async || {
+            replication_alert(&cluster).await
+        })
+        .await;
+    cluster.power_off(0);
+    cluster.power_on(1);
+    cluster.power_on(0);
+    let is_current = async || (cluster.replica_journal(1)? == journal).then_some(());
+    cluster.wait("the replica is current", is_current).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn ha_without_a_cluster_store_raises_an_alert() {
     let mut cluster = Cluster::with_replica(false).await;
     cluster.has_ha = true;

@@ -111,7 +111,7 @@ const REQUIRED_KEYS: Readonly<Record<string, ((value: string) => readonly string
   BatchOutcome: 'handled exhaustively in domain/batch',
   BatchPreview: 'handled exhaustively in domain/batch',
   BootProgress: 'displayed as the phase of the instance',
-  Command: 'sent by the UI; not displayed',
+  AppCommand: 'sent by the UI; not displayed',
   FilterName: 'displayed through the refusals of the filter',
   HostAddress: 'each variant has its own presentation',
   HypervisorRequest: 'not selectable in the form',

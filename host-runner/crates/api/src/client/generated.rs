@@ -1,6 +1,6 @@
 //! Expands the [table of operations](crate::operations) to client methods, and to the desktop app's calls.
 
-#![expect(clippy::wildcard_imports, reason = "the table names most wire types")]
+#![allow(clippy::wildcard_imports, reason = "the table names most wire types")]
 #![expect(clippy::vec_init_then_push, reason = "most rows expand to nothing")]
 
 use futures::future::BoxFuture;

@@ -18,7 +18,7 @@
 //!
 //! This module serves the project's own programs, and may change in any release.
 
-#![expect(
+#![allow(
     clippy::wildcard_imports,
     reason = "the table names most wire types and limits"
 )]

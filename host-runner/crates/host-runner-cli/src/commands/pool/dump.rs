@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use api::client::ClientError;
-use api::planner_input::default_host_name;
+use api::planner_input::{default_host_name, needs_of};
 use planner::inventory::{Inventory, InventoryError};
 use pool_ops::inventory::from_snapshots;
 use uuid::Uuid;
@@ -165,6 +165,10 @@ fn build_inventory(reports: &[AgentReport]) -> (Inventory, Vec<String>) {
             .filter(|entry| entry.machine == Some(host.id))
         {
             entry.usage = (history.instances.get(&entry.id)).and_then(|samples| samples.to_series(ahead_ms));
+            // A dump names the image even of an instance that takes it along when it migrates.
+            let instance = snapshot.instances.iter().find(|instance| instance.id == entry.id);
+            entry.needs.image =
+                instance.and_then(|instance| needs_of(&instance.spec, &BTreeMap::new()).image);
         }
         let specs = snapshot.instances.iter().map(|instance| &instance.spec);
         let pinned_elsewhere = specs.filter(|spec| spec.placement.pin.is_some_and(|pin| !ids.contains(&pin)));

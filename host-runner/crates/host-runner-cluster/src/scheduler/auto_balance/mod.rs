@@ -265,7 +265,7 @@ fn plan_rebalancing(snapshots: &[HostSnapshot], history: &LoadHistory, now_s: i6
 }
 
 #[cfg(test)]
-pub mod tests {
+pub(crate) mod tests {
     use api::MigrationReason;
     use serde_json::json;
 

@@ -344,11 +344,15 @@ async fn legacy_master_is_replaced_without_closing_connections() {
 
     fixture.serve(&[&echo, &service(2, &[])]).await;
     assert_ne!(balancer.daemon().pid(), Some(old_master));
-    assert!(
-        cli::request(&balancer.paths.master_socket, "show proc")
-            .await
-            .is_some()
-    );
+    // The worker may serve before its master responds.
+    let deadline = Instant::now() + DEADLINE;
+    while cli::request(&balancer.paths.master_socket, "show proc")
+        .await
+        .is_none()
+    {
+        assert!(Instant::now() < deadline, "the new master has no CLI");
+        tokio::time::sleep(CONFIG_POLL_INTERVAL).await;
+    }
     assert_eq!(ping(&mut client).await.unwrap(), 1);
     fixture.serve(&[&echo]).await;
     assert_eq!(connect(LOCALHOST, &echo).await.1, 1);
